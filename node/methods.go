@@ -42,6 +42,8 @@ const (
 	methodHandedOver peer.Method = 12
 	// methodStanding, of any group: nothing -> logv1.Standing.
 	methodStanding peer.Method = 13
+	// methodBeat: a beat -> its answer, both of group.Beats.
+	methodBeat peer.Method = 32
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.

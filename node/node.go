@@ -16,6 +16,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/shard/segment"
 	"github.com/carillon-timers/carillon/transport"
@@ -38,6 +39,7 @@ type Node struct {
 	segments  *segment.Log // nil with bolt
 	gossip    *gossip
 	mux       *peer.Mux
+	beats     *group.Beats
 	zones     *recur.Zones // nil is the embedded ones
 	server    *transport.Server
 	router    *router
@@ -188,12 +190,12 @@ type running struct {
 	replicas, directory *part
 	log                 *part // nil with bolt
 	seeds               *part
-	ports               []*part // of the peers, and of HTTP
+	ports               []*part // of the peers with the beats, and of HTTP
 }
 
 func (n *Node) startParts() running {
 	r := running{
-		ports:     []*part{n.start("peer port", func(ctx context.Context) error { return n.mux.Run(ctx, n.listeners.peer) })},
+		ports:     []*part{n.start("peer port", func(ctx context.Context) error { return n.mux.Run(ctx, n.listeners.peer) }), n.start("beats", n.beats.Run)},
 		clients:   n.start("client port", func(ctx context.Context) error { return n.server.Run(ctx, n.listeners.client) }),
 		webhooks:  n.start("webhooks", n.webhooks.Run),
 		replicas:  n.start("replicas", n.replicas.run),

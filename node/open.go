@@ -67,6 +67,7 @@ func (n *Node) build() error {
 		ClusterID: n.identity.clusterID, Disk: func() uint64 { return n.identity.get().DiskNumber },
 		OldestDisk: func(node string) uint64 { return n.identity.get().Disks[node] }, OnPeerLost: n.peerLost, MayStand: n.mayStand, Stranger: portAnswer("peer", n.config.ID, n.advertise.Client),
 	})
+	n.beats = newBeats(n)
 	n.router = &router{
 		self: n.config.ID, limit: n.config.RouteTimeout, shards: n.shards, level: n.level, alive: n.alive, call: n.mux.Call, now: n.mono,
 		replicas: func(s int) []string { return n.state().replicas(s) },

@@ -144,7 +144,7 @@ func (r *supervised) run(ctx context.Context, first []raft.Server, open func(gro
 	c.StopTimeout = n.config.StopTimeout / 4
 	transport := n.mux.Group(r.id)
 	replica, err := open(c, group.Deps{
-		Transport: transport, Stores: stores, Now: n.now, Monotonic: n.mono, Logger: n.log, Addr: n.clientAddr, Resigned: func() { n.resigned(r) },
+		Transport: transport, Stores: stores, Beats: n.beats, Now: n.now, Monotonic: n.mono, Logger: n.log, Addr: n.clientAddr, Resigned: func() { n.resigned(r) },
 	})
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
@@ -247,13 +247,30 @@ func (n *Node) onSnapshot(ctx context.Context, from string, id uint32, _ []byte)
 	return nil, nil
 }
 
+// newBeats joins the beats of all groups with the peer port.
+func newBeats(n *Node) *group.Beats {
+	beats := group.NewBeats(group.BeatConfig{
+		Lease: n.config.LeaseTimeout, Monotonic: n.mono, MayLead: n.mayLead,
+		Send: func(ctx context.Context, node string, beat []byte) ([]byte, error) {
+			return n.mux.Call(ctx, node, methodBeat, 0, beat)
+		},
+	})
+	n.mux.HandleUrgent(methodBeat, func(_ context.Context, from string, _ uint32, beat []byte) ([]byte, error) {
+		return beats.Answer(from, beat)
+	})
+	return beats
+}
+
+// mayLead says whether this node takes over from a leader that is gone.
+func (n *Node) mayLead() bool { return !n.stopping.Load() && n.clock.right() }
+
 // takeOverLimit bounds what is done about a lost peer or leader: by then the heartbeat timeouts have done it.
 const takeOverLimit = 4 * group.TakeOverTurn
 
 // peerLost is told by the peer port that the process of a node is gone. The groups that it led need not wait for a heartbeat
 // timeout: the survivor whose turn it is stands for election. A time-out proves nothing, and starts nothing.
 func (n *Node) peerLost(lost, _ string, refused bool) {
-	if !refused || n.stopping.Load() || !n.clock.right() {
+	if !refused || !n.mayLead() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), takeOverLimit)
@@ -287,7 +304,7 @@ func (n *Node) resigned(r *supervised) {
 
 // onResigned is told so by the node that led: the survivor whose turn it is stands for election.
 func (n *Node) onResigned(ctx context.Context, from string, id uint32, _ []byte) ([]byte, error) {
-	if open := n.openGroup(id); open != nil && !n.stopping.Load() && n.clock.right() {
+	if open := n.openGroup(id); open != nil && n.mayLead() {
 		open.PeerLost(ctx, from)
 	}
 	return nil, nil

@@ -20,6 +20,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/transport/peer"
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 )
@@ -46,12 +47,16 @@ type node struct {
 	id        string
 	transport *raft.InmemTransport
 	peers     raft.Transport
-	served    func()        // stops and waits for peers
-	resigned  func()        // tells the others, if there are peers
-	hears     time.Duration // how much later than others it hears of a peer that is lost; overNetwork's
-	log       *faultyLog
-	stable    *faultyStable
-	snaps     *memSnapshots
+	mux       *peer.Mux // overNetwork's
+	// beats are those of its last start; beat sends one.
+	beats    atomic.Pointer[group.Beats]
+	beat     func(ctx context.Context, to string, beat []byte) ([]byte, error)
+	served   func()        // stops and waits for peers
+	resigned func()        // tells the others, if there are peers
+	hears    time.Duration // how much later than others it hears of a peer that is lost; overNetwork's
+	log      *faultyLog
+	stable   *faultyStable
+	snaps    *memSnapshots
 
 	shard *Shard
 	// current is shard, for others than the story's own goroutine.
@@ -127,6 +132,7 @@ func (n *node) open() {
 	n.c.t.Helper()
 	_, n.transport = raft.NewInmemTransportWithTimeout(raft.ServerAddress(n.id), 200*time.Millisecond)
 	n.peers, n.served = observed{n.transport}, func() {}
+	n.beat = n.beatInMemory(n.transport)
 	if n.c.serve != nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		wait := n.c.serve(n, ctx)
@@ -136,10 +142,11 @@ func (n *node) open() {
 	config := DefaultConfig()
 	config.ID, config.Node, config.Boot = 7, n.id, "boot"
 	n.c.config(&config)
+	n.beats.Store(group.NewBeats(group.BeatConfig{Lease: config.LeaseTimeout, Monotonic: time.Now, Send: n.beat, MayLead: func() bool { return true }}))
 	deps := Deps{
 		Deps: group.Deps{
 			Transport: n.peers, Stores: &group.Stores{Log: n.log, Stable: n.stable, Snapshots: n.snaps}, Logger: n.c.log.With("node", n.id),
-			Addr: func(node string) string { return node + ":7400" }, Resigned: n.resigned,
+			Addr: func(node string) string { return node + ":7400" }, Resigned: n.resigned, Beats: n.beats.Load(),
 		},
 		Loop: n.loop, Deliverer: n.c.sink,
 		HandOver: func(_ context.Context, _ string, o Outstanding) error {
@@ -169,6 +176,7 @@ func (n *node) run() {
 		n.err = n.shard.Run(ctx)
 	})
 	n.wg.Go(func() { _ = n.loop.Run(loopCtx) })
+	n.wg.Go(func() { _ = n.beats.Load().Run(loopCtx) })
 }
 
 // stop stops the replica and returns what Run returned.

@@ -124,6 +124,13 @@ func overNetwork(t *testing.T, to **memnet.Network) func(*cluster) {
 				n.shard.PeerLost(ctx, from)
 				return nil, nil
 			})
+			mux.HandleUrgent(2, func(_ context.Context, from string, _ uint32, beat []byte) ([]byte, error) {
+				return n.answerBeat(from, beat)
+			})
+			n.beat = func(ctx context.Context, to string, beat []byte) ([]byte, error) {
+				return mux.Call(ctx, to, 2, 0, beat)
+			}
+			n.mux = mux
 			n.resigned = func() {
 				for _, other := range c.nodes {
 					if other != n {

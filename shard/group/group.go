@@ -77,6 +77,8 @@ type Deps struct {
 	SnapshotGate chan struct{}
 	// Turns are shared by the groups of a node, which read what they have kept in turn. Nil: they do so at once.
 	Turns *Turns
+	// Beats are shared by the groups of a node. Nil: Raft sends its own heartbeats.
+	Beats *Beats
 	// Addr is where clients reach a node, for *NotLeaderError; may be nil.
 	Addr func(node string) string
 	// Resigned is called when this replica leads no more and knows of no election: it has not heard of a majority in time, as after it
@@ -118,6 +120,7 @@ type replica struct {
 	disk        *disk
 	transport   *contactTransport
 	lease       *lease
+	liveness    *liveness
 	proposals   proposals
 	leadership  *leadership
 	reads       chan struct{} // holds a signal if there are readers
@@ -177,7 +180,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	if t, ok := d.Transport.(breaking); ok {
 		t.OnBroken(r.lease.forget)
 	}
-	r.leadership, r.snapshots = newLeadership(r), newSnapshots(r)
+	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
 	return r, nil
 }
@@ -188,9 +191,12 @@ func (r *replica) raftConfig() *raft.Config {
 	c.LocalID = raft.ServerID(r.c.Node)
 	c.HeartbeatTimeout, c.ElectionTimeout = r.c.HeartbeatTimeout, r.c.ElectionTimeout
 	c.LeaderLeaseTimeout, c.CommitTimeout = r.c.LeaseTimeout, r.c.CommitTimeout
+	if r.d.Beats != nil {
+		c.LeaderLeaseTimeout = r.c.HeartbeatTimeout // Raft hears of every second beat only
+	}
 	c.MaxAppendEntries, c.TrailingLogs = r.c.MaxAppendEntries, r.c.TrailingLogs
 	// Snapshots are ours to time.
-	c.SnapshotInterval, c.SnapshotThreshold = math.MaxInt64/4, math.MaxUint64
+	c.SnapshotInterval, c.SnapshotThreshold = never, math.MaxUint64
 	// A replica that applies its own removal stops by itself (ErrRemoved), leader or not. If Raft shut itself down nobody could
 	// wait for its goroutines, and the log could not be closed.
 	c.ShutdownOnRemove = false

@@ -76,13 +76,18 @@ func (l *leadership) began(epoch uint64) {
 	signal(l.wake)
 }
 
-// run looks at Raft whenever it is told to, and a few times per time-out, until the context ends.
+// run looks at Raft whenever it is told to, and a few times per time-out, a follower less often, until the context ends.
 func (l *leadership) run(ctx context.Context) {
-	tick := time.NewTicker(l.r.c.HeartbeatTimeout / 2)
+	tick := time.NewTimer(never)
 	defer tick.Stop()
 	changed := l.r.raft.Load().LeaderCh() // Raft waits for nobody to read it
 	for {
 		l.look()
+		every := l.r.c.HeartbeatTimeout * 2 / 5
+		if l.asked == 0 {
+			every *= 5
+		}
+		tick.Reset(untilGrid(l.r.d.Monotonic(), every))
 		select {
 		case <-changed:
 		case <-l.wake:

@@ -35,6 +35,9 @@ func (r *replica) Run(parent context.Context) error {
 		helpers.Go(func() { r.proposals.send(quit) })
 		helpers.Go(func() { r.confirmReads(quit) })
 		helpers.Go(func() { r.snapshots.run(ctx) })
+		if r.d.Beats != nil {
+			helpers.Go(func() { r.liveness.run(ctx, r.d.Beats) })
+		}
 		r.leadership.run(ctx)
 		if cause := context.Cause(ctx); parent.Err() == nil && !errors.Is(cause, context.Canceled) {
 			err = cause

@@ -42,6 +42,11 @@ func longer(r *raft.Raft, candidate *raft.RequestVoteRequest) bool {
 // A wrong guess costs an election and nothing else: Raft's rules decide who wins, and until the lease of the one that was
 // thought dead has surely ended, a Cancel of what that one may still hand out answers FIRING (see raftfsm).
 func (r *replica) PeerLost(ctx context.Context, node string) {
+	r.takeOver(ctx, node, func() bool { return true })
+}
+
+// takeOver stands for election in place of a node when it is this replica's turn, if that is still needed then.
+func (r *replica) takeOver(ctx context.Context, node string, needed func() bool) {
 	running := r.raft.Load()
 	campaigner, ok := r.d.Transport.(Campaigner)
 	if running == nil || !ok {
@@ -68,7 +73,7 @@ func (r *replica) PeerLost(ctx context.Context, node string) {
 	if leader := r.Leader(); leader != node && leader != "" {
 		return
 	}
-	if running.State() == raft.Follower && campaigner.Campaign(ctx) == nil {
+	if running.State() == raft.Follower && needed() && campaigner.Campaign(ctx) == nil {
 		r.log.Info("group: stands for election, its leader is gone or has resigned", "leader", node)
 	}
 }

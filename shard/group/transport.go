@@ -45,6 +45,10 @@ func (t *contactTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 	if t.r.leadership.silent.Load() {
 		return errSilent
 	}
+	if isHeartbeat(args) && t.r.liveness.awaitBeat(target, args.Term) {
+		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
+		return nil
+	}
 	t.boundCommit(args)
 	sent := t.r.lease.now()
 	err := t.Transport.AppendEntries(id, target, args, resp)
@@ -52,6 +56,11 @@ func (t *contactTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 		t.answered(id, args, resp, sent)
 	}
 	return err
+}
+
+// isHeartbeat says that a request carries no more than a term and a leader.
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return len(r.Entries) == 0 && r.PrevLogEntry == 0
 }
 
 // boundCommit lowers the commit index of a message to the last entry that it proves to be the same on both sides, and that is flushed here.
@@ -104,7 +113,7 @@ func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.S
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
 	o.Observe(func(f raft.AppendFuture) { t.answered(id, f.Request(), f.Response(), f.Start()) })
-	return &boundPipeline{inner, t, t.r.lease.now()}, nil
+	return &boundPipeline{inner, t, target, t.r.lease.now()}, nil
 }
 
 // observable is a pipeline that tells of each request that was answered before it passes the answer on. Observe is called
@@ -112,6 +121,9 @@ func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.S
 type observable interface {
 	Observe(answered func(raft.AppendFuture))
 }
+
+// connected is a pipeline that knows whether its connection still takes requests.
+type connected interface{ Connected() bool }
 
 // errBehind ends a pipeline.
 var errBehind = errors.New("the follower is behind; it gets what it lacks without a pipeline")
@@ -121,7 +133,8 @@ const idlePipeline = 50 * time.Millisecond
 
 type boundPipeline struct {
 	raft.AppendPipeline
-	t *contactTransport
+	t  *contactTransport
+	to raft.ServerAddress
 	// sent is when the last message was sent, at first when the pipeline began. Touched by the sender alone.
 	sent time.Time
 }
@@ -131,6 +144,9 @@ type boundPipeline struct {
 func (p *boundPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if p.t.r.leadership.silent.Load() {
 		return nil, errSilent
+	}
+	if c, ok := p.AppendPipeline.(connected); ok && p.t.r.liveness.needless(p.to, args) && c.Connected() {
+		return nil, nil // Raft v1.8.0 does not look at the future
 	}
 	n, most := len(args.Entries), p.t.r.c.MaxAppendEntries
 	behind := n >= most && args.Entries[n-1].Index+uint64(most) <= p.t.r.raft.Load().LastIndex()

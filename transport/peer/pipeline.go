@@ -140,6 +140,13 @@ func (p *pipeline) refuse(reason error) {
 // request. f is called by the connection's reader and must not wait.
 func (p *pipeline) Observe(f func(raft.AppendFuture)) { p.observe = f }
 
+// Connected says whether the pipeline's connection still takes requests.
+func (p *pipeline) Connected() bool {
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	return !p.c.closed && !p.c.draining
+}
+
 // Consumer implements raft.AppendPipeline. A future's Error and Response wait for the answer.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.done }
 

@@ -22,6 +22,7 @@ type Handler func(ctx context.Context, from string, group uint32, body []byte) (
 type route struct {
 	handler Handler
 	joining bool
+	urgent  bool
 }
 
 // Handle sets the handler of a method for nodes of the same cluster. It is called before Run.
@@ -33,6 +34,12 @@ func (m *Mux) HandleJoin(method Method, h Handler) {
 	m.handlers[method] = route{handler: h, joining: true}
 }
 
+// HandleUrgent is Handle for a method whose calls and answers are small, and pass all that waits. The connection's reader calls the handler, which
+// must not wait.
+func (m *Mux) HandleUrgent(method Method, h Handler) {
+	m.handlers[method] = route{handler: h, urgent: true}
+}
+
 // Call asks a node and returns its answer. The error is a *RemoteError if the node has answered with one, else a
 // *CallError, whose Sent says whether the node may have seen the request. Without a deadline in ctx, CallTimeout is
 // taken. body may be used again when Call has returned.
@@ -42,7 +49,7 @@ func (m *Mux) Call(ctx context.Context, node string, method Method, group uint32
 	}
 	ctx, cancel := m.withDeadline(ctx)
 	defer cancel()
-	l := lane{class: classCall, group: group}
+	l := lane{class: classCall, group: group, urgent: m.handlers[method].urgent && len(body) < fragmentBytes/2}
 	b, err := m.roundTrip(ctx, node, typeCall, l, m.encodeCall(ctx, method, body))
 	if err != nil {
 		return nil, err
@@ -191,6 +198,10 @@ func (c *conn) serveCall(h header, timeout time.Duration, body []byte) error {
 	case !r.joining && !c.member():
 		c.respondError(h, c.m.notMember())
 		return nil
+	case r.urgent:
+		answer, err := m.runHandler(c.ctx, r.handler, c.remote.node, h.group, body[1:])
+		c.respondCall(h, r, answer, err)
+		return nil
 	case !m.gate.enter(h.group):
 		m.stats.busy.Add(1)
 		c.respondError(h, &RemoteError{Kind: KindBusy, Message: fmt.Sprintf(
@@ -212,7 +223,7 @@ func (c *conn) serveCall(h header, timeout time.Duration, body []byte) error {
 		late := err != nil && ctx.Err() != nil // nobody waits; an answer would only race with the caller's own deadline
 		cancel()
 		if !late {
-			c.respondCall(h, answer, err)
+			c.respondCall(h, r, answer, err)
 		}
 	})
 	if !ok {
@@ -240,7 +251,7 @@ func (m *Mux) runHandler(ctx context.Context, h Handler, from string, group uint
 	return h(ctx, from, group, body)
 }
 
-func (c *conn) respondCall(h header, answer []byte, err error) {
+func (c *conn) respondCall(h header, r route, answer []byte, err error) {
 	if err == nil && len(answer)+1 > c.m.c.MaxMessage {
 		err = &RemoteError{Kind: KindTooLarge, Message: fmt.Sprintf(
 			"the answer is %d bytes, the limit is %d", len(answer), c.m.c.MaxMessage)}
@@ -250,7 +261,7 @@ func (c *conn) respondCall(h header, answer []byte, err error) {
 		return
 	}
 	b := append(newPayload(len(answer)+1), responseOK)
-	c.respond(h, append(b, answer...), lane{class: classResponse, group: h.group})
+	c.respond(h, append(b, answer...), lane{class: classResponse, group: h.group, urgent: r.urgent})
 }
 
 // Status bytes at the head of a response.

@@ -1,0 +1,178 @@
+package group
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// beatsPerLease is how many beats a node sends within a lease.
+const beatsPerLease = 4
+
+// BeatConfig is what Beats need of their node.
+type BeatConfig struct {
+	// Lease is the LeaseTimeout of the groups, Monotonic their clock.
+	Lease     time.Duration
+	Monotonic func() time.Time
+	// Send brings a beat to the Answer of another node, ahead of other traffic, and returns what that says.
+	Send func(ctx context.Context, node string, beat []byte) ([]byte, error)
+	// MayLead says whether this node wants to lead in place of one that is missed.
+	MayLead func() bool
+}
+
+// Beats carries the heartbeats of all groups of a node, in one message for each other node. Whatever a beat does not serve, as a node of a version
+// without beats, is left to Raft's own heartbeats and time-outs.
+type Beats struct {
+	c BeatConfig // set before sharing
+
+	mu sync.Mutex
+	// What follows is guarded by mu. groups is replaced, never changed. sending has the nodes whose answer is waited for.
+	groups  map[uint32]*liveness
+	sending map[raft.ServerAddress]bool
+	// lookedAt is when Run looked last, and awakeSince from when on it did so in time: a process that stood still has missed nobody.
+	lookedAt, awakeSince time.Time
+}
+
+// NewBeats makes them; Run has to last as long as any of their groups runs.
+func NewBeats(c BeatConfig) *Beats {
+	return &Beats{c: c, groups: map[uint32]*liveness{}, sending: map[raft.ServerAddress]bool{}}
+}
+
+// A claim is what a beat says of one group: the sender leads it in the term, or misses the leader of the term. It travels as group (4 bytes),
+// term (8) and kind (1), little-endian. Its answer has 8 bytes: 0 for no, else the receiver's commit index and 1.
+type claim struct {
+	of   *liveness
+	to   raft.Server
+	term uint64
+	kind byte
+}
+
+const (
+	claimLeads, claimMisses byte = 1, 2
+	claimBytes, answerBytes      = 13, 8
+)
+
+// join has a replica served until leave is called.
+func (b *Beats) join(l *liveness) (leave func()) {
+	change := func(how func()) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.groups = maps.Clone(b.groups)
+		how()
+	}
+	change(func() { b.groups[l.r.c.ID] = l })
+	return func() {
+		change(func() { maps.DeleteFunc(b.groups, func(_ uint32, other *liveness) bool { return other == l }) })
+	}
+}
+
+// Run sends beats until the context ends: at each instant of a grid, and as soon as a leader is missed.
+func (b *Beats) Run(ctx context.Context) error {
+	var sends sync.WaitGroup
+	defer sends.Wait()
+	every := b.c.Lease / beatsPerLease
+	next := time.NewTimer(every)
+	defer next.Stop()
+	for {
+		select {
+		case <-next.C:
+		case <-ctx.Done():
+			return nil
+		}
+		now := b.c.Monotonic()
+		groups, awake := b.view(now)
+		b.mu.Lock()
+		b.lookedAt = now
+		b.mu.Unlock()
+		wait, beats := untilGrid(now, every), map[raft.ServerAddress][]claim{}
+		for _, l := range groups {
+			wait = min(wait, l.look(now, awake, func(c claim) { beats[c.to.Address] = append(beats[c.to.Address], c) }))
+		}
+		for node, claims := range beats {
+			if b.setSending(node, true) {
+				sends.Go(func() {
+					defer b.setSending(node, false)
+					b.send(ctx, node, claims)
+				})
+			}
+		}
+		next.Reset(max(wait-b.c.Monotonic().Sub(now), every/10))
+	}
+}
+
+// untilGrid is how long it is to the next multiple of step. What waits for that shares a wake-up with all else that does.
+func untilGrid(now time.Time, step time.Duration) time.Duration {
+	return now.Truncate(step).Add(step).Sub(now)
+}
+
+// view returns the groups, and for how long this process has not stood still.
+func (b *Beats) view(now time.Time) (groups map[uint32]*liveness, awake time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Sub(b.lookedAt) > b.c.Lease*3/4 {
+		b.awakeSince = now
+	}
+	return b.groups, now.Sub(b.awakeSince)
+}
+
+// setSending says whether it has changed anything.
+func (b *Beats) setSending(node raft.ServerAddress, is bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	was := b.sending[node]
+	b.sending[node] = is
+	return was != is
+}
+
+// send sends one beat and tells the groups the answers. No answer within the lease is a no to all.
+func (b *Beats) send(ctx context.Context, node raft.ServerAddress, claims []claim) {
+	beat := make([]byte, 0, len(claims)*claimBytes)
+	for _, c := range claims {
+		beat = binary.LittleEndian.AppendUint32(beat, c.of.r.c.ID)
+		beat = append(binary.LittleEndian.AppendUint64(beat, c.term), c.kind)
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.c.Lease)
+	defer cancel()
+	sent := b.c.Monotonic()
+	answers, err := b.c.Send(ctx, string(node), beat)
+	if err != nil || len(answers) != len(claims)*answerBytes {
+		answers = make([]byte, len(claims)*answerBytes)
+	}
+	now := b.c.Monotonic()
+	_, awake := b.view(now)
+	for i, c := range claims {
+		switch answer := binary.LittleEndian.Uint64(answers[i*answerBytes:]); {
+		case c.kind == claimLeads && answer > 0:
+			c.of.followed(c.to, c.term, answer-1, sent)
+		case c.kind == claimLeads:
+			c.of.notFollowed(node)
+		case answer > 0:
+			c.of.missesToo(node, c.term, now, awake)
+		}
+	}
+}
+
+// Answer answers the beat of another node. It waits for nothing.
+func (b *Beats) Answer(from string, beat []byte) ([]byte, error) {
+	if len(beat)%claimBytes != 0 {
+		return nil, fmt.Errorf("a beat of %d bytes: must be a multiple of %d", len(beat), claimBytes)
+	}
+	node, now := raft.ServerAddress(from), b.c.Monotonic()
+	groups, awake := b.view(now)
+	answers := make([]byte, 0, len(beat)/claimBytes*answerBytes)
+	for c := range slices.Chunk(beat, claimBytes) {
+		l, term, kind := groups[binary.LittleEndian.Uint32(c)], binary.LittleEndian.Uint64(c[4:]), c[12]
+		answer := uint64(0)
+		if l != nil && (kind == claimLeads && l.follows(node, term, now) || kind == claimMisses && l.missesToo(node, term, now, awake)) {
+			answer = l.r.raft.Load().CommitIndex() + 1
+		}
+		answers = binary.LittleEndian.AppendUint64(answers, answer)
+	}
+	return answers, nil
+}

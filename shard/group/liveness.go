@@ -1,0 +1,252 @@
+package group
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// never is a time-out that does not end, though Raft doubles it.
+const never = time.Duration(math.MaxInt64 / 4)
+
+// liveness is one replica's side of the Beats. On a leader it answers Raft's heartbeats with what the beats bring. On a follower it keeps Raft's
+// time-out off while beats come, and has the leader replaced when a majority misses them.
+type liveness struct {
+	r *replica // set before sharing
+	// missed holds at most one leader that a majority misses.
+	missed chan string
+
+	mu sync.Mutex
+	// What follows is guarded by mu. followers are those that accepted the last beat; nil unless run runs. changed tells of them.
+	followers map[raft.ServerAddress]*follower
+	changed   sync.Cond
+	// leader is whose beat was accepted last, at heardAt and in term; empty while Raft's time-out is on.
+	leader  raft.ServerAddress
+	term    uint64
+	heardAt time.Time
+	// missing are the others that miss it since then, too.
+	missing []raft.ServerAddress
+}
+
+// follower is what a leader knows of one from its answer to a beat.
+type follower struct {
+	term, commit uint64
+	// round changes with every second beat, which is often enough for Raft's own lease.
+	round int64
+	// hurried says that a reader waits: the next heartbeat is sent by itself.
+	hurried bool
+}
+
+func newLiveness(r *replica) *liveness {
+	l := &liveness{r: r, missed: make(chan string, 1)}
+	l.changed.L = &l.mu
+	return l
+}
+
+// run takes part in the beats until the context ends.
+func (l *liveness) run(ctx context.Context, beats *Beats) {
+	l.r.raft.Load().RegisterObserver(raft.NewObserver(nil, false, l.noteState))
+	l.change(func() { l.followers = map[raft.ServerAddress]*follower{} })
+	defer l.change(func() { l.followers = nil })
+	defer beats.join(l)()
+	for {
+		select {
+		case leader := <-l.missed:
+			if beats.c.MayLead() {
+				l.r.takeOver(ctx, leader, l.stillMisses)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// change changes the followers, and wakes the heartbeats that wait for them.
+func (l *liveness) change(how func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	how()
+	l.changed.Broadcast()
+}
+
+// look makes this replica's claims for the next beats, and returns when it is to be asked again at the latest.
+func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) time.Duration {
+	r, self := l.r, l.r.transport.LocalAddr()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var led []raft.Server
+	term, leads := leadsTerm(r.raft.Load())
+	if leads && !r.leadership.silent.Load() {
+		led = r.servers()
+	}
+	for _, s := range led {
+		if s.Address != self {
+			add(claim{l, s, term, claimLeads})
+		}
+	}
+	had := len(l.followers)
+	maps.DeleteFunc(l.followers, func(node raft.ServerAddress, _ *follower) bool {
+		return !slices.ContainsFunc(led, func(s raft.Server) bool { return s.Address == node })
+	})
+	if len(l.followers) != had {
+		l.changed.Broadcast()
+	}
+	if l.leader == "" {
+		return never
+	}
+	silence := min(l.silence(now), awake)
+	if silence < r.c.LeaseTimeout {
+		return r.c.LeaseTimeout - silence
+	}
+	servers := r.servers()
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter && s.Address != self && s.Address != l.leader {
+			add(claim{l, s, l.term, claimMisses})
+		}
+	}
+	// Raft times out as soon as it may again, so the survivors let it one after the other.
+	if turn := max(0, turnOf(servers, self, l.leader, r.c.ID)); silence >= r.c.HeartbeatTimeout*time.Duration(3+turn)/2 {
+		l.setLeader("")
+	}
+	return never
+}
+
+// followed notes that a server has accepted a beat of this leader.
+func (l *liveness) followed(by raft.Server, term, commit uint64, sent time.Time) {
+	l.r.lease.note(by.ID, term, sent)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.followers == nil {
+		return
+	}
+	f := l.followers[by.Address]
+	if f == nil {
+		f = &follower{hurried: true} // a reader may have come since the beat was sent
+		l.followers[by.Address] = f
+	}
+	f.term, f.commit = term, commit
+	if round := sent.UnixNano() / int64(2*l.r.c.LeaseTimeout/beatsPerLease); round != f.round {
+		f.round = round
+		l.changed.Broadcast()
+	}
+}
+
+// notFollowed leaves a node to Raft's own heartbeats.
+func (l *liveness) notFollowed(by raft.ServerAddress) {
+	l.change(func() { delete(l.followers, by) })
+}
+
+// hurry has the next heartbeat to each follower sent by itself.
+func (l *liveness) hurry() {
+	l.change(func() {
+		for _, f := range l.followers {
+			f.hurried = true
+		}
+	})
+}
+
+// awaitBeat holds a heartbeat of Raft until a beat was accepted in its place. False says that it has to be sent.
+func (l *liveness) awaitBeat(to raft.ServerAddress, term uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.followers[to]
+	if f == nil {
+		return false
+	}
+	for round := f.round; l.followers[to] == f && f.term == term; l.changed.Wait() {
+		if f.hurried {
+			f.hurried = false
+			return false
+		}
+		if f.round != round {
+			return true
+		}
+	}
+	return false
+}
+
+// needless says that an append has no entries, and that the follower has committed all that it speaks of.
+func (l *liveness) needless(to raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
+	if len(args.Entries) > 0 {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.followers[to]
+	return f != nil && f.term == args.Term && f.commit >= args.PrevLogEntry
+}
+
+// follows accepts a beat if Raft knows its sender as the leader of its term: a beat changes neither. One whose disk hangs counts for no majority.
+func (l *liveness) follows(leader raft.ServerAddress, term uint64, now time.Time) bool {
+	r, running := l.r, l.r.raft.Load()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if running.State() != raft.Follower || r.Leader() != string(leader) || running.CurrentTerm() != term {
+		return false
+	}
+	l.setLeader(leader)
+	l.term, l.heardAt, l.missing = term, now, nil
+	return r.disk.writing(r.c.WriteTimeout) < r.c.LeaseTimeout
+}
+
+// silence is for how long neither a beat nor a message of Raft has come that a leader's lease could rest on. Called with mu held.
+func (l *liveness) silence(now time.Time) time.Duration {
+	return min(now.Sub(l.heardAt), time.Since(l.r.raft.Load().LastContact()))
+}
+
+// missesToo is told that another node misses the leader of a term, and says whether this one does. When a majority does, the leader's lease is over.
+func (l *liveness) missesToo(other raft.ServerAddress, term uint64, now time.Time, awake time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.leader == "" || l.term != term || min(l.silence(now), awake) < l.r.c.LeaseTimeout {
+		return false
+	}
+	voters := slices.DeleteFunc(slices.Clone(l.r.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	if slices.Contains(l.missing, other) || !slices.ContainsFunc(voters, func(s raft.Server) bool { return s.Address == other }) {
+		return true
+	}
+	if l.missing = append(l.missing, other); len(l.missing) == len(voters)/2 {
+		select {
+		case l.missed <- string(l.leader):
+		default:
+		}
+	}
+	return true
+}
+
+// stillMisses says that neither a leader nor a candidate that got this replica's vote has been heard since.
+func (l *liveness) stillMisses() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.silence(l.r.d.Monotonic()) >= l.r.c.LeaseTimeout
+}
+
+// noteState gives Raft its time-outs back before it acts as a candidate. It is told of all that Raft observes, by Raft's loop, and wants none of it.
+func (l *liveness) noteState(o *raft.Observation) bool {
+	if state, ok := o.Data.(raft.RaftState); ok && state != raft.Follower {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.setLeader("")
+	}
+	return false
+}
+
+// setLeader turns Raft's time-outs off for a leader that beats, and on without one. Called with mu held.
+func (l *liveness) setLeader(leader raft.ServerAddress) {
+	if (leader == "") != (l.leader == "") {
+		running := l.r.raft.Load()
+		c := running.ReloadableConfig()
+		if c.HeartbeatTimeout, c.ElectionTimeout = never, never; leader == "" {
+			c.HeartbeatTimeout, c.ElectionTimeout = l.r.c.HeartbeatTimeout, l.r.c.ElectionTimeout
+		}
+		if err := running.ReloadConfig(c); err != nil {
+			panic("group: Raft refuses time-outs that are no shorter than those it began with: " + err.Error())
+		}
+	}
+	l.leader = leader
+}
