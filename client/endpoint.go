@@ -57,6 +57,8 @@ func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
 			MinConnectTimeout: connectTimeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes), grpc.ForceCodecV2(codec.New())),
+		grpc.WithStaticStreamWindowSize(maxMessageBytes), // to find the windows by itself gRPC would answer nearly each message with a ping
+		grpc.WithStaticConnWindowSize(4 * maxMessageBytes),
 		grpc.WithIdleTimeout(0), // a failover must not wait for a connection
 		grpc.WithDisableRetry(), // retries are ours: they keep the request ID
 		grpc.WithNoProxy(),      // nodes are reached directly

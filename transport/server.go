@@ -34,6 +34,13 @@ const (
 	handshakeTimeout = 20 * time.Second
 )
 
+// The windows of HTTP/2 are fixed: to find them by itself gRPC answers nearly each message with a ping, which doubles the writes and wake-ups of
+// a light load. A stream's bounds what is received before its call reads; a message that is being read gets as much as it needs.
+const (
+	streamWindow = 256 << 10
+	connWindow   = 16 << 20
+)
+
 // Server is the gRPC server of a node.
 type Server struct {
 	config    Config             // set before sharing
@@ -65,6 +72,8 @@ func NewServer(c Config, b Backend) *Server {
 		grpc.ForceServerCodecV2(newCodec()),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingMinInterval, PermitWithoutStream: true}),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxRecvMsgSize(maxReceiveBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
