@@ -39,7 +39,7 @@ func (n *Node) balance(ctx context.Context) error {
 
 func (n *Node) balanceOne(ctx context.Context, state *clusterState, r *replica) bool {
 	open, now := r.open.Load(), n.mono()
-	if open == nil || !open.Status().Leading {
+	if open == nil || open.Epoch() == 0 {
 		r.since = time.Time{}
 		return false
 	}

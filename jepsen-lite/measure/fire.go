@@ -102,7 +102,7 @@ func (d *driver) fire(ctx context.Context, target string, count int64, rate floa
 	}
 	f := a.sum(due)
 	f.cost = c
-	if f.early+f.lost > 0 || f.twice > 0 && strike == nil {
+	if f.early+f.lost+f.twice > 0 {
 		d.note("%s: of %s timers %d came early, %d never, %d twice.", target, number(float64(count)), f.early, f.lost, f.twice)
 	}
 	return f, nil

@@ -35,8 +35,9 @@ func (h *Histogram) Observe(micros int64) {
 
 // Snapshot copies what was counted; values that are observed meanwhile may be in it in part.
 func (h *Histogram) Snapshot() HistogramSnapshot {
-	s := HistogramSnapshot{Counts: make([]uint64, buckets), Sum: h.sum.Load(), Max: h.max.Load()}
-	for i := range h.counts {
+	s := HistogramSnapshot{Sum: h.sum.Load(), Max: h.max.Load()}
+	s.Counts = make([]uint64, bucketOf(s.Max)+1)
+	for i := range s.Counts {
 		s.Counts[i] = h.counts[i].Load()
 		s.Count += s.Counts[i]
 	}
@@ -45,7 +46,7 @@ func (h *Histogram) Snapshot() HistogramSnapshot {
 
 // HistogramSnapshot is a copy of a Histogram, in microseconds.
 type HistogramSnapshot struct {
-	// Counts holds the number of values in each bucket; BucketBound says where a bucket ends.
+	// Counts holds the number of values in each bucket, at least up to that of Max; BucketBound says where a bucket ends.
 	Counts []uint64
 	Count  uint64
 	// Sum and Max are of the values themselves.
@@ -76,9 +77,7 @@ func (s HistogramSnapshot) Quantile(q float64) int64 {
 
 // Merge adds what another snapshot counted.
 func (s *HistogramSnapshot) Merge(o HistogramSnapshot) {
-	if s.Counts == nil {
-		s.Counts = make([]uint64, buckets)
-	}
+	s.Counts = append(s.Counts, make([]uint64, buckets-len(s.Counts))...)
 	for i, n := range o.Counts {
 		s.Counts[i] += n
 	}

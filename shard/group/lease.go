@@ -27,7 +27,7 @@ type lease struct {
 	broken map[raft.ServerID]time.Time
 	// majority is the time since which a majority, with this leader, has been in contact; zero if it has not.
 	majority time.Time
-	// changed is closed when majority moves on.
+	// changed is closed when majority moves on; nil until somebody waits for that.
 	changed chan struct{}
 }
 
@@ -35,7 +35,7 @@ type lease struct {
 var always = time.Unix(1<<40, 0)
 
 func newLease(self raft.ServerID, timeout time.Duration, now func() time.Time, voters func() []raft.Server) *lease {
-	return &lease{self: self, timeout: timeout, now: now, voters: voters, broken: map[raft.ServerID]time.Time{}, changed: make(chan struct{})}
+	return &lease{self: self, timeout: timeout, now: now, voters: voters, broken: map[raft.ServerID]time.Time{}}
 }
 
 // enter forgets the contacts of other terms.
@@ -79,7 +79,7 @@ func (l *lease) forget(address raft.ServerAddress) {
 
 // count computes majority. Called with mu held.
 func (l *lease) count() {
-	var heard []time.Time
+	heard := make([]time.Time, 0, 8)
 	for _, server := range l.voters() {
 		switch {
 		case server.Suffrage != raft.Voter:
@@ -95,9 +95,9 @@ func (l *lease) count() {
 	if len(heard) > 0 {
 		l.majority = heard[len(heard)/2]
 	}
-	if l.majority.After(before) {
+	if l.majority.After(before) && l.changed != nil {
 		close(l.changed)
-		l.changed = make(chan struct{})
+		l.changed = nil
 	}
 }
 
@@ -106,14 +106,19 @@ func (l *lease) held(term uint64) bool { return l.heldAt(term, l.now()) }
 
 // heldAt is held at a time that was just read of the lease's clock.
 func (l *lease) heldAt(term uint64, now time.Time) bool {
-	since, _ := l.since(term)
-	return !since.IsZero() && now.Sub(since) < l.timeout && now.Round(0).Sub(since.Round(0)) < l.timeout
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	since := l.majority
+	return l.term == term && !since.IsZero() && now.Sub(since) < l.timeout && now.Round(0).Sub(since.Round(0)) < l.timeout
 }
 
 // since is when a majority was last in contact, in the term; zero if it was not. changed is closed when that moves on.
 func (l *lease) since(term uint64) (at time.Time, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
 	if l.term != term {
 		return time.Time{}, l.changed
 	}
