@@ -39,6 +39,15 @@ type Report struct {
 	// Elections says how long after the blow each elected leader led, HandOvers how long there was none when it was handed over; sorted.
 	Elections, HandOvers []time.Duration
 	Violations           []Violation
+	// Arrivals are the first deliveries of plain timers.
+	Arrivals []Arrival
+}
+
+// Arrival is when a timer was due and was accepted, in Unix nanoseconds, and how late it came.
+type Arrival struct {
+	ID            string
+	Due, Accepted int64
+	Late          time.Duration
 }
 
 // Judge checks the history of a run that has healed and drained:
@@ -79,6 +88,7 @@ func Judge(events []Event) Report {
 		s.judge(&r)
 		if late, ok := s.lateness(); ok {
 			lateness = append(lateness, late)
+			r.Arrivals = append(r.Arrivals, Arrival{id, s.deliveries[0].Start - int64(late), s.schedule.End, late})
 			if late > r.Worst {
 				r.Worst, r.WorstID = late, id
 			}
@@ -163,7 +173,7 @@ func (s *story) judge(r *Report) {
 		r.Violations = append(r.Violations, Violation{promise, s.id, fmt.Sprintf(format, args...), s.all})
 	}
 	if s.schedule.Outcome != OK && s.schedule.Outcome != Unknown && len(s.deliveries) > 0 {
-		fail("P3 durable", "was refused and is delivered all the same")
+		fail("P1 durable", "was refused and is delivered all the same")
 	}
 	if s.schedule.Outcome == OK && s.mustRing() {
 		switch {

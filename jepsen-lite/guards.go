@@ -66,6 +66,11 @@ func (r *run) guards(ctx context.Context) (green bool, err error) {
 	for _, v := range violations[:min(10, len(violations))] {
 		fmt.Println(v)
 	}
+	report := Report{Scheduled: len(g.changes)}
+	for _, v := range violations {
+		report.Violations = append(report.Violations, Violation{Promise: "P5 one timer, one state", Text: v})
+	}
+	r.writePage(report)
 	text, failed := json.Marshal(g.changes)
 	err = errors.Join(err, failed, os.WriteFile(filepath.Join(r.Out, "changes.json"), text, 0o644))
 	return err == nil && len(violations) == 0, err

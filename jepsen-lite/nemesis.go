@@ -18,6 +18,7 @@ type Nemesis struct {
 	Client  *client.Client
 	History *History
 	Random  *rand.Rand
+	Wall    *local.Wall
 	Log     func(format string, args ...any)
 	// Aim is told a second ahead when a leader will be hit; nil if nobody needs to know.
 	Aim func(at time.Time)

@@ -9,17 +9,19 @@ import (
 	"path/filepath"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // Options of a run.
 type Options struct {
-	Binary, Clocked, Scenario, Out string
-	Kills, Rate, Timers, Shards    int
-	Seed                           uint64
-	Timeout                        time.Duration
-	Random                         *rand.Rand
+	Binary, Clocked, Scenario, Out, Pages string
+	Kills, Rate, Timers, Shards           int
+	Seed                                  uint64
+	Timeout                               time.Duration
+	Random                                *rand.Rand
 }
 
 // blows are the scenarios that hit leaders again and again.
@@ -27,6 +29,7 @@ var blows = map[string][]blow{
 	"kills": {kill}, "terms": {term}, "freezes": {freeze}, "cuts": {cut}, "rolling": {term},
 	"clock": {hourAhead, hourBehind, secondAhead, bootAhead}, "rot": {rotting(0), rotting(1), rotting(2), rotting(3)},
 	"disks": {lostDisk},
+	"walls": {walled("drop what clients send to", (*local.Wall).Drop), walled("reject the clients of", (*local.Wall).Reject)}, "full": {fullDisk}, "hangs": {hungDisk},
 	// Slow as a machine that swaps, and as one that stands still for nearly as long as a heartbeat time-out (500 ms).
 	"slow": {slow(40*time.Millisecond, 10*time.Millisecond), slow(450*time.Millisecond, 50*time.Millisecond)},
 }
@@ -39,6 +42,7 @@ type run struct {
 	nemesis  *Nemesis
 	history  *History
 	started  time.Time
+	wall     local.Wall // between the clients and the nodes
 }
 
 func (r *run) log(format string, args ...any) {
@@ -62,6 +66,11 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 		return false, err
 	}
 	r.log("scenario %s, seed %d, logs and history in %s", o.Scenario, o.Seed, r.Out)
+	unmount, err := r.mountDisks()
+	defer unmount()
+	if err != nil {
+		return false, err
+	}
 	if err := r.setUp(ctx); err != nil {
 		return false, err
 	}
@@ -113,7 +122,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	r.log("three nodes are ready")
 	var clients []*client.Client
 	for _, addrs := range [][]string{r.cluster.Addrs(), r.cluster.Addrs()[:1]} {
-		c, err := client.Dial(ctx, client.Config{Addrs: addrs})
+		c, err := client.Dial(ctx, client.Config{Addrs: addrs, DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.wall.Dial)}})
 		if err != nil {
 			r.cluster.Stop()
 			return err
@@ -131,7 +140,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 		r.workload.Rate, r.workload.Most = 5_000, r.Timers
 		r.workload.Spread, r.workload.From = 20*time.Second, time.Now().Add(time.Second)
 	}
-	r.nemesis = &Nemesis{Cluster: r.cluster, Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 2)), Log: r.log}
+	r.nemesis = &Nemesis{Cluster: r.cluster, Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 2)), Log: r.log, Wall: &r.wall}
 	if s := r.workload.Special; s != nil {
 		r.nemesis.Aim = s.Aim
 	}
@@ -199,7 +208,9 @@ func (r *run) drain(ctx context.Context) error {
 
 func (r *run) judge() bool {
 	report := Judge(r.history.Events())
+	r.judgeLateness(&report)
 	fmt.Println(report.Table())
+	r.writePage(report)
 	for i, v := range report.Violations {
 		if i == 10 {
 			fmt.Printf("and %d more\n", len(report.Violations)-i)

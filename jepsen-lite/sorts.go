@@ -33,7 +33,7 @@ func (s *story) judgeSort(r *Report) {
 		r.Violations = append(r.Violations, Violation{promise, s.id, fmt.Sprintf(format, args...), s.all})
 	}
 	if s.schedule.Outcome == Failed && len(s.deliveries) > 0 {
-		fail("P3 durable", "was refused and is delivered all the same")
+		fail("P1 durable", "was refused and is delivered all the same")
 	}
 	for _, d := range s.deliveries {
 		if received := d.Start / int64(time.Millisecond); d.HandedOut < d.Due || received < d.Due {

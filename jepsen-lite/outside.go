@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
+)
+
+// This file has the blows that leave a node's process alone and hit what is around it: the way of its clients, and its disk.
+
+const (
+	// outsideFor is how long such a blow lasts at least, outsideLate how late it may make a timer.
+	outsideFor, outsideLate = 6 * time.Second, 3 * time.Second
+	// diskSize is that of a node's own file system; leftBytes stay free of a full one, less than the third that a node wants.
+	diskSize  = "900M"
+	leftBytes = 200 << 20
+)
+
+// walled cuts the clients off from a node.
+func walled(name string, cut func(*local.Wall, string)) blow {
+	return blow{name, func(n *Nemesis, ctx context.Context, p *local.Node) error {
+		cut(n.Wall, p.Client)
+		defer n.Wall.Lift()
+		return local.Pause(ctx, outsideFor)
+	}, nil}
+}
+
+// hungDisk lets no write of a node end.
+var hungDisk = blow{"freeze the disk of", func(_ *Nemesis, ctx context.Context, p *local.Node) error {
+	if err := command("fsfreeze", "--freeze", diskOf(p)); err != nil {
+		return err
+	}
+	return errors.Join(local.Pause(ctx, outsideFor), command("fsfreeze", "--unfreeze", diskOf(p)))
+}, nil}
+
+// fullDisk fills a node's disk, and fails unless a new timer is refused for that.
+var fullDisk = blow{"fill the disk of", func(n *Nemesis, ctx context.Context, p *local.Node) error {
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs(diskOf(p), &disk); err != nil {
+		return err
+	}
+	filler := filepath.Join(diskOf(p), "filler")
+	defer os.Remove(filler)
+	if err := command("fallocate", "--length", fmt.Sprint(int64(disk.Bavail)*int64(disk.Bsize)-leftBytes), filler); err != nil {
+		return err
+	}
+	if err := local.Pause(ctx, time.Second); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, outsideFor-time.Second)
+	defer cancel()
+	_, err := n.Client.Schedule(ctx, client.Timer{ID: "no-room", After: time.Hour, Queue: "nobody"})
+	if !strings.Contains(fmt.Sprint(err), "the disk of node "+p.Name+" is nearly full") {
+		return fmt.Errorf("a new timer for a full disk came to: %v", err)
+	}
+	return nil
+}, nil}
+
+func diskOf(p *local.Node) string { return filepath.Join(filepath.Dir(p.Log), p.Name) }
+
+// mountDisks gives each node a file system of its own, if the scenario hits that. unmount is to be called in any case.
+func (r *run) mountDisks() (unmount func(), err error) {
+	var mounted []string
+	unmount = func() {
+		for _, dir := range mounted {
+			if err := command("umount", dir); err != nil {
+				r.log("%v", err)
+			}
+		}
+	}
+	if r.Scenario != "full" && r.Scenario != "hangs" {
+		return unmount, nil
+	}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		dir := filepath.Join(r.Out, name)
+		for _, words := range [][]string{{"mkdir", dir}, {"mkfs.ext4", "-q", dir + ".img", diskSize}, {"mount", "-o", "loop", dir + ".img", dir}} {
+			if err := command(words...); err != nil {
+				return unmount, fmt.Errorf("scenario %s needs root and loop devices: %w", r.Scenario, err)
+			}
+		}
+		mounted = append(mounted, dir)
+	}
+	return unmount, nil
+}
+
+func command(words ...string) error {
+	if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", strings.Join(words, " "), err, out)
+	}
+	return nil
+}
+
+// judgeLateness fails a run of these blows in which timers that were accepted have waited for the end of one.
+func (r *run) judgeLateness(report *Report) {
+	if r.Scenario != "walls" && r.Scenario != "full" && r.Scenario != "hangs" {
+		return
+	}
+	for _, a := range report.Arrivals {
+		if late := a.Late - time.Duration(max(0, a.Accepted-a.Due)); late > outsideLate {
+			story := slices.DeleteFunc(r.history.Events(), func(e Event) bool { return e.ID != a.ID })
+			report.Violations = append(report.Violations, Violation{"on time beside a fault", a.ID, fmt.Sprintf("came %v late, %v is allowed", late, outsideLate), story})
+		}
+	}
+}

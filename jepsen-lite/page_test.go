@@ -1,0 +1,29 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// A fault is a bar until it is healed, a late timer a dot, a lost one a story; what a timer is called stays text.
+func TestPage(t *testing.T) {
+	t.Parallel()
+	const second = int64(time.Second)
+	events := []Event{
+		{Kind: Schedule, ID: "<lost>", Outcome: OK, Due: 2000},
+		{Kind: Schedule, ID: "late", Outcome: OK, Due: 2000},
+		{Kind: Strike, Start: second, Answer: "kill n1"},
+		{Kind: Deliver, ID: "late", Start: 3 * second, Due: 2000, HandedOut: 3000},
+		{Kind: Fault, Start: 4 * second, Answer: "start n1"},
+	}
+	var b strings.Builder
+	if err := pageTemplate.Execute(&b, newPage(Options{}, Judge(events), events, time.Unix(0, 0), time.Unix(9, 0))); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{`<rect x="100" width="300"`, `d="M200 100h0"`, `P3 at least once<td class="broken">broken: 1`, "&lt;lost&gt; was accepted and never delivered"} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("no %s in\n%s", want, &b)
+		}
+	}
+}
