@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -32,10 +33,10 @@ type endpoint struct {
 	carillonv1.TimersClient
 	carillonv1.DeliveriesClient
 	carillonv1.ClusterClient
-	addr      string
-	conn      *grpc.ClientConn
-	schedules *lane
-	cancels   *lane
+	addr string
+	conn *grpc.ClientConn
+	// usual takes what is for shards that answer. What may have to wait for a leader does so in patient, and holds up none of those.
+	usual, patient lanes
 
 	configured   bool         // set once, by the router
 	node         string       // the node it leads to, if that was asked; guarded by router.mu
@@ -78,8 +79,7 @@ func (c *Client) open(addr string) (*endpoint, error) {
 		TimersClient: carillonv1.NewTimersClient(conn), DeliveriesClient: carillonv1.NewDeliveriesClient(conn),
 		ClusterClient: carillonv1.NewClusterClient(conn), addr: addr, conn: conn,
 	}
-	e.schedules = newLane(c.spawn, func(batch []*op) { sendBatch(c, e, e.schedules, batch, (*endpoint).schedule) })
-	e.cancels = newLane(c.spawn, func(batch []*op) { sendBatch(c, e, e.cancels, batch, (*endpoint).cancel) })
+	e.usual, e.patient = c.newLanes(metadata.AppendToOutgoingContext(c.base, carillonv1.HeaderNoWait, "1"), e), c.newLanes(c.base, e)
 	if !c.spawn(func() { e.watch(c.base, c.connected) }) {
 		_ = conn.Close()
 		return nil, ErrClosed
@@ -144,6 +144,12 @@ func (c *Client) bound(parent context.Context, e *endpoint) (attempt context.Con
 		}
 		return errorOf(err)
 	}
+}
+
+// cutOff says that a node does not answer while another does: so it is not this process that is slow.
+func (c *Client) cutOff(ctx context.Context, e *endpoint) bool {
+	other := c.router.other(e)
+	return other != nil && e.silent(ctx) && !other.silent(ctx)
 }
 
 // silent says that the node did not answer in time. Any answer will do, but for one that its time was over.

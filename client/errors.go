@@ -198,8 +198,8 @@ func Reason(err error) string {
 
 // errorOf turns the error of a gRPC call into one of this package's.
 func errorOf(err error) error {
-	if err == nil {
-		return nil
+	if _, ours := err.(*unavailableError); ours || err == nil {
+		return err
 	}
 	st, ok := status.FromError(err)
 	if !ok {

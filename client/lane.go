@@ -33,6 +33,28 @@ type lane struct {
 	inFlight int   // guarded by mu
 }
 
+// lanes are those of both kinds.
+type lanes struct{ schedules, cancels *lane }
+
+// newLanes makes lanes whose batches are sent under a context.
+func (c *Client) newLanes(ctx context.Context, e *endpoint) (l lanes) {
+	l.schedules = newLane(c.spawn, func(batch []*op) { sendBatch(ctx, c, e, l.schedules, batch, (*endpoint).schedule) })
+	l.cancels = newLane(c.spawn, func(batch []*op) { sendBatch(ctx, c, e, l.cancels, batch, (*endpoint).cancel) })
+	return l
+}
+
+// laneOf is where an op waits that has found its way.
+func (c *Client) laneOf(o *op) *lane {
+	l := o.via.usual
+	if c.router.leaderless(o.shard).Load() {
+		l = o.via.patient
+	}
+	if o.cancels {
+		return l.cancels
+	}
+	return l.schedules
+}
+
 // The states of an op in a lane.
 const (
 	opQueued = iota
@@ -176,10 +198,7 @@ func (c *Client) join(ctx context.Context, open []*op) {
 		o.round, o.failed = r, nil
 		o.state.Store(opQueued)
 		r.left.Add(1)
-		l := o.via.schedules
-		if o.cancels {
-			l = o.via.cancels
-		}
+		l := c.laneOf(o)
 		groups[l], due = append(groups[l], o), append(due, o)
 	}
 	if len(groups) == 0 {
@@ -243,8 +262,8 @@ func errCount(got, want int) error {
 }
 
 // sendBatch sends a batch and gives each op its outcome: the error of the whole call, or its own result.
-func sendBatch[A any, R result[A]](c *Client, e *endpoint, l *lane, batch []*op, send sender[R]) {
-	ctx, end := c.bound(c.base, e)
+func sendBatch[A any, R result[A]](ctx context.Context, c *Client, e *endpoint, l *lane, batch []*op, send sender[R]) {
+	ctx, end := c.bound(ctx, e)
 	results, err := send(e, ctx, joined(batch), false)
 	err = end(err)
 	if err == nil && len(results) != len(batch) {
@@ -259,7 +278,12 @@ func sendBatch[A any, R result[A]](c *Client, e *endpoint, l *lane, batch []*op,
 		return
 	}
 	for i, o := range batch {
-		if item := results[i].GetError(); item != nil {
+		item := results[i].GetError()
+		code := codes.Code(item.GetCode())
+		if flag, is := c.router.leaderless(o.shard), code == codes.Unavailable || code == codes.Unknown; flag.Load() != is {
+			flag.Store(is)
+		}
+		if item != nil {
 			o.finish(nil, itemErrorOf(item))
 		} else {
 			o.finish(results[i].GetOk(), nil)

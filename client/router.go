@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -24,6 +25,7 @@ type router struct {
 	open      func(addr string) (*endpoint, error) // set once
 	now       func() time.Time                     // set once
 	namespace string                               // of all calls; set once
+	troubled  [256]atomic.Bool                     // see leaderless
 
 	mu        sync.Mutex
 	endpoints map[string]*endpoint // by address; guarded by mu
@@ -249,6 +251,19 @@ func (r *router) nodeLocked(id string) *endpoint {
 	}
 	return nil
 }
+
+// other returns a connection beside the given one; nil if there is none.
+func (r *router) other(than *endpoint) *endpoint {
+	for _, e := range r.list() {
+		if e != than && e.ready() {
+			return e
+		}
+	}
+	return nil
+}
+
+// leaderless says whether the last answer about a shard was that no leader could be reached. It is a hint, so shards may share one.
+func (r *router) leaderless(shard int) *atomic.Bool { return &r.troubled[uint8(shard)] }
 
 // list returns all addresses, the connected ones first and of those the ones that answer, else in random order.
 func (r *router) list() []*endpoint {

@@ -6,7 +6,10 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -15,6 +18,8 @@ import (
 const (
 	// silence is how long a node may send nothing: it sends a heartbeat each 5 s.
 	silence = 15 * time.Second
+	// heartbeatLimit is when one is overdue.
+	heartbeatLimit = 5 * time.Second
 	// maxOutstanding is how many deliveries a node allows to be on order or not answered.
 	maxOutstanding = 10_000
 	// maxAnswers is how many answers go into one message.
@@ -49,12 +54,14 @@ type answer struct {
 // stream is one open Work stream to one node. Its follower's goroutine receives; one more sends. What is not set once is guarded by worker.mu.
 type stream struct {
 	w      *worker
+	route  route
 	rpc    carillonv1.Deliveries_WorkClient
 	cancel context.CancelCauseFunc
 	wake   chan struct{} // holds at most one signal
 
 	credits     int                // to give
 	outstanding int                // on order, or delivered and not answered; to the node also what is in the outbox
+	held        int                // delivered and not answered
 	outbox      []*answer          // to send
 	unconfirmed map[string]*answer // by token: in the outbox, or sent and not settled
 	left        bool               // the node was told to take back its credits
@@ -62,53 +69,22 @@ type stream struct {
 	lost        bool               // the node has given what came here to others
 }
 
-// follow keeps a stream to the node open until the work is done or the node is no live member any more.
-func (w *worker) follow(node string) {
-	o, warned := &op{stream: true}, false
-	for w.working.Err() == nil && slices.Contains(w.c.router.alive(), node) {
-		changed := w.c.router.wait()
-		if o.via = w.c.router.node(node); o.via == nil {
-			if o.failures >= 10 && !warned {
-				warned = true
-				w.c.cfg.Logger.Warn("carillon: no way to a node; its deliveries come only when there is one", "node", node)
-			}
-			w.c.judge(o, errNoWay)
-		} else {
-			changed = nil
-			good, err := w.stream(o.via)
-			if w.working.Err() != nil { // the end of the stream says nothing about the node
-				return
-			}
-			if good {
-				o.failures, warned = 0, false
-			}
-			if err = errorOf(err); permanent(err) {
-				w.fatal(err)
-				return
-			} else if !retriable(err) { // it ended, or broke inside the node
-				err = errEnded
-			}
-			w.c.judge(o, err)
-		}
-		_ = w.c.sleep(w.working, o.notBefore.Sub(w.c.cfg.Now()), changed)
-	}
-}
-
 // stream works one stream until it breaks or is finished; good says that the node answered on it.
-func (w *worker) stream(e *endpoint) (good bool, err error) {
+func (w *worker) stream(r route) (good bool, err error) {
 	ctx, cancel := context.WithCancelCause(w.life)
 	defer cancel(nil)
 	stop := context.AfterFunc(w.working, func() { cancel(nil) }) // while there is nothing to finish
-	rpc, err := e.Work(ctx)
+	rpc, err := r.via.Work(metadata.AppendToOutgoingContext(ctx, r.header...))
 	if !stop() || err != nil {
 		return false, err
 	}
 	s := &stream{
-		w: w, rpc: rpc, cancel: cancel, wake: make(chan struct{}, 1),
+		w: w, route: r, rpc: rpc, cancel: cancel, wake: make(chan struct{}, 1),
 		credits: w.options.Prefetch, unconfirmed: make(map[string]*answer),
 	}
 	defer context.AfterFunc(w.user, s.signal)()    // it takes its credits back
 	defer context.AfterFunc(w.working, s.signal)() // it ends when all is settled
+	defer context.AfterFunc(r.wanted, s.signal)()  // both
 	var sender sync.WaitGroup
 	sender.Go(func() { s.send(ctx) })
 	good, err = s.receive(ctx)
@@ -122,25 +98,46 @@ func (w *worker) stream(e *endpoint) (good bool, err error) {
 func (s *stream) receive(ctx context.Context) (good bool, err error) {
 	watchdog := time.AfterFunc(silence, func() { s.cancel(errSilent) })
 	defer watchdog.Stop()
+	var busy time.Time
+	var heard atomic.Uint64
+	probe := time.AfterFunc(probeAfter, func() {
+		if before := heard.Load(); s.w.c.cutOff(ctx, s.route.via) && heard.Load() == before {
+			s.cancel(errNoAnswer)
+		}
+	})
+	defer probe.Stop()
 	for {
 		m, err := s.rpc.Recv()
 		switch {
 		case err == nil:
-		case errors.Is(context.Cause(ctx), errSilent):
-			return good, errSilent
+		case errors.Is(context.Cause(ctx), errSilent), errors.Is(context.Cause(ctx), errNoAnswer):
+			return good, context.Cause(ctx)
 		case err == io.EOF:
 			return good, nil
 		default:
 			return good, err
 		}
 		watchdog.Reset(silence)
+		heard.Add(1)
+		if len(m.Deliveries)+len(m.Settled) > 0 {
+			busy = s.w.c.cfg.Now()
+		}
+		if s.w.c.cfg.Now().Sub(busy) < probeAfter { // more is likely to follow
+			probe.Reset(probeAfter)
+		} else {
+			probe.Reset(heartbeatLimit)
+		}
 		if !good {
 			good = true
+			s.route.opened()
 			s.w.opened(s)
 		}
 		s.w.arrived(s, m)
 	}
 }
+
+// leaves says that the stream asks for nothing more.
+func (s *stream) leaves() bool { return s.w.user.Err() != nil || s.route.wanted.Err() != nil }
 
 // post gives an answer to the sender.
 func (s *stream) post(x *answer) {
@@ -209,7 +206,7 @@ func (s *stream) message() (m *carillonv1.WorkRequest, last bool) {
 	if s.outbox = s.outbox[n:]; len(s.outbox) == 0 {
 		s.outbox = nil
 	}
-	if s.w.user.Err() != nil {
+	if s.leaves() {
 		m.Leaving, s.left = !s.left, true
 	} else if len(s.unconfirmed) <= maxUnconfirmed {
 		credits := min(s.credits, maxOutstanding-s.outstanding-len(s.outbox))
@@ -220,7 +217,7 @@ func (s *stream) message() (m *carillonv1.WorkRequest, last bool) {
 	if n > 0 || m.Credits > 0 || m.Leaving {
 		return m, false
 	}
-	if s.over = s.w.working.Err() != nil && len(s.unconfirmed) == 0; s.over {
+	if s.over = (s.w.working.Err() != nil || s.route.wanted.Err() != nil && s.held == 0) && len(s.unconfirmed) == 0; s.over {
 		delete(s.w.open, s)
 	}
 	return nil, s.over

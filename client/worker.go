@@ -25,7 +25,7 @@ const (
 
 var errExited = errors.New("the handler's goroutine exited")
 
-// worker is one call of Work. Its goroutines: one for each live member (follow, in stream.go, with a sender each), and one per running handler.
+// worker is one call of Work. Its goroutines: one for each live member (follow.go, with a sender each), and one per running handler.
 // run waits for all of them.
 type worker struct {
 	c       *Client // set once, as all before mu
@@ -172,6 +172,7 @@ func (w *worker) resendLater(x *answer, s *stream, wait time.Duration) {
 		if x.tries == tries && s.unconfirmed[string(x.token)] == x {
 			delete(s.unconfirmed, string(x.token))
 			w.resend(x, s)
+			s.signal()
 			w.tell()
 		}
 	})
@@ -194,7 +195,7 @@ func (w *worker) arrived(s *stream, m *carillonv1.WorkResponse) {
 	}
 	if len(m.GetSettled()) > 0 {
 		s.credit(0) // it may have waited for this
-		if w.user.Err() != nil {
+		if s.leaves() {
 			s.signal()
 			w.tell()
 		}
@@ -202,12 +203,13 @@ func (w *worker) arrived(s *stream, m *carillonv1.WorkResponse) {
 	for _, pb := range m.GetDeliveries() {
 		j := &job{delivery: deliveryOf(pb, now), stream: s}
 		d := &j.delivery
+		s.held++
 		j.expires = now.Add(d.LeaseEnd.Sub(d.HandedOut))
 		if d.AtMostOnce {
 			j.expires = now.Add(answerUse)
 		}
 		switch {
-		case w.user.Err() != nil && !d.AtMostOnce:
+		case (w.user.Err() != nil || s.over) && !d.AtMostOnce:
 			w.answer(j, ErrGiveBack)
 		case w.running < w.options.Concurrency:
 			w.running++
@@ -248,6 +250,8 @@ func (w *worker) next() *job {
 			return j
 		case j.stream.lost || !w.c.cfg.Now().Before(j.expires): // the timer is, or will be, handed out again: to run it would only double it
 			j.stream.outstanding--
+			j.stream.held--
+			j.stream.signal()
 		case w.user.Err() != nil: // drain comes
 			w.answer(j, ErrGiveBack)
 		default:
@@ -313,6 +317,7 @@ func (w *worker) answer(j *job, err error) {
 		x.returned = true
 	}
 	j.stream.outstanding--
+	j.stream.held--
 	if j.stream.over {
 		w.resend(x, j.stream)
 	} else {

@@ -13,6 +13,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/transport/peer"
 )
 
@@ -134,7 +135,7 @@ func (r *router) route(ctx context.Context, s int, do func(node string) error) e
 		if node != "" {
 			continue
 		}
-		if !r.now().Before(end) {
+		if !r.now().Before(end) || transport.NoWait(ctx) {
 			return last
 		}
 		if sleep(ctx, wait); ctx.Err() != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/peer"
+	"google.golang.org/grpc/metadata"
 )
 
 // fakeShard answers what it is told to.
@@ -326,6 +327,11 @@ func TestRouteWaitsForALeader(t *testing.T) {
 		}
 		if took := time.Since(began); took < time.Second || took > 1100*time.Millisecond {
 			t.Errorf("gave up after %v, want 1s", took)
+		}
+		began = time.Now()
+		o = r.Apply(metadata.NewIncomingContext(t.Context(), metadata.Pairs(carillonv1.HeaderNoWait, "1")), []*raftfsm.Command{cancelCommand("t")})
+		if o[0].Err == nil || time.Since(began) > 0 {
+			t.Errorf("who does not want to wait got %v after %v", o[0].Err, time.Since(began))
 		}
 	})
 }

@@ -40,3 +40,6 @@ type Backend interface {
 	Members(ctx context.Context) (*carillonv1.MembersResponse, error)
 	ShardList(ctx context.Context) (*carillonv1.ShardsResponse, error)
 }
+
+// NoWait says, of the context that a Backend is given, that the caller does not want to wait for a shard without a leader.
+func NoWait(ctx context.Context) bool { return header(ctx, carillonv1.HeaderNoWait) != "" }

@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"context"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -47,6 +49,9 @@ const (
 type Config struct {
 	Now    func() time.Time // the wall clock: it bounds due times and is shown in heartbeats
 	Logger *slog.Logger
+	// Node is this node's ID. Tunnel connects with the ServeTunnel of another; without it nothing is relayed.
+	Node   string
+	Tunnel func(ctx context.Context, node string) (net.Conn, error)
 	// StopTimeout is how long calls may finish after Run's context has ended. Then they are cut off.
 	StopTimeout time.Duration
 	// Webhooks checks the URL of a webhook when a timer is created, and gives scheme, host and port of it in one form

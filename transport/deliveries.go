@@ -25,7 +25,12 @@ func (d *deliveries) Work(stream grpc.BidiStreamingServer[carillonv1.WorkRequest
 		s.count(&s.counts.RefusedWorkers, 1)
 		return &shard.OverloadedError{Limit: fmt.Sprintf("%d Work streams of a node", maxWorkers), RetryAfter: HeartbeatLimit}
 	}
-	return newWork(s, stream).run()
+	if node := header(stream.Context(), carillonv1.HeaderNode); node != "" && node != s.config.Node && s.config.Tunnel != nil {
+		return s.relay(stream, node)
+	}
+	w := newWork(s, stream)
+	defer s.enlist(w)()
+	return w.run()
 }
 
 func (d *deliveries) Ack(ctx context.Context, r *carillonv1.AckRequest) (*carillonv1.SettleResponse, error) {

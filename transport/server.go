@@ -52,6 +52,8 @@ type Server struct {
 	methods   map[string]*method // set before sharing
 	counts    counts
 	lost      lost
+	tunnels   *tunnels // set before sharing
+	named     sync.Map // the *work of each stream that has a name
 
 	// stopping ends when Run begins to stop: streams end then.
 	stopping context.Context
@@ -66,6 +68,7 @@ type Server struct {
 // NewServer builds a server on top of the backend; Run serves.
 func NewServer(c Config, b Backend) *Server {
 	s := &Server{config: c, backend: b, hub: NewHub(), admission: newAdmission(c.Now), health: health.NewServer()}
+	s.tunnels = &tunnels{conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.stopping, s.beginEnd = context.WithCancel(context.Background())
 	s.root, s.cutOff = context.WithCancel(context.Background())
 	s.grpc = grpc.NewServer(
@@ -123,6 +126,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 	serving.Go(func() {
 		failed <- s.grpc.Serve(&boundedListener{Listener: ln, server: s})
 	})
+	serving.Go(func() { _ = s.grpc.Serve(&boundedListener{Listener: s.tunnels, server: s}) }) // it ends with the server alone
 	var err error
 	select {
 	case <-ctx.Done():
@@ -231,6 +235,8 @@ type Stats struct {
 	// WaitingBatches wait to be let in; RefusedBatches had waited too long, HeldCalls came before the time that their caller had been told.
 	WaitingBatches            int
 	RefusedBatches, HeldCalls int64
+	// Relayed are those of the Workers that are passed on to another node.
+	Relayed int64
 	// Sent counts the deliveries written to streams.
 	Sent int64
 	// Done, Stale and Failed count the answers of workers by their outcome; BadTokens are Stale and no delivery's.

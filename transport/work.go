@@ -81,9 +81,7 @@ const leasesKey, leasesKept = "carillon-leases", "kept"
 
 // forgetful says that a worker drops what it has not begun when its stream ends, as the first versions of the SDK do.
 func forgetful(ctx context.Context) bool {
-	md, _ := metadata.FromIncomingContext(ctx)
-	agent := md.Get("user-agent")
-	return len(agent) > 0 && strings.HasPrefix(agent[0], "carillon-go ")
+	return strings.HasPrefix(header(ctx, "user-agent"), "carillon-go ")
 }
 
 // run serves the stream. Its return frees a reader or a sender that is stuck; the server waits for them, and for what is given back.

@@ -60,6 +60,8 @@ type Config struct {
 	// MayStand says whether this node's replica of a group may stand for election when it misses a leader; it must not
 	// wait. Nil means always.
 	MayStand func(group uint32) bool
+	// OnTunnel is given each connection that another node has opened by Tunnel, and has to close it. Nil refuses them.
+	OnTunnel func(net.Conn)
 	// Stranger is what is said to whoever speaks HTTP or gRPC to this port. Nil says nothing.
 	Stranger []byte
 	// Logger is where losses, refusals and bad frames are logged. Nil discards.

@@ -29,6 +29,7 @@ const (
 	kindPeer     connKind = 1 // requests of both nodes
 	kindSnapshot connKind = 2 // one InstallSnapshot
 	kindOnce     connKind = 3 // one CallAddr
+	kindTunnel   connKind = 4 // one Tunnel
 )
 
 // identity is who a node says it is.
@@ -105,7 +106,7 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	d := &decoder{b: b[len(helloMagic):]}
 	h := hello{min: d.uint16(), max: d.uint16(), kind: connKind(d.byte()), self: d.identity(), expect: d.name(maxNameBytes)}
-	if d.err == nil && (h.kind < kindPeer || h.kind > kindOnce) {
+	if d.err == nil && (h.kind < kindPeer || h.kind > kindTunnel) {
 		d.fail("unknown kind of connection")
 	}
 	h.self.disk, h.oldest = d.disk(), d.disk()

@@ -162,6 +162,8 @@ func (m *Mux) welcome(ctx context.Context, nc net.Conn) {
 	switch h.kind {
 	case kindSnapshot:
 		m.receiveSnapshot(ctx, nc, br, h)
+	case kindTunnel:
+		err = m.receiveTunnel(nc, br, own, h.self)
 	case kindOnce:
 		_, err = m.open(nc, br, nil, own, h.self, false)
 	default:

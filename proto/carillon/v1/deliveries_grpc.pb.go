@@ -40,7 +40,8 @@ type DeliveriesClient interface {
 	// leads, so a worker opens one stream to each member (the SDK does). The node sends no more deliveries than it was
 	// given credits. When the stream ends, what was not answered on it is handed out again, and no attempt is counted (three times in
 	// a row; it may be what ends its workers). If it ends because the node stops (trailer carillon-leases: kept), the worker keeps what it
-	// has: Ack, Nack, or another stream, take the answer while the lease lasts.
+	// has: Ack, Nack, or another stream, take the answer while the lease lasts. Who cannot reach a member opens its stream at any
+	// other, with the header carillon-node: ID.
 	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
 	// Ack settles deliveries as done, through any node: for workers whose stream broke.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error)
@@ -148,7 +149,8 @@ type DeliveriesServer interface {
 	// leads, so a worker opens one stream to each member (the SDK does). The node sends no more deliveries than it was
 	// given credits. When the stream ends, what was not answered on it is handed out again, and no attempt is counted (three times in
 	// a row; it may be what ends its workers). If it ends because the node stops (trailer carillon-leases: kept), the worker keeps what it
-	// has: Ack, Nack, or another stream, take the answer while the lease lasts.
+	// has: Ack, Nack, or another stream, take the answer while the lease lasts. Who cannot reach a member opens its stream at any
+	// other, with the header carillon-node: ID.
 	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
 	// Ack settles deliveries as done, through any node: for workers whose stream broke.
 	Ack(context.Context, *AckRequest) (*SettleResponse, error)

@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// relayAfter is how long a worker tries a node in vain until it asks another to relay.
+const relayAfter = 300 * time.Millisecond
+
+// route is how a stream reaches its node.
+type route struct {
+	via    *endpoint
+	header []string // keys and values
+	// wanted ends when the stream is to end in good order; opened is called when the node has answered.
+	wanted context.Context
+	opened func()
+}
+
+// follow keeps a stream to the node open until the work is done or the node is no live member any more. While that fails, one is relayed beside it.
+func (w *worker) follow(node string) {
+	var relays sync.WaitGroup
+	defer relays.Wait()
+	var endRelay context.CancelFunc // nil while there is none
+	direct := func() {
+		if endRelay != nil {
+			endRelay()
+			endRelay = nil
+		}
+	}
+	defer direct()
+	o, last := &op{stream: true}, ""
+	for w.working.Err() == nil && slices.Contains(w.c.router.alive(), node) {
+		changed, name := w.c.router.wait(), rand.Text()
+		if !w.attempt(o, route{w.c.router.node(node), []string{carillonv1.HeaderStream, name}, w.life, func() { last = name; direct() }}) {
+			return
+		}
+		if o.failures == 1 {
+			o.started = w.c.cfg.Now()
+		}
+		if endRelay == nil && (o.since(w.c.cfg.Now()) >= relayAfter || errors.Is(o.last, errNoAnswer)) {
+			wanted, cancel := context.WithCancel(w.life)
+			replaces := last
+			endRelay = cancel
+			relays.Go(func() { w.relay(wanted, node, replaces) })
+		}
+		if o.failures == 10 {
+			w.c.cfg.Logger.Warn("carillon: no way to a node; its deliveries have to come through another", "node", node)
+		}
+		if o.via != nil {
+			changed = nil
+		}
+		_ = w.c.sleep(w.working, o.notBefore.Sub(w.c.cfg.Now()), changed)
+	}
+}
+
+// relay keeps a stream to the node open through any other, as long as that is wanted.
+func (w *worker) relay(wanted context.Context, node, replaces string) {
+	header := []string{carillonv1.HeaderNode, node, carillonv1.HeaderReplaces, replaces}
+	opened := func() { w.c.cfg.Logger.Info("carillon: a node is reached through another", "node", node) }
+	for o := (&op{stream: true}); wanted.Err() == nil && w.attempt(o, route{w.c.router.other(w.c.router.node(node)), header, wanted, opened}); {
+		_ = w.c.sleep(wanted, o.notBefore.Sub(w.c.cfg.Now()), nil)
+	}
+}
+
+// attempt works one stream, if there is a way, and says whether another is to follow.
+func (w *worker) attempt(o *op, r route) bool {
+	if o.via = r.via; r.via == nil {
+		w.c.judge(o, errNoWay)
+		return true
+	}
+	good, err := w.stream(r)
+	if w.working.Err() != nil || r.wanted.Err() != nil { // the end of the stream says nothing about the node
+		return false
+	}
+	if good {
+		o.failures = 0
+	}
+	if err = errorOf(err); permanent(err) {
+		w.fatal(err)
+		return false
+	} else if !retriable(err) { // it ended, or broke inside the node
+		err = errEnded
+	}
+	w.c.judge(o, err)
+	return true
+}

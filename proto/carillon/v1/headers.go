@@ -1,0 +1,12 @@
+package carillonv1
+
+// Metadata that a caller may send. A node that does not know one passes over it.
+const (
+	// HeaderNode, of Work: the member that the stream is for. Another one relays it.
+	HeaderNode = "carillon-node"
+	// HeaderStream, of Work: a random name of the stream. HeaderReplaces: that of one to the same node which is to end, as it is cut off.
+	HeaderStream   = "carillon-stream"
+	HeaderReplaces = "carillon-replaces"
+	// HeaderNoWait, with any value: what is for a shard without a leader is refused at once, as the caller tries again by itself.
+	HeaderNoWait = "carillon-no-wait"
+)

@@ -1,0 +1,34 @@
+package peer
+
+import (
+	"bufio"
+	"context"
+	"net"
+)
+
+// Tunnel opens a connection to a node of the same cluster that carries whatever its ends write. The other end is given to OnTunnel there.
+func (m *Mux) Tunnel(ctx context.Context, node string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.c.DialTimeout)
+	defer cancel()
+	nc, br, _, err := m.dial(ctx, kindTunnel, node, "")
+	if err != nil {
+		return nil, &CallError{Node: node, Err: err}
+	}
+	return tunnel{nc, br}, nil
+}
+
+func (m *Mux) receiveTunnel(nc net.Conn, br *bufio.Reader, own, from identity) error {
+	if m.c.OnTunnel == nil || own.cluster == "" || own.cluster != from.cluster {
+		return m.notMember()
+	}
+	m.c.OnTunnel(tunnel{nc, br})
+	return nil
+}
+
+// tunnel is a connection with what its handshake has read ahead.
+type tunnel struct {
+	net.Conn
+	ahead *bufio.Reader
+}
+
+func (t tunnel) Read(b []byte) (int, error) { return t.ahead.Read(b) }
