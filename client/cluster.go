@@ -10,8 +10,10 @@ import (
 // ClusterStatus is the cluster as the asked node sees it.
 type ClusterStatus struct {
 	ClusterID, NodeID, Version string
-	Shards, ShardsWithLeader   int
-	Members, MembersAlive      int
+	// ClusterName is empty if the cluster was given none.
+	ClusterName              string
+	Shards, ShardsWithLeader int
+	Members, MembersAlive    int
 	// Pending counts the timers of the shards that have a leader; Overdue those of them whose due time has passed and
 	// that no consumer holds.
 	Pending, Overdue int64
@@ -97,7 +99,7 @@ func memberOf(pb *carillonv1.Member) Member {
 func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 	pb, err := read(ctx, c, "status", "", (*endpoint).Status, &carillonv1.StatusRequest{})
 	return ClusterStatus{
-		ClusterID:        pb.GetClusterId(),
+		ClusterID: pb.GetClusterId(), ClusterName: pb.GetClusterName(),
 		NodeID:           pb.GetNodeId(),
 		Version:          pb.GetVersion(),
 		Shards:           int(pb.GetShards()),

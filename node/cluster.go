@@ -31,6 +31,7 @@ func (n *Node) report() *logv1.NodeReport {
 	state := n.state()
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
+	report.Disk = n.space.trouble()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why
 	}
@@ -139,7 +140,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 	n := b.n
 	state := n.state()
 	status := &carillonv1.StatusResponse{
-		ClusterId: state.ClusterID, NodeId: n.config.ID, Version: n.config.Version, Shards: int32(state.Shards),
+		ClusterId: state.ClusterID, ClusterName: n.identity.get().ClusterName, NodeId: n.config.ID, Version: n.config.Version, Shards: int32(state.Shards),
 		Members: int32(len(state.Members)), MapVersion: int64(state.Version), Now: timestamppb.New(n.now()), Level: int32(state.Level),
 	}
 	if !state.formed() {
@@ -301,6 +302,7 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 		report := reports[node]
 		add(directoryTrouble, true, report.GetDirectoryFailed())
 		add(nodeTrouble, false, report.GetClock())
+		add(nodeTrouble, false, report.GetDisk())
 		for _, shard := range state.shardsOf(node) {
 			switch r := replicaOf(report, shard); {
 			case report == nil:

@@ -26,6 +26,8 @@ const (
 	MaxDirectoryVoters = 5
 	// ReplicasPerShard is how many replicas a shard has, if the cluster has as many nodes.
 	ReplicasPerShard = 3
+	// MaxClusterNameBytes bounds the name of a cluster.
+	MaxClusterNameBytes = 32
 	// MaxLoops bounds the timer loops of a node.
 	MaxLoops = 16
 )
@@ -45,6 +47,9 @@ type Config struct {
 	// follows from the listener and AdvertiseHost, for nodes behind a translation of addresses.
 	AdvertiseClientAddr, AdvertisePeerAddr, AdvertiseGossipAddr, AdvertiseHTTPAddr string
 
+	// Cluster names the cluster: the node hears no nodes of another name. The folder keeps it, and a start that says another is refused.
+	// Up to 32 bytes of [A-Za-z0-9._-]; default: the folder's, else none.
+	Cluster string
 	// Join lists gossip addresses of other nodes; the node's own is ignored. Default: none.
 	Join []string
 	// BootstrapExpect is with how many nodes (itself included) this node creates a cluster if there is none yet; 0 never
@@ -78,7 +83,10 @@ type Config struct {
 	// SnapshotEntries is after how many log entries a shard's state is written to a snapshot (or after 64 MiB of log). The log
 	// since the last one is what a start has to read again. 100 to 10,000,000; default 32,768.
 	SnapshotEntries int
-	Webhooks        WebhookConfig
+	// MinFreeMiB is how much of the disk is kept for the timers that were accepted: below it the node's shards refuse new ones. 0, the
+	// default, is 1 GiB, or a third of a smaller disk.
+	MinFreeMiB int
+	Webhooks   WebhookConfig
 	// ZoneInfo is where time zones come from that are newer than those of this version: a folder of compiled files, as
 	// /usr/share/zoneinfo, or a zip archive of one. It is read once. All nodes should have the same release.
 	// Default: the embedded ones.
@@ -95,6 +103,7 @@ type Deps struct {
 	Suspended func() time.Duration
 	Logger    *slog.Logger                                     // takes all logs, also those of the libraries; default slog.Default()
 	Listen    func(network, addr string) (net.Listener, error) // opens the client, peer and HTTP listeners; default net.Listen
+	DiskSpace func(dir string) (free, size int64, err error)   // in bytes; default what the system says
 	Dial      func(ctx context.Context, addr string) (net.Conn, error)
 }
 
@@ -129,6 +138,9 @@ func (c Config) Validate() error {
 	if err := c.validateAddrs(); err != nil {
 		return err
 	}
+	if c.Cluster != "" && (!nodeIDs.MatchString(c.Cluster) || len(c.Cluster) > MaxClusterNameBytes) {
+		return invalid("Cluster", fmt.Sprintf("%q", c.Cluster), fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], as prod-eu", MaxClusterNameBytes))
+	}
 	if len(c.Version) > 64 {
 		return invalid("Version", c.Version, "at most 64 bytes")
 	}
@@ -136,6 +148,7 @@ func (c Config) Validate() error {
 		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(),
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
+		within("MinFreeMiB", c.MinFreeMiB, 0, 1<<30, "0 to 1,073,741,824"),
 		within("Loops", c.Loops, 1, MaxLoops, fmt.Sprintf("1 to %d", MaxLoops)),
 		within("HeartbeatTimeout", c.HeartbeatTimeout, 20*time.Millisecond, time.Minute, "20ms to 1m"),
 		within("ElectionTimeout", c.ElectionTimeout, c.HeartbeatTimeout, time.Minute, fmt.Sprintf("HeartbeatTimeout (%v) to 1m", c.HeartbeatTimeout)),

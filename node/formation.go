@@ -68,8 +68,11 @@ func (f *formation) step(ctx context.Context) error {
 			return err
 		}
 	}
+	if clusters := n.gossip.clusters(); len(clusters) > 1 {
+		return f.wait("several clusters of the same name are seen: let --join lead to one, or tell them apart by --cluster", "clusters", clusters)
+	}
 	peers := n.gossip.peers()
-	if member := nextMember(peers, n.config.ID, f.asked); member != "" {
+	if member := nextMember(peers, n.config.ID, f.asked); member != "" && n.gossip.tried.Load() {
 		f.asked++
 		return f.join(ctx, member)
 	}

@@ -40,6 +40,8 @@ type identityData struct {
 	// ClusterID is the one cluster that this node has pledged itself to, or joined.
 	ClusterID string `json:"cluster_id,omitempty"`
 	Shards    int    `json:"shards,omitempty"`
+	// ClusterName is what it was told that the cluster is called.
+	ClusterName string `json:"cluster_name,omitempty"`
 	// LogStore is where the Raft logs lie; empty in a folder that was made before there was a choice: bolt.
 	LogStore string `json:"log_store,omitempty"`
 	// Level is a feature level that the cluster has had: it never falls.
@@ -261,6 +263,17 @@ func (id *identity) belong(clusterID string, shards int, pledge *pledgeRecord, l
 		return fmt.Errorf("%w: %s, not %s", errOtherCluster, belongs, clusterID)
 	}
 	return err
+}
+
+// name keeps the name of the cluster that a start says. Once the folder belongs to a cluster with a name, it takes no other.
+func (id *identity) name(told string) error {
+	if d := id.get(); d.ClusterID != "" && d.ClusterName != "" {
+		if told != "" && told != d.ClusterName {
+			return invalid("Cluster", fmt.Sprintf("%q", told), fmt.Sprintf("the data folder belongs to the cluster %q", d.ClusterName))
+		}
+		return nil
+	}
+	return id.update(func(d *identityData) { d.ClusterName = told })
 }
 
 // remember notes where the members are, and the feature level. The map must not change any more.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,8 @@ type nodeMeta struct {
 	Expect  int    `json:"e,omitempty"`
 	Shards  int    `json:"s,omitempty"`
 	Leaving bool   `json:"l,omitempty"`
+	Name    string `json:"cn,omitempty"` // of the cluster
+	DiskLow bool   `json:"dl,omitempty"`
 	// Timeouts is Config.Timeouts, 0 for 1.
 	Timeouts float64 `json:"t,omitempty"`
 }
@@ -45,13 +48,15 @@ type gossip struct {
 	now    func() time.Time
 	wake   chan struct{} // holds at most one signal: something has changed
 
-	mu    sync.Mutex
-	alive map[string]alivePeer // guarded by mu: by memberlist's name; written by its callbacks
-	last  map[string]nodeMeta  // guarded by mu: by node ID, what its last process said, also of those that are gone
-	gone  map[string]time.Time // guarded by mu: by disk, when its last process was missed
-	since time.Time            // when this process began to listen. Set before sharing.
-	meta  nodeMeta             // guarded by mu
+	mu       sync.Mutex
+	alive    map[string]alivePeer // guarded by mu: by memberlist's name; written by its callbacks
+	last     map[string]nodeMeta  // guarded by mu: by node ID, what its last process said, also of those that are gone
+	gone     map[string]time.Time // guarded by mu: by disk, when its last process was missed
+	since    time.Time            // when this process began to listen. Set before sharing.
+	meta     nodeMeta             // guarded by mu
+	warnedAt time.Time            // guarded by mu: when the log last told of another cluster
 
+	ignored atomic.Int64 // messages about nodes of other clusters
 	list    *memberlist.Memberlist
 	tried   atomic.Bool // every seed has been asked once
 	stopped atomic.Bool // memberlist has been shut down
@@ -60,7 +65,7 @@ type gossip struct {
 // startGossip opens memberlist on an address and returns that; its goroutines end in stop.
 func startGossip(meta nodeMeta, bind string, now func() time.Time, log *slog.Logger) (g *gossip, addr string, err error) {
 	longest := meta
-	longest.Cluster, longest.Leaving = strings.Repeat("0", uuidBytes), true
+	longest.Cluster, longest.Leaving, longest.DiskLow = strings.Repeat("0", uuidBytes), true, true
 	if n := len(longest.encode()); n > memberlist.MetaMaxSize {
 		return nil, "", fmt.Errorf("gossip: node ID, addresses and version take %d bytes, at most %d fit: use shorter host names", n, memberlist.MetaMaxSize)
 	}
@@ -80,6 +85,7 @@ func startGossip(meta nodeMeta, bind string, now func() time.Time, log *slog.Log
 	c.ProbeInterval, c.ProbeTimeout = 2*patience*time.Millisecond, patience*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult, c.AwarenessMaxMultiplier = 3, 3, 2
 	c.GossipInterval, c.TCPTimeout, c.EnableCompression = 50*time.Millisecond, 2*time.Second, false
+	c.RetransmitMult = 8 // with 2, both messages may go to one of two others, and the second learns it 15 s later
 	c.Delegate, c.Events, c.Alive = (*gossipDelegate)(g), (*gossipDelegate)(g), (*gossipDelegate)(g)
 	c.Logger = stdlog.New((*gossipLog)(g), "", 0)
 	var port *gossipPort
@@ -159,6 +165,18 @@ func (g *gossip) peers() map[string]alivePeer {
 	return peers
 }
 
+// clusters are the IDs of those that are seen; more than one only while this node belongs to none.
+func (g *gossip) clusters() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	seen := map[string]bool{}
+	for _, p := range g.alive {
+		seen[p.Cluster] = true
+	}
+	delete(seen, "")
+	return sortedKeys(seen)
+}
+
 // find returns the living process of a node ID.
 func (g *gossip) find(node string) (alivePeer, bool) {
 	p, ok := g.peers()[node]
@@ -213,6 +231,7 @@ func (g *gossip) tell(wait time.Duration, change func(m *nodeMeta)) {
 	old := g.meta
 	change(&g.meta)
 	same := old == g.meta
+	maps.DeleteFunc(g.alive, func(_ string, p alivePeer) bool { return p.foreign(g.meta) })
 	g.mu.Unlock()
 	if same {
 		return
@@ -266,10 +285,32 @@ func (d *gossipDelegate) NotifyAlive(n *memberlist.Node) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if m.Cluster != "" && d.meta.Cluster != "" && m.Cluster != d.meta.Cluster {
-		return fmt.Errorf("gossip: %s belongs to cluster %s, this node to %s", m.ID, m.Cluster, d.meta.Cluster)
+	if !m.foreign(d.meta) {
+		return nil
 	}
-	return nil
+	delete(d.alive, n.Name) // it may have been seen before it belonged anywhere
+	d.ignored.Add(1)
+	if now := d.now(); now.Sub(d.warnedAt) > foreignEvery {
+		d.warnedAt = now
+		d.log.Warn("a node of another cluster is ignored: look at --join and --cluster of both", "node", m.ID, "at", n.Address(),
+			"its_cluster", m.clusterText(), "this_cluster", d.meta.clusterText())
+	}
+	return fmt.Errorf("gossip: %s belongs to cluster %s, this node to %s", m.ID, m.clusterText(), d.meta.clusterText())
+}
+
+// foreignEvery is how often the log tells of nodes of other clusters.
+const foreignEvery = time.Minute
+
+// foreign says that two nodes are of different clusters. Among members the ID decides, so that they can be given a name one by one.
+func (m nodeMeta) foreign(other nodeMeta) bool {
+	if m.Cluster != "" && other.Cluster != "" {
+		return m.Cluster != other.Cluster
+	}
+	return m.Name != other.Name
+}
+
+func (m nodeMeta) clusterText() string {
+	return strings.TrimSpace(cmp.Or(m.Name, "(no name)") + " " + m.Cluster)
 }
 
 // NotifyJoin and NotifyUpdate keep the newest word of a process.

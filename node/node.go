@@ -57,6 +57,7 @@ type Node struct {
 	directory *directoryReplica
 	dir       atomic.Pointer[directory] // nil until the node belongs to a cluster, and while it is opened again
 	abstains  abstention
+	space     space
 	stopping  atomic.Bool
 	skips     raftfsm.Skips
 	lookedAt  atomic.Int64 // when noteCaughtUp looked last, by the wall clock in Unix milliseconds
@@ -86,6 +87,9 @@ func New(c Config, d Deps) (*Node, error) {
 	}
 	if d.Listen == nil {
 		d.Listen = net.Listen
+	}
+	if d.DiskSpace == nil {
+		d.DiskSpace = diskSpace
 	}
 	c = c.scaled()
 	log := d.Logger.With("self", c.ID)
@@ -205,7 +209,7 @@ func (n *Node) startParts() running {
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
-			n.start("collector", n.pace),
+			n.start("collector", n.pace), n.start("disk space", n.watchSpace),
 		},
 	}
 	if n.segments != nil {

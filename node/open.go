@@ -21,6 +21,9 @@ func (n *Node) open() error {
 	if n.identity, err = openIdentity(n.config.Dir, n.config.ID); err != nil {
 		return err
 	}
+	if err := n.identity.name(n.config.Cluster); err != nil {
+		return err
+	}
 	if err := n.openLog(); err != nil {
 		return err
 	}
@@ -36,7 +39,7 @@ func (n *Node) open() error {
 	if err := n.checkReach(n.seeds()); err != nil {
 		return err
 	}
-	meta := nodeMeta{member: n.self()}
+	meta := nodeMeta{member: n.self(), Name: id.ClusterName}
 	if n.config.Timeouts != 1 {
 		meta.Timeouts = n.config.Timeouts
 	}
@@ -64,6 +67,7 @@ func (n *Node) build() error {
 	n.replicas = newReplicaSet(n)
 	n.mux = peer.New(peer.Config{
 		NodeID: n.config.ID, BootID: n.boot, Version: n.config.Version, Resolve: n.resolve, Dial: n.deps.Dial, Logger: n.log,
+		OnTunnel:  func(conn net.Conn) { n.server.ServeTunnel(conn) },
 		ClusterID: n.identity.clusterID, Disk: func() uint64 { return n.identity.get().DiskNumber },
 		OldestDisk: func(node string) uint64 { return n.identity.get().Disks[node] }, OnPeerLost: n.peerLost, MayStand: n.mayStand, Stranger: portAnswer("peer", n.config.ID, n.advertise.Client),
 	})
@@ -82,7 +86,7 @@ func (n *Node) build() error {
 	}
 	n.router.waits = n.webhooks.waits
 	n.server = transport.NewServer(transport.Config{
-		Now: n.now, Logger: n.log, StopTimeout: n.config.StopTimeout / 4, Zones: n.zones,
+		Now: n.now, Logger: n.log, StopTimeout: n.config.StopTimeout / 4, Zones: n.zones, Node: n.config.ID, Tunnel: n.mux.Tunnel,
 		Webhooks: n.webhooks.policy.CheckURL, WebhookHeaders: webhook.CheckHeaders,
 	}, &backend{router: n.router, n: n})
 	n.handle()

@@ -64,6 +64,9 @@ func (m machine) Room(adds int) error {
 		limit := fmt.Sprintf("%d pending, paused and dead timers on shard %d", m.s.c.MaxPending, m.s.c.ID)
 		return &OverloadedError{Limit: limit, RetryAfter: time.Second}
 	}
+	if m.s.d.Room != nil {
+		return m.s.d.Room()
+	}
 	return nil
 }
 

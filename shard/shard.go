@@ -35,6 +35,8 @@ type Deps struct {
 	Skips *raftfsm.Skips
 	// Level is the feature level of the cluster as this node knows it. The leader brings the shard to it. May be nil: the newest.
 	Level func() uint32
+	// Room refuses new timers, with an *OverloadedError, while a disk is nearly full. It must not wait; may be nil.
+	Room func() error
 	// HandOver has the other replicas told (Expect) what is out before the leadership goes to one of them; it returns when that one
 	// knows, or all if to is empty. May be nil: then it is handed out again.
 	HandOver func(ctx context.Context, to string, o Outstanding) error

@@ -177,11 +177,11 @@ func (z *lazies) crash(n *node, down time.Duration) {
 }
 
 // inLazyBubble is inBubble with lazy logs.
-func inLazyBubble(t *testing.T, story func(*testing.T, *cluster, *lazies)) {
+func inLazyBubble(t *testing.T, story func(*testing.T, *cluster, *lazies), change ...func(*cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var z lazies
-		c := newCluster(t, 3, z.use)
+		c := newCluster(t, 3, append(change, z.use)...)
 		c.start()
 		story(t, c, &z)
 		c.end()
@@ -228,7 +228,7 @@ func TestNothingCountsBeforeTheLeaderHasFlushed(t *testing.T) {
 		}
 		z.of(leader).nap.Store(0)
 		c.inStep()
-	})
+	}, func(c *cluster) { c.config = func(c *Config) { c.ElectionTimeout = 3 * time.Second } }) // so that it leads as long as it flushes
 }
 
 // A leader whose flush does not end stops, and what it has sent is told as unknown.

@@ -128,7 +128,7 @@ func (asked *session) printStatus(s client.ClusterStatus) error {
 		{"shards with a leader", fmt.Sprintf("%d of %d", s.ShardsWithLeader, s.Shards)},
 		{"timers pending", fmt.Sprint(s.Pending)},
 		{"timers overdue", fmt.Sprint(s.Overdue)},
-		{"cluster", shown(s.ClusterID)},
+		{"cluster", shown(strings.TrimSpace(s.ClusterName + " " + s.ClusterID))},
 		{"asked node", shown(s.NodeID)},
 		{"version", shown(s.Version)},
 		{"feature level", level},

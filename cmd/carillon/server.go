@@ -95,6 +95,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.PeerAddr, "peer", c.PeerAddr, "listen here for the other nodes, `host:port`")
 	f.StringVar(&c.GossipAddr, "gossip", c.GossipAddr, "listen here for gossip, `host:port` (TCP and UDP)")
 	f.StringVar(&c.HTTPAddr, "http", c.HTTPAddr, "listen here for health and metrics, `host:port`; empty for none")
+	f.StringVar(&c.Cluster, "cluster", "", "the cluster's `name`, the same on all nodes; nodes with another are ignored (default the one that the folder keeps, else none)")
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
 	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` of the cluster, fixed when it is created (default %d)", node.DefaultShards))
@@ -108,6 +109,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	factorVar(f, &c.Timeouts, "timeouts", "multiply the time-outs by this `factor`, the same on all nodes, for slow disks and far networks; a dead node is missed as much later")
 	logStoreFlag(f, &c.LogStore)
 	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot of a shard after this `number` of log entries, or 64 MiB of log")
+	numberVar(f, &c.MinFreeMiB, "min-free", 1, 1<<30, "refuse new timers while fewer `MiB` of the disk are free (default 1024, or a third of a small disk)")
 	webhookFlags(f, &c.Webhooks)
 	zoneInfoFlag(f, &c.ZoneInfo)
 	f.IntVar(&c.Loops, "loops", c.Loops, "how many timer loops fire the shards")
@@ -126,7 +128,7 @@ func zoneInfoFlag(f *pflag.FlagSet, path *string) {
 
 // configFlags are the flags of the fields of node.Config that a command line can get wrong.
 var configFlags = map[string]string{
-	"ID": "id", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
+	"ID": "id", "Cluster": "cluster", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
 	"BootstrapExpect": "bootstrap-expect", "Shards": "shards", "AdvertiseHost": "advertise", "AdvertiseClientAddr": "advertise-client",
 	"AdvertisePeerAddr": "advertise-peer", "AdvertiseGossipAddr": "advertise-gossip", "AdvertiseHTTPAddr": "advertise-http",
 	"StopTimeout": "stop-timeout", "ClockGuard": "clock-guard", "Timeouts": "timeouts", "LogStore": "log-store", "SnapshotEntries": "snapshot-entries", "Loops": "loops", "Webhooks.Allow": "webhook-allow",

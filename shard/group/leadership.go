@@ -14,8 +14,8 @@ import (
 const wedgedAfter = 12
 
 // silentAfter is how many election time-outs a write of the leader may take until it is silent, so that the others elect one whose disk works:
-// 2 s by default.
-const silentAfter = 4
+// 1 s by default.
+const silentAfter = 2
 
 // term is the time in which this replica leads under one epoch: from its first entry being applied to the end of Raft's term.
 type term struct {

@@ -62,14 +62,16 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 }
 
 type StatusResponse struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId        string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId           string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Version          string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	Shards           int32                  `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
-	ShardsWithLeader int32                  `protobuf:"varint,5,opt,name=shards_with_leader,json=shardsWithLeader,proto3" json:"shards_with_leader,omitempty"`
-	Members          int32                  `protobuf:"varint,6,opt,name=members,proto3" json:"members,omitempty"`
-	MembersAlive     int32                  `protobuf:"varint,7,opt,name=members_alive,json=membersAlive,proto3" json:"members_alive,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Cluster_name is what the asked node was told by --cluster; it may be empty.
+	ClusterName      string `protobuf:"bytes,30,opt,name=cluster_name,json=clusterName,proto3" json:"cluster_name,omitempty"`
+	NodeId           string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Version          string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	Shards           int32  `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
+	ShardsWithLeader int32  `protobuf:"varint,5,opt,name=shards_with_leader,json=shardsWithLeader,proto3" json:"shards_with_leader,omitempty"`
+	Members          int32  `protobuf:"varint,6,opt,name=members,proto3" json:"members,omitempty"`
+	MembersAlive     int32  `protobuf:"varint,7,opt,name=members_alive,json=membersAlive,proto3" json:"members_alive,omitempty"`
 	// Pending counts the timers of the shards that have a leader; overdue those of them whose due time has passed
 	// and that no consumer holds.
 	Pending    int64 `protobuf:"varint,8,opt,name=pending,proto3" json:"pending,omitempty"`
@@ -126,6 +128,13 @@ func (*StatusResponse) Descriptor() ([]byte, []int) {
 func (x *StatusResponse) GetClusterId() string {
 	if x != nil {
 		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetClusterName() string {
+	if x != nil {
+		return x.ClusterName
 	}
 	return ""
 }
@@ -986,10 +995,11 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xf9\x04\n" +
+	"\rStatusRequest\"\x9c\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
+	"\fcluster_name\x18\x1e \x01(\tR\vclusterName\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x16\n" +
 	"\x06shards\x18\x04 \x01(\x05R\x06shards\x12,\n" +

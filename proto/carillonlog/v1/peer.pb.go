@@ -1135,6 +1135,8 @@ type NodeReport struct {
 	ZoneRelease string `protobuf:"bytes,6,opt,name=zone_release,json=zoneRelease,proto3" json:"zone_release,omitempty"`
 	// Clock says what is wrong with the node's clock; empty if nothing is.
 	Clock string `protobuf:"bytes,7,opt,name=clock,proto3" json:"clock,omitempty"`
+	// Disk says that its disk is nearly full; empty if it is not.
+	Disk string `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
 	// DirectoryApplied is the last entry of the directory that it has applied.
 	DirectoryApplied uint64 `protobuf:"varint,8,opt,name=directory_applied,json=directoryApplied,proto3" json:"directory_applied,omitempty"`
 	// Seen is how far the replicas of the node that asks had come at least, by group, as this node remembers.
@@ -1222,6 +1224,13 @@ func (x *NodeReport) GetZoneRelease() string {
 func (x *NodeReport) GetClock() string {
 	if x != nil {
 		return x.Clock
+	}
+	return ""
+}
+
+func (x *NodeReport) GetDisk() string {
+	if x != nil {
+		return x.Disk
 	}
 	return ""
 }
@@ -1632,7 +1641,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xfb\x03\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\x8f\x04\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -1642,7 +1651,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x03(\v2\x1d.carillonlog.v1.ReplicaReportR\breplicas\x12)\n" +
 	"\x10directory_failed\x18\x05 \x01(\tR\x0fdirectoryFailed\x12!\n" +
 	"\fzone_release\x18\x06 \x01(\tR\vzoneRelease\x12\x14\n" +
-	"\x05clock\x18\a \x01(\tR\x05clock\x12+\n" +
+	"\x05clock\x18\a \x01(\tR\x05clock\x12\x12\n" +
+	"\x04disk\x18\x1e \x01(\tR\x04disk\x12+\n" +
 	"\x11directory_applied\x18\b \x01(\x04R\x10directoryApplied\x128\n" +
 	"\x04seen\x18\t \x03(\v2$.carillonlog.v1.NodeReport.SeenEntryR\x04seen\x12\x1c\n" +
 	"\trestoring\x18\n" +

@@ -1,0 +1,62 @@
+package node
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+// Clusters whose --join lead to each other stay apart, a new node finds the one of its name, and a folder keeps that.
+func TestClustersAreKeptApartByName(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	start := func(id, name string, expect int) *testNode {
+		config := c.config(id, expect)
+		config.Cluster = name
+		return c.start(config)
+	}
+	prod, staging, unnamed := start("a", "prod", 1), start("b", "staging", 1), start("c", "", 1)
+	c.waitReady()
+	joined := start("d", "staging", 0)
+	c.waitReady()
+	if id := joined.identity.clusterID(); id != staging.identity.clusterID() || len(prod.state().Members) != 1 || len(unnamed.state().Members) != 1 {
+		t.Errorf("d has joined %s", id)
+	}
+	eventually(t, func() error {
+		if prod.gossip.ignored.Load() == 0 || len(prod.gossip.peers()) != 1 {
+			return errors.New("prod has not ignored the others")
+		}
+		return nil
+	})
+	c.stop("a")
+	if err := start("a", "staging", 1).mustEnd(t); !strings.Contains(err.Error(), `belongs to the cluster "prod"`) {
+		t.Errorf("with another name: %v", err)
+	}
+	c.stop("c")
+	start("a", "", 0)
+	start("c", "late", 0)
+	c.waitReady()
+	for id, want := range map[string]string{"a": "prod", "c": "late"} {
+		if status, err := c.client(id).Status(t.Context()); status.ClusterName != want {
+			t.Errorf("%s is of %q: %v", id, status.ClusterName, err)
+		}
+	}
+}
+
+func TestForeign(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		a, b nodeMeta
+		want bool
+	}{
+		{nodeMeta{Cluster: "1"}, nodeMeta{}, false},
+		{nodeMeta{Cluster: "1"}, nodeMeta{Cluster: "1", Name: "prod"}, false},
+		{nodeMeta{Cluster: "1", Name: "prod"}, nodeMeta{Cluster: "2", Name: "prod"}, true},
+		{nodeMeta{Cluster: "1", Name: "prod"}, nodeMeta{}, true},
+		{nodeMeta{Cluster: "1"}, nodeMeta{Name: "prod"}, true},
+	} {
+		if c.a.foreign(c.b) != c.want || c.b.foreign(c.a) != c.want {
+			t.Errorf("%s and %s: want %t", c.a.clusterText(), c.b.clusterText(), c.want)
+		}
+	}
+}
