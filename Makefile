@@ -9,10 +9,12 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME   ?= 20000x
 KILLS      ?= 20
 SCENARIO   ?= kills
+SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs)
+DRILLS     ?= grow replace copies wipe
 BENCHFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
 
-.PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare jepsen zones zones-age roots roots-age proto cluster image clean
+.PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -63,8 +65,12 @@ bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against
 bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, in one table (15 min)
 	cd jepsen-lite/compare && go run . -binary ../../$(BIN) -json ../out/bench-compare.json $(BENCHFLAGS)
 
-jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO is kills, terms, rolling, freezes, slow, cuts, guards, clock, rot or disks
+jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO is one of jepsen-lite/DESIGN.md
 	go run ./jepsen-lite -binary $(BIN) -scenario $(SCENARIO) -kills $(KILLS)
+
+jepsen-all: build ## every scenario, under 300 timers a second (half an hour); full and hangs only as root
+	@red=; for s in $(SCENARIOS) $(DRILLS); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills 8 -rate 300 || red="$$red $$s"; done; \
+	if [ -n "$$red" ]; then echo "failed:$$red"; exit 1; fi
 
 cluster: build ## start three server processes on loopback, stop them with Ctrl-C
 	deploy/local-cluster.sh $(BIN)

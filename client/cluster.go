@@ -31,6 +31,10 @@ type ClusterStatus struct {
 	// long it takes until nodes that have lost their disk have got their copies back; 0 while that is not known, or if there are none.
 	Copies, CopiesWhole int
 	RestoringLeft       time.Duration
+	// Moves are the groups that are not yet as they are to be.
+	Moves []ReplicaMove
+	// DirectoryLeader is empty if the asked node knows none.
+	DirectoryLeader string
 }
 
 // ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer.
@@ -55,6 +59,8 @@ type Member struct {
 	DirectoryVoter bool
 	// Troubles are those of its replicas that do not do their part.
 	Troubles []ReplicaTrouble
+	// Drained is true if it gives its replicas up, or has done so.
+	Drained bool
 }
 
 // Shard is a shard with its replicas.
@@ -91,6 +97,7 @@ func memberOf(pb *carillonv1.Member) Member {
 		Version:        pb.GetVersion(),
 		BootID:         pb.GetBootId(),
 		DirectoryVoter: pb.GetDirectoryVoter(),
+		Drained:        pb.GetDrained(),
 		Troubles:       troublesOf(pb.GetTroubles()),
 	}
 }
@@ -117,6 +124,10 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		Copies:           int(pb.GetCopies()),
 		CopiesWhole:      int(pb.GetCopiesWhole()),
 		RestoringLeft:    pb.GetRestoringLeft().AsDuration(),
+		DirectoryLeader:  pb.GetDirectoryLeader(),
+		Moves: each(pb.GetMoves(), func(m *carillonv1.Move) ReplicaMove {
+			return ReplicaMove{int(m.GetShard()), m.GetFrom(), m.GetTo(), m.GetReason()}
+		}),
 	}, err
 }
 

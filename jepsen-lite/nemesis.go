@@ -217,7 +217,7 @@ func (n *Nemesis) someLeader(ctx context.Context) (int, *local.Node, error) {
 
 // node finds a node by its ID; nil if there is none.
 func (n *Nemesis) node(id string) *local.Node {
-	for _, p := range n.Cluster.Nodes {
+	for _, p := range n.Cluster.All() {
 		if p.Name == id {
 			return p
 		}

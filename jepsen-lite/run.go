@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,7 +21,7 @@ import (
 // Options of a run.
 type Options struct {
 	Binary, Clocked, Scenario, Out, Pages string
-	Kills, Rate, Timers, Shards           int
+	Kills, Rounds, Rate, Timers, Shards   int
 	Seed                                  uint64
 	Timeout                               time.Duration
 	Random                                *rand.Rand
@@ -81,7 +84,7 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	if err := r.load(ctx); err != nil {
 		return false, errors.Join(err, r.history.Save(filepath.Join(r.Out, "history.jsonl")))
 	}
-	leads, err := reigns(r.cluster.Nodes)
+	leads, err := reigns(r.cluster.All())
 	if err != nil {
 		return false, err
 	}
@@ -99,7 +102,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 		}
 	}
 	var extra []string
-	if r.Scenario == "rot" {
+	if r.Scenario == "rot" || drills[r.Scenario] != nil {
 		extra = []string{"--snapshot-entries", "100"} // so that there are some
 	}
 	if r.cluster, err = local.NewCluster(r.Binary, r.Out, 3, r.Shards, extra...); err != nil {
@@ -130,7 +133,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 		clients = append(clients, c)
 	}
 	r.workload = &Workload{Clients: clients, History: r.history, Random: r.Random, Calls: 4096, Over: make(chan struct{})}
-	if _, again := blows[r.Scenario]; again {
+	if _, again := blows[r.Scenario]; again || drills[r.Scenario] != nil {
 		r.workload.Rate, r.workload.Spread, r.workload.Delays = r.Rate, 4*time.Second, r.Scenario == "clock"
 		r.workload.Cancels, r.workload.Moves, r.workload.Nacks, r.workload.Silent = 10, 10, 5, 2
 		r.workload.Special = &Special{
@@ -178,6 +181,9 @@ func (r *run) attack(ctx context.Context) error {
 	if r.Scenario == "rolling" {
 		return r.roll(ctx)
 	}
+	if s, ok := drills[r.Scenario]; ok {
+		return r.practise(ctx, s)
+	}
 	if b, ok := blows[r.Scenario]; ok {
 		return r.nemesis.HitLeaders(ctx, b, r.Kills)
 	}
@@ -187,7 +193,7 @@ func (r *run) attack(ctx context.Context) error {
 	case "all":
 		return r.nemesis.KillAll(ctx, 10*time.Second, 3*time.Second)
 	}
-	return fmt.Errorf("scenario %q is none of kills, terms, rolling, freezes, slow, cuts, guards, clock, rot, disks, busiest, all", r.Scenario)
+	return fmt.Errorf("scenario %q is none of kills, terms, rolling, freezes, slow, cuts, guards, clock, rot, disks, busiest, all, %s", r.Scenario, strings.Join(slices.Sorted(maps.Keys(drills)), ", "))
 }
 
 // drain waits until the cluster keeps no pending timer, for at most a minute after the last one was due.

@@ -36,7 +36,12 @@ func (n *Node) report() *logv1.NodeReport {
 		report.DirectoryFailed = *why
 	}
 	if d := n.dir.Load(); d != nil {
-		report.DirectoryApplied = d.Status().Applied
+		s := d.Status()
+		report.DirectoryApplied = s.Applied
+		report.Directory = &logv1.ReplicaReport{Leading: s.Leading, Epoch: s.Epoch, Applied: s.Applied, Servers: serversToProto(d.Servers())}
+		if s.Leader == "" || s.Applied == 0 || n.identity.unproven(directoryGroup) {
+			report.Directory.Waits = notCaughtUp
+		}
 	}
 	n.proofs.tellLost(report)
 	for _, r := range n.replicas.all() {
@@ -50,6 +55,7 @@ func (n *Node) report() *logv1.NodeReport {
 		}
 		if open := r.open.Load(); open != nil {
 			s := open.Status()
+			p.Servers = serversToProto(open.Servers())
 			p.Leader, p.Leading, p.Firing, p.Epoch = s.Leader, s.Leading, s.Firing, s.Epoch
 			p.Applied, p.LastIndex, p.Pending, p.Overdue = s.Applied, s.LastIndex, int64(s.Pending), int64(s.Overdue)
 			p.StateIndex, p.StateHash, p.Checkpoint, p.CheckpointHashes = s.StateIndex, s.Hash, s.Checkpoint, s.CheckpointHashes
@@ -166,6 +172,10 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 		}
 	}
 	status.Ready, status.Troubles = firing == state.Shards, troubles(state, reports)
+	status.Moves = n.moves(state, reports)
+	if d := n.dir.Load(); d != nil {
+		status.DirectoryLeader = d.Leader()
+	}
 	countCopies(status, state, reports)
 	return status, nil
 }
@@ -173,11 +183,11 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 // countCopies says how many replicas the shards are to have, how many are whole, and about how long the others take that were lost.
 func countCopies(status *carillonv1.StatusResponse, state *clusterState, reports map[string]*logv1.NodeReport) {
 	for shard := range state.Shards {
-		status.Copies += int32(len(state.replicas(shard)))
+		status.Copies += int32(len(state.Placement[shard]))
 	}
 	status.CopiesWhole = status.Copies
 	for _, t := range status.Troubles {
-		if t.Shard >= 0 {
+		if t.Shard >= 0 && slices.Contains(state.Placement[t.Shard], t.Node) {
 			status.CopiesWhole--
 		}
 	}
@@ -215,7 +225,7 @@ func (b *backend) Members(ctx context.Context) (*carillonv1.MembersResponse, err
 		}
 		resp.Members = append(resp.Members, &carillonv1.Member{
 			Id: id, ClientAddr: m.Client, PeerAddr: m.Peer, GossipAddr: m.Gossip, HttpAddr: m.HTTP, Version: m.Version, BootId: m.Boot, Alive: alive,
-			Leads: leads[id], Replicas: int32(len(state.shardsOf(id))), DirectoryVoter: voter, Troubles: byNode[id],
+			Leads: leads[id], Replicas: int32(len(state.shardsOf(id))), DirectoryVoter: voter, Troubles: byNode[id], Drained: state.Farewells[id] != staying,
 		})
 	}
 	return resp, nil
@@ -254,6 +264,7 @@ const (
 	noLeader    = "has no leader"
 	notCaughtUp = "has not caught up with its leader"
 	notRestored = "has lost what it had, and gets it back from its leader"
+	notCopied   = "has not got its copy yet"
 	noAnswer    = "the node does not answer"
 )
 
@@ -269,6 +280,8 @@ func (r *replica) trouble() (reason string, failed bool) {
 	switch {
 	case open == nil:
 		return r.closed(), false
+	case r.joins() && (r.n.identity.lost(uint32(r.id)) || open.Leader() == ""):
+		return notCopied, false
 	case open.Leader() == "":
 		return noLeader, false
 	case r.n.identity.lost(uint32(r.id)):

@@ -24,7 +24,7 @@ const (
 	MaxNodeIDBytes = 63
 	// MaxDirectoryVoters bounds the voters of the directory group; further nodes only listen.
 	MaxDirectoryVoters = 5
-	// ReplicasPerShard is how many replicas a shard has, if the cluster has as many nodes.
+	// ReplicasPerShard is how many replicas a shard has by default, if the cluster has as many nodes.
 	ReplicasPerShard = 3
 	// MaxClusterNameBytes bounds the name of a cluster.
 	MaxClusterNameBytes = 32
@@ -58,6 +58,8 @@ type Config struct {
 	// Shards is the shard count of the cluster, 1 to 256, fixed when it is created; a start that says another number is refused. 0, the
 	// default, takes the cluster's, and DefaultShards to create one.
 	Shards int
+	// Copies is on how many nodes a cluster that is created keeps each timer, once it has as many: 1, 3 or 5. 0, the default, is ReplicasPerShard.
+	Copies int
 
 	// HeartbeatTimeout, ElectionTimeout and LeaseTimeout are those of all Raft groups. Defaults 500, 500 and 400 ms; the lease is at most
 	// nine tenths of the heartbeat.
@@ -140,6 +142,9 @@ func (c Config) Validate() error {
 	}
 	if c.Cluster != "" && (!nodeIDs.MatchString(c.Cluster) || len(c.Cluster) > MaxClusterNameBytes) {
 		return invalid("Cluster", fmt.Sprintf("%q", c.Cluster), fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], as prod-eu", MaxClusterNameBytes))
+	}
+	if c.Copies != 0 && !validCopies(c.Copies) {
+		return invalid("Copies", c.Copies, "1, 3 or 5")
 	}
 	if len(c.Version) > 64 {
 		return invalid("Version", c.Version, "at most 64 bytes")

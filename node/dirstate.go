@@ -25,6 +25,11 @@ type clusterState struct {
 	Placement [][]string
 	// Level is the feature level: what nodes may write. It never falls.
 	Level uint32
+	// Moves says by shard how its group differs from the placement.
+	Moves map[int]move
+	// Farewells are the members that give their replicas up. Removed are former members, with the number of their next disk.
+	Farewells map[string]farewell
+	Removed   map[string]uint64
 }
 
 // member is a node as the directory knows it, and as it tells of itself in gossip: there its keys are short.
@@ -45,10 +50,13 @@ func (s *clusterState) formed() bool { return s.ClusterID != "" }
 
 func (s *clusterState) memberIDs() []string { return sortedKeys(s.Members) }
 
-// replicas of a shard, the preferred leader first; nil if the shard is not placed.
+// replicas of a shard, the preferred leader first, but those that join last; nil if the shard is not placed.
 func (s *clusterState) replicas(shard int) []string {
 	if shard < 0 || shard >= len(s.Placement) {
 		return nil
+	}
+	if m := s.Moves[shard]; m.underWay() {
+		return slices.Concat(except(s.Placement[shard], m.Joining), m.Leaving, m.Joining)
 	}
 	return s.Placement[shard]
 }
@@ -56,7 +64,7 @@ func (s *clusterState) replicas(shard int) []string {
 func (s *clusterState) shardsOf(node string) []int {
 	var shards []int
 	for shard, nodes := range s.Placement {
-		if slices.Contains(nodes, node) {
+		if slices.Contains(nodes, node) || s.Moves[shard].has(node) {
 			shards = append(shards, shard)
 		}
 	}
@@ -71,6 +79,7 @@ var (
 	errDiskChanged = errors.New("the node ID is known with another disk")
 	// errChanged: the state is not the one that the entry was decided on.
 	errChanged = errors.New("the directory has changed meanwhile")
+	errRemoved = errors.New("the node was removed from its cluster: with an empty data folder it joins as a new one")
 	errNewer   = errors.New("it is of a newer version of carillon: start that one")
 )
 
@@ -94,6 +103,8 @@ func (s *clusterState) apply(e *logv1.DirectoryEntry) (next *clusterState, refus
 			return s, errUnformed, nil
 		case known && m.DiskNumber != old.DiskNumber+diskStep(old, m):
 			return s, fmt.Errorf("%w: %s has %s, not %s", errDiskChanged, m.ID, old.Disk, m.Disk), nil
+		case m.DiskNumber < s.Removed[m.ID]:
+			return s, errRemoved, nil
 		case m.Level < s.Level:
 			return s, fmt.Errorf("%w: the feature level is %d, %s said %d", errChanged, s.Level, m.ID, m.Level), nil
 		case known && old == m:
@@ -101,6 +112,16 @@ func (s *clusterState) apply(e *logv1.DirectoryEntry) (next *clusterState, refus
 		}
 		next = s.change()
 		next.Members[m.ID] = m
+		delete(next.Removed, m.ID)
+		return next, nil, nil
+	case *logv1.DirectoryEntry_Amend:
+		next = stateFromProto(kind.Amend)
+		if next.Version != s.Version+1 {
+			return s, errChanged, nil
+		}
+		if err := next.check(); err != nil {
+			return s, err, nil
+		}
 		return next, nil, nil
 	case *logv1.DirectoryEntry_SetLevel:
 		if kind.SetLevel.Version != s.Version || kind.SetLevel.Level <= s.Level {
@@ -125,11 +146,12 @@ func diskStep(old, now member) uint64 {
 	return 1
 }
 
-// change is a copy with the next version, whose members may be changed.
+// change is a copy with the next version, whose maps and placement may be changed.
 func (s *clusterState) change() *clusterState {
 	next := *s
 	next.Version++
-	next.Members = maps.Clone(s.Members)
+	next.Members, next.Placement = maps.Clone(s.Members), slices.Clone(s.Placement)
+	next.Moves, next.Farewells, next.Removed = maps.Clone(s.Moves), maps.Clone(s.Farewells), maps.Clone(s.Removed)
 	return &next
 }
 
@@ -144,7 +166,7 @@ func (s *clusterState) check() error {
 		if len(nodes) == 0 {
 			return fmt.Errorf("directory: shard %d has no replica", shard)
 		}
-		for _, id := range nodes {
+		for _, id := range s.replicas(shard) {
 			if _, ok := s.Members[id]; !ok {
 				return fmt.Errorf("directory: shard %d is placed on %q, which is no member", shard, id)
 			}
@@ -157,11 +179,15 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 	s := &clusterState{
 		ClusterID: p.ClusterId, Shards: int(p.Shards), Replicas: int(p.Replicas), Version: p.Version, Level: p.Level,
 		Members: make(map[string]member, len(p.Members)),
+		Moves:   map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
 	}
 	for _, m := range p.Members {
 		s.Members[m.NodeId] = memberFromProto(m)
 	}
-	for _, r := range p.Placement {
+	for shard, r := range p.Placement {
+		if r.Founded {
+			s.Moves[shard] = move{r.Joining, r.Leaving, true}
+		}
 		s.Placement = append(s.Placement, r.Nodes)
 	}
 	return s
@@ -173,10 +199,27 @@ func (s *clusterState) proto() *logv1.DirectoryState {
 	for _, id := range s.memberIDs() {
 		p.Members = append(p.Members, s.Members[id].proto())
 	}
-	for _, nodes := range s.Placement {
-		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes})
+	for shard, nodes := range s.Placement {
+		m := s.Moves[shard]
+		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded})
 	}
+	p.Farewells, p.Removed = numbersToProto(s.Farewells), numbersToProto(s.Removed)
 	return p
+}
+
+func numbersToProto[N farewell | uint64](byNode map[string]N) (list []*logv1.NodeNumber) {
+	for _, node := range sortedKeys(byNode) {
+		list = append(list, &logv1.NodeNumber{Node: node, Number: uint64(byNode[node])})
+	}
+	return list
+}
+
+func numbersFromProto[N farewell | uint64](list []*logv1.NodeNumber) map[string]N {
+	byNode := map[string]N{}
+	for _, item := range list {
+		byNode[item.Node] = N(item.Number)
+	}
+	return byNode
 }
 
 func memberFromProto(p *logv1.DirectoryMember) member {

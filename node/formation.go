@@ -130,7 +130,7 @@ func (f *formation) propose(ctx context.Context, peers map[string]alivePeer) err
 		return f.wait("waiting for "+nodes[0]+" to create the cluster", "nodes", nodes)
 	}
 	uuid := newUUID()
-	pledge := &pledgeRecord{Proposer: c.ID, Nodes: nodes, Replicas: min(ReplicasPerShard, len(nodes)), Level: level}
+	pledge := &pledgeRecord{Proposer: c.ID, Nodes: nodes, Replicas: cmp.Or(c.Copies, ReplicasPerShard), Level: level}
 	if err := f.n.identity.belong(uuid, f.n.wantShards(), pledge, level); errors.Is(err, errOtherCluster) {
 		return errWaits // pledged to another in this moment
 	} else if err != nil {
@@ -254,6 +254,8 @@ func (n *Node) checkPledge(p *logv1.Pledge) error {
 		return errors.New("the pledge has no meaning")
 	case n.config.BootstrapExpect != len(p.Nodes):
 		return fmt.Errorf("%s expects %d nodes, not %d", n.config.ID, n.config.BootstrapExpect, len(p.Nodes))
+	case n.config.Copies != 0 && n.config.Copies != int(p.Replicas):
+		return fmt.Errorf("%s expects %d copies, not %d", n.config.ID, n.config.Copies, p.Replicas)
 	case n.wantShards() != int(p.Shards):
 		return fmt.Errorf("%s expects %d shards, not %d", n.config.ID, n.wantShards(), p.Shards)
 	}
@@ -287,6 +289,9 @@ func (n *Node) register(ctx context.Context, m member) (*logv1.Registered, error
 			return nil, wipedError(m.ID, old.Disk, m.Disk)
 		}
 		m.Voter, m.DiskNumber = old.Voter, old.DiskNumber+diskStep(old, m)
+	} else {
+		m.DiskNumber = state.Removed[m.ID]
+		old.DiskNumber = m.DiskNumber
 	}
 	if m.Level < state.Level {
 		return nil, fmt.Errorf("%w: %w", errRefused, olderError(m.ID, m.Level, state.Level))

@@ -53,6 +53,8 @@ type identityData struct {
 	// Directory and Replicas say how far the stores on this disk have come.
 	Directory storePhase         `json:"directory,omitempty"`
 	Replicas  map[int]storePhase `json:"replicas,omitempty"`
+	// MapVersion is that of the last map by which a replica has moved here or away.
+	MapVersion uint64 `json:"map_version,omitempty"`
 	// Place is where the lock file lies: that of a copy lies elsewhere.
 	Place *diskPlace `json:"place,omitempty"`
 	// Unproven are the stores (as their folders under Dir) that may be older than what this node has promised: see proof.go.
@@ -88,6 +90,8 @@ const (
 	storeOpening storePhase = "opening"
 	// storeOpened: it may have voted. If its files are gone, the node must not come back under its ID.
 	storeOpened storePhase = "opened"
+	// storeDropped: it has moved away, and its files are being deleted.
+	storeDropped storePhase = "dropped"
 )
 
 const (

@@ -89,7 +89,7 @@ func (c *testCluster) movesDirectory(id string) {
 	if after, _ := n.fsm.look(); after.Version < before.Version || len(after.Members) != 3 {
 		t.Errorf("the directory has version %d and %d members, had %d", after.Version, len(after.Members), before.Version)
 	}
-	if got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1}); !strings.Contains(got, `"setLevel":{"level":1`) || !strings.Contains(got, "LastVoteTerm") {
+	if got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1}); !strings.Contains(got, `"setLevel":{"level":2`) || !strings.Contains(got, "LastVoteTerm") {
 		t.Errorf("the log of a node that runs lacks the level or the vote:\n%s", got)
 	}
 }

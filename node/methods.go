@@ -44,6 +44,10 @@ const (
 	methodStanding peer.Method = 13
 	// methodBeat: a beat -> its answer, both of group.Beats.
 	methodBeat peer.Method = 32
+	// methodStep, of any group: logv1.Step -> nothing.
+	methodStep peer.Method = 20
+	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
+	methodDirectory peer.Method = 21
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.
@@ -168,11 +172,13 @@ const busyRetry = 50 * time.Millisecond
 
 // handle registers what this node answers to others. Calls of a shard are served here or refused with a hint, never sent on.
 func (n *Node) handle() {
-	for method, do := range map[peer.Method]peer.Handler{
+	n.handlers = map[peer.Method]peer.Handler{
 		methodReport: n.onReport, methodApply: n.onApply, methodGet: ofShard(n, n.onGet), methodList: ofShard(n, onList),
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
-	} {
+		methodStep: n.onStep, methodDirectory: to(n.onDirectory),
+	}
+	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))
 	}
 	for method, do := range map[peer.Method]peer.Handler{methodPledge: to(n.onPledge), methodRegister: to(n.onRegister), methodClock: n.onClock} {

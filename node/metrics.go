@@ -76,7 +76,15 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	show(peerMetrics(n.mux.Stats()))
 	show(webhookMetrics(n.webhooks.Stats()))
 	all := totalsOf(shard.Status{})
-	for _, r := range n.replicas.all() {
+	for id := range MaxShards {
+		r := n.replicas.get(id)
+		if r == nil {
+			if former := n.replicas.former[id].Load(); former != nil {
+				_, counted := former.counted()
+				all.add(counted)
+			}
+			continue
+		}
 		label := strconv.Itoa(r.id)
 		show(replicaMetrics(r), label)
 		open := r.open.Load() != nil

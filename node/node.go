@@ -40,6 +40,7 @@ type Node struct {
 	gossip    *gossip
 	mux       *peer.Mux
 	beats     *group.Beats
+	handlers  map[peer.Method]peer.Handler
 	zones     *recur.Zones // nil is the embedded ones
 	server    *transport.Server
 	router    *router
@@ -209,7 +210,7 @@ func (n *Node) startParts() running {
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
-			n.start("collector", n.pace), n.start("disk space", n.watchSpace),
+			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer),
 		},
 	}
 	if n.segments != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -28,7 +29,7 @@ func (n *Node) place(ctx context.Context) error {
 	for {
 		state, changed := n.fsm.look()
 		if state.formed() {
-			if err := n.accept(state); err != nil {
+			if err := n.accept(ctx, state); err != nil {
 				return err
 			}
 		}
@@ -40,10 +41,13 @@ func (n *Node) place(ctx context.Context) error {
 	}
 }
 
-func (n *Node) accept(state *clusterState) error {
+func (n *Node) accept(ctx context.Context, state *clusterState) error {
 	id := n.identity.get()
 	if state.ClusterID != id.ClusterID {
 		return fmt.Errorf("the directory is that of cluster %s, this node belongs to %s", state.ClusterID, id.ClusterID)
+	}
+	if state.Removed[n.config.ID] > id.DiskNumber {
+		return errRemoved
 	}
 	me, known := state.Members[n.config.ID]
 	if me.DiskNumber < id.DiskNumber {
@@ -52,9 +56,13 @@ func (n *Node) accept(state *clusterState) error {
 	if known && me.Disk != id.DiskUUID {
 		return wipedError(n.config.ID, me.Disk, id.DiskUUID)
 	}
-	for _, m := range state.Members {
-		if m.DiskNumber > id.Disks[m.ID] && m.ID != n.config.ID {
-			if err := n.replaced(m.ID, m.DiskNumber); err != nil {
+	disks := maps.Clone(state.Removed)
+	for node, m := range state.Members {
+		disks[node] = m.DiskNumber
+	}
+	for node, number := range disks {
+		if number > id.Disks[node] && node != n.config.ID {
+			if err := n.replaced(node, number); err != nil {
 				return err
 			}
 		}
@@ -65,16 +73,8 @@ func (n *Node) accept(state *clusterState) error {
 	if err := n.identity.remember(state.places(), state.Level); err != nil {
 		return err
 	}
-	mine := state.shardsOf(n.config.ID)
-	groups := make([]uint32, len(mine))
-	for i, s := range mine {
-		groups[i] = uint32(s)
-	}
-	if err := n.identity.begin(groups...); err != nil {
+	if err := n.follow(ctx, state); err != nil {
 		return err
-	}
-	for _, s := range mine {
-		n.replicas.ensure(s, state.replicas(s))
 	}
 	n.gossip.tell(tellWait, func(m *nodeMeta) { m.Cluster, m.Expect, m.Shards = state.ClusterID, 0, 0 })
 	return nil
@@ -159,6 +159,7 @@ func (n *Node) readiness() error {
 	}
 	for _, s := range state.shardsOf(n.config.ID) {
 		switch reason, failed := n.replicas.get(s).trouble(); {
+		case state.Moves[s].has(n.config.ID): // it is not counted on
 		case failed:
 			return fmt.Errorf("shard %d has failed: %s", s, reason)
 		case reason != "":
@@ -196,7 +197,11 @@ func (n *Node) watchReadiness(ctx context.Context) error {
 			}
 			n.log.Info("readiness", "ready", is, "reason", err)
 		}
-		sleep(ctx, wait)
+		if slices.ContainsFunc(n.replicas.all(), (*replica).joins) {
+			sleep(ctx, min(wait, steerEvery))
+		} else {
+			sleep(ctx, wait)
+		}
 	}
 	return nil
 }

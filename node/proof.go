@@ -98,18 +98,22 @@ func (p *proofs) prove(ctx context.Context, id uint32, stores *group.Stores, t r
 	if err != nil {
 		return false, err
 	}
-	self := p.n.config.ID
-	votes := slices.Contains(voters, self)
-	if !lost && (!votes || len(voters) == 1) { // it has no vote, or nobody can know
+	// Before replicas move one without a vote has never had one. Of the only voter nobody else can know.
+	votes := slices.Contains(voters, p.n.config.ID)
+	if !lost && (!votes && p.n.identity.get().Level < movesLevel || votes && len(voters) == 1) {
 		return false, p.n.identity.prove(id)
 	}
-	p.n.log.Warn("a replica may have forgotten what it promised; it asks the others how far it had come", "group", storeName(id), "reason", cause)
-	at, voters, err := p.hear(ctx, id, voters, cause, say)
+	if r := p.n.replicas.get(int(id)); lost && r != nil && r.joins() {
+		cause = "it is new"
+	} else {
+		p.n.log.Warn("a replica may have forgotten what it promised; it asks the others how far it had come", "group", storeName(id), "reason", cause)
+	}
+	at, voters, err := p.hear(ctx, id, standingToProto(own, voters), cause, say)
 	switch {
 	case err != nil:
 		return false, err
-	case !slices.Contains(voters, self):
-		return len(voters) == 0, p.n.identity.prove(id)
+	case len(voters) == 0:
+		return true, p.n.identity.prove(id)
 	}
 	return false, p.bound(id, stores, t, own, at.Join(own))
 }
@@ -129,25 +133,23 @@ func (p *proofs) bound(id uint32, stores *group.Stores, t raft.Transport, own, a
 	return nil
 }
 
-// enough is how many other voters have to tell: one of them is in each majority that this replica may have been a part of.
-func enough(voters int) int { return voters - voters/2 }
+// enough is how many other voters have to tell: one of them is in each majority that this replica may have been a part of, also in one of the next configuration.
+func enough(voters, others int) int { return max(1, min(others, voters/2+1)) }
 
-// hear returns how far the others have come once enough of the voters have told, and who votes. If it is given no voters, whoever may have a replica is asked for them;
+// hear returns how far the others have come once enough of the voters have told, and who votes. That is said by whoever has come the furthest, which may be this replica (own);
 // there are none if a shard's group has never begun, as all its nodes say.
-func (p *proofs) hear(ctx context.Context, id uint32, voters []string, cause string, say func(reason string)) (group.Standing, []string, error) {
-	said := ""
+func (p *proofs) hear(ctx context.Context, id uint32, own *logv1.Standing, cause string, say func(reason string)) (group.Standing, []string, error) {
+	said, self, voters := "", p.n.config.ID, own.GetVoters()
 	for ctx.Err() == nil {
-		asked := voters
-		if len(asked) == 0 {
-			asked = p.n.mayKnow(id)
-		}
-		asked = without(asked, p.n.config.ID)
+		asked := without(append(except(p.n.mayKnow(id), voters), voters...), self)
 		answers, errs := p.ask(ctx, id, asked)
-		at, told := furthest(answers)
-		if len(voters) > 0 {
-			told = voters
+		if own != nil {
+			answers[self] = own
 		}
-		others, needed := without(told, p.n.config.ID), enough(len(told))
+		at, told := furthest(answers)
+		others := without(told, self)
+		needed := enough(len(told), len(others))
+		voters = told
 		if len(told) == 0 {
 			others, needed = asked, max(1, len(asked))
 		}
@@ -157,7 +159,7 @@ func (p *proofs) hear(ctx context.Context, id uint32, voters []string, cause str
 				silent = append(silent, silentNode(node, errs[node]))
 			}
 		}
-		if len(others)-len(silent) >= needed && (len(told) > 0 || id != directoryGroup) {
+		if len(others)-len(silent) >= needed && (len(told) > 0 || id != directoryGroup && !p.n.state().Moves[int(id)].Founded) {
 			return at, told, nil
 		}
 		reason := cause + "; it votes when it has heard from " + cmp.Or(strings.Join(silent, " and "), "the other nodes") + " how far it had come"
@@ -247,7 +249,18 @@ func (n *Node) onStanding(_ context.Context, from string, id uint32, body []byte
 	if err != nil {
 		return nil, errors.Join(shard.ErrUnavailable, err)
 	}
-	return (&logv1.Standing{Term: s.Term, LastTerm: s.LastTerm, LastIndex: s.LastIndex, Voters: voters}).MarshalVT()
+	return standingToProto(s, voters).MarshalVT()
+}
+
+func standingToProto(s group.Standing, voters []string) *logv1.Standing {
+	return &logv1.Standing{Term: s.Term, LastTerm: s.LastTerm, LastIndex: s.LastIndex, Voters: voters}
+}
+
+// forget drops the floor of a replica that is deleted.
+func (p *proofs) forget(id uint32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.floors, id)
 }
 
 // look notes which replicas have reached their floors.

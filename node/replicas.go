@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,7 +20,12 @@ import (
 type replica struct {
 	supervised
 	id    int
-	nodes []string // of the shard, preferred leader first; nil if it is opened from what the disk says. Set before sharing.
+	nodes []string // of the shard, preferred leader first; nil if it has been founded. Set before sharing.
+	// life ends when the replica has moved away; done is closed when its supervisor has returned, with err. Set before sharing.
+	life context.Context
+	end  context.CancelFunc
+	done chan struct{}
+	err  error
 
 	open     atomic.Pointer[shard.Shard] // nil while it is not open
 	caughtUp atomic.Bool                 // it has had, since it was opened, all that its leader had when it was asked
@@ -39,7 +45,8 @@ type replicaSet struct {
 	snapshots chan struct{} // one snapshot at a time
 	turns     *group.Turns  // they read what they have kept as many at a time as there are processors
 
-	byShard [MaxShards]atomic.Pointer[replica] // an entry never changes once it is set
+	byShard [MaxShards]atomic.Pointer[replica] // written by place alone
+	former  [MaxShards]atomic.Pointer[replica] // the last that has moved away, for what it has counted
 	wanted  chan *replica                      // from ensure to run
 }
 
@@ -47,15 +54,48 @@ func newReplicaSet(n *Node) *replicaSet {
 	return &replicaSet{n: n, log: n.log, snapshots: make(chan struct{}, 1), turns: group.NewTurns(runtime.GOMAXPROCS(0)), wanted: make(chan *replica, MaxShards)}
 }
 
-// ensure has a replica of the shard supervised. It never waits: each shard comes at most once.
+// ensure has a replica of the shard supervised. It never waits: a shard comes again only after it has ended.
 func (s *replicaSet) ensure(id int, nodes []string) {
+	if s.get(id) != nil {
+		return
+	}
 	r := &replica{id: id, nodes: nodes, supervised: supervised{
 		n: s.n, id: uint32(id), name: fmt.Sprint("shard ", id), log: s.log.With("shard", id),
 		holders: func() []string { return s.n.state().replicas(id) },
 	}}
-	if s.byShard[id].CompareAndSwap(nil, r) {
-		s.wanted <- r
+	r.life, r.end = context.WithCancel(context.Background())
+	r.done = make(chan struct{})
+	if former := s.former[id].Load(); former != nil {
+		_, r.past = former.counted()
+		r.reopened.Store(former.reopened.Load())
 	}
+	s.byShard[id].Store(r)
+	s.wanted <- r
+}
+
+// end closes the replica of a shard, if there is one, and returns when nothing uses its files any more.
+func (s *replicaSet) end(ctx context.Context, id int) error {
+	r := s.get(id)
+	if r == nil {
+		return nil
+	}
+	r.end()
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if errors.Is(r.err, group.ErrSlowStop) {
+		return r.err
+	}
+	s.former[id].Store(r)
+	s.byShard[id].Store(nil)
+	return nil
+}
+
+// joins says that the replica is on its way to this node.
+func (r *replica) joins() bool {
+	return slices.Contains(r.n.state().Moves[r.id].Joining, r.n.config.ID)
 }
 
 // get returns the replica of a shard; nil if this node has none.
@@ -89,22 +129,29 @@ func (s *replicaSet) local(id int) localShard {
 // run supervises until the context ends, and returns when all replicas have stopped; the error names those that did not do so cleanly.
 func (s *replicaSet) run(ctx context.Context) error {
 	var all sync.WaitGroup
-	var errs [MaxShards]error // each written by its supervisor
 	for ctx.Err() == nil {
 		select {
 		case r := <-s.wanted:
-			all.Go(func() { errs[r.id] = r.keep(ctx, func(ctx context.Context) error { return s.runOnce(ctx, r) }) })
+			all.Go(func() {
+				defer close(r.done)
+				defer context.AfterFunc(ctx, r.end)()
+				r.err = r.keep(r.life, func(ctx context.Context) error { return s.runOnce(ctx, r) })
+			})
 		case <-ctx.Done():
 		}
 	}
 	all.Wait()
-	return errors.Join(errs[:]...)
+	var errs []error
+	for _, r := range s.all() {
+		errs = append(errs, r.err)
+	}
+	return errors.Join(errs...)
 }
 
 // runOnce opens the replica and runs it until it stops. The preferred node gives a shard its first configuration.
 func (s *replicaSet) runOnce(ctx context.Context, r *replica) error {
 	var first []raft.Server
-	if len(r.nodes) > 0 && r.nodes[0] == s.n.config.ID {
+	if len(r.nodes) > 0 && r.nodes[0] == s.n.config.ID && !s.n.state().Moves[r.id].Founded {
 		first = servers(r.nodes, len(r.nodes))
 	}
 	var open *shard.Shard

@@ -56,6 +56,8 @@ type openGroup interface {
 	Close() error
 	PeerLost(ctx context.Context, node string)
 	SendSnapshot(ctx context.Context, node string) error
+	Reconfigure(ctx context.Context, index uint64, change group.Change, node string) error
+	Transfer(ctx context.Context, to string) error
 }
 
 // supervised is this node's replica of a group; nil if it has none.
@@ -123,11 +125,11 @@ func (r *supervised) keep(ctx context.Context, run func(context.Context) error) 
 	return nil
 }
 
-// fatalReplica tells damage, unknown entries and a removal from the group, which no new opening heals, from what may pass.
+// fatalReplica tells damage and unknown entries, which no new opening heals, from what may pass.
 func fatalReplica(err error) bool {
 	var damaged *group.DamagedError
 	var apply *group.ApplyError
-	return errors.As(err, &damaged) || errors.As(err, &apply) || errors.Is(err, group.ErrRemoved)
+	return errors.As(err, &damaged) || errors.As(err, &apply)
 }
 
 // run opens the replica, lets it take part and runs it until it stops. A fresh one begins with the first servers; if it is given none, it

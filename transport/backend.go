@@ -15,6 +15,7 @@ type Outcome struct {
 
 // Backend is what the gRPC server needs of a node. All calls end with their context.
 type Backend interface {
+	Operator
 	// Apply routes each command to the leader of its timer's shard, and answers in the order of the commands.
 	Apply(ctx context.Context, commands []*raftfsm.Command) []Outcome
 	// Settle is Apply for answers whose consumers do not wait for what becomes of them: an ack may travel with others, a little later.

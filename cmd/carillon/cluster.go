@@ -17,7 +17,7 @@ import (
 func newClusterCommand() *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "cluster",
-		Short: "Show how the cluster stands",
+		Short: "Show how the cluster stands, and change it",
 		Example: `  carillon cluster status
   carillon cluster members
   carillon cluster shards -o json`,
@@ -35,7 +35,7 @@ func newClusterCommand() *cobra.Command {
 		Example: `  carillon cluster shards
   carillon cluster shards -o json | jq '.[].troubles[]'    # replicas that have failed, lag, or cannot be asked`,
 		Args: arguments(),
-	}, show((*client.Client).Shards, (*session).printShards)))
+	}, show((*client.Client).Shards, (*session).printShards)), newDrainCommand(), newRemoveCommand(), newReplaceCommand(), newCopiesCommand())
 }
 
 // show answers with what one call returns.
@@ -129,13 +129,14 @@ func (asked *session) printStatus(s client.ClusterStatus) error {
 		{"timers pending", fmt.Sprint(s.Pending)},
 		{"timers overdue", fmt.Sprint(s.Overdue)},
 		{"cluster", shown(strings.TrimSpace(s.ClusterName + " " + s.ClusterID))},
+		{"directory led by", shown(s.DirectoryLeader)},
 		{"asked node", shown(s.NodeID)},
 		{"version", shown(s.Version)},
 		{"feature level", level},
 		{"map version", fmt.Sprint(s.MapVersion)},
 		{"clock", stamp(s.Now)},
 	})
-	return errors.Join(err, asked.printTroubles(s.Troubles))
+	return errors.Join(err, asked.printTroubles(s.Troubles), asked.printMoves(s.Moves))
 }
 
 func (s *session) printMembers(members []client.Member) error {
@@ -144,8 +145,8 @@ func (s *session) printMembers(members []client.Member) error {
 	for _, m := range members {
 		troubles = append(troubles, m.Troubles...)
 	}
-	err := printList(s, members, []string{"ID", "ALIVE", "LEADS", "REPLICAS", "CLIENT", "PEER", "GOSSIP", "HTTP", "VOTER", "VERSION"}, func(m client.Member) []any {
-		return []any{m.ID, m.Alive, m.Leads, m.Replicas, m.ClientAddr, m.PeerAddr, m.GossipAddr, m.HTTPAddr, m.DirectoryVoter, m.Version}
+	err := printList(s, members, []string{"ID", "ALIVE", "LEADS", "REPLICAS", "CLIENT", "PEER", "GOSSIP", "HTTP", "VOTER", "VERSION", "DRAINED"}, func(m client.Member) []any {
+		return []any{m.ID, m.Alive, m.Leads, m.Replicas, m.ClientAddr, m.PeerAddr, m.GossipAddr, m.HTTPAddr, m.DirectoryVoter, m.Version, m.Drained}
 	})
 	return errors.Join(err, s.printTroubles(troubles))
 }

@@ -22,6 +22,7 @@ type connection struct {
 	addr      string
 	namespace string
 	timeout   time.Duration
+	eachCall  bool         // the timeout is that of each call
 	logger    *slog.Logger // of the SDK; nil is the default one
 }
 
@@ -51,6 +52,9 @@ func (c *connection) dial(ctx context.Context, errs io.Writer) (cl *client.Clien
 	}
 	r := &reach{addrs: addrs}
 	config := client.Config{Addrs: addrs, Namespace: c.namespace, Logger: c.logger, DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.dial)}}
+	if c.eachCall {
+		config.CallTimeout = c.timeout
+	}
 	r.during(errs, func() { cl, err = client.Dial(ctx, config) })
 	return cl, err
 }

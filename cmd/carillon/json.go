@@ -33,8 +33,10 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.Preview]():        `times more zone zone_version`,
 	reflect.TypeFor[client.PreviewTime]():    `due local zone_name notes?`,
 	reflect.TypeFor[client.ClusterStatus](): `cluster_id cluster_name? node_id version ready members members_alive shards shards_with_leader pending overdue
-		map_version now troubles level level_held_back_by`,
-	reflect.TypeFor[client.Member]():         `id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id troubles`,
+		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
+	reflect.TypeFor[client.ReplicaMove]():    `shard from to reason`,
+	reflect.TypeFor[client.ClusterChange]():  `map_version`,
+	reflect.TypeFor[client.Member]():         `id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id troubles drained?`,
 	reflect.TypeFor[client.Shard]():          `id leader firing epoch replicas pending overdue applied_index troubles`,
 	reflect.TypeFor[client.ReplicaTrouble](): `node shard failed reason`,
 }

@@ -99,6 +99,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
 	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` of the cluster, fixed when it is created (default %d)", node.DefaultShards))
+	numberVar(f, &c.Copies, "copies", 1, 5, "a cluster that is created keeps each timer on this `number` of nodes: 1, 3 or 5 (default 3); carillon cluster copies changes it")
 	f.StringVar(&c.AdvertiseHost, "advertise", "", "the `host` by which others reach this node (default that of the listeners, or this machine's first address)")
 	f.StringVar(&c.AdvertiseClientAddr, "advertise-client", "", "the `host:port` by which clients reach this node")
 	f.StringVar(&c.AdvertisePeerAddr, "advertise-peer", "", "the `host:port` by which the other nodes reach this node")
@@ -128,7 +129,7 @@ func zoneInfoFlag(f *pflag.FlagSet, path *string) {
 
 // configFlags are the flags of the fields of node.Config that a command line can get wrong.
 var configFlags = map[string]string{
-	"ID": "id", "Cluster": "cluster", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
+	"ID": "id", "Cluster": "cluster", "Copies": "copies", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
 	"BootstrapExpect": "bootstrap-expect", "Shards": "shards", "AdvertiseHost": "advertise", "AdvertiseClientAddr": "advertise-client",
 	"AdvertisePeerAddr": "advertise-peer", "AdvertiseGossipAddr": "advertise-gossip", "AdvertiseHTTPAddr": "advertise-http",
 	"StopTimeout": "stop-timeout", "ClockGuard": "clock-guard", "Timeouts": "timeouts", "LogStore": "log-store", "SnapshotEntries": "snapshot-entries", "Loops": "loops", "Webhooks.Allow": "webhook-allow",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -12,12 +13,18 @@ type Cluster struct {
 	Nodes []*Node
 	// Doors are nil without AddDoors.
 	Doors *Doors
+	// Former are nodes that are no members any more.
+	Former []*Node
+
+	binary, dir string
+	extra       []string
 }
 
 // Node is one `carillon server`.
 type Node struct {
 	Process
 	Client, Peer, Gossip, HTTP string // its addresses
+	Dir                        string // its data folder
 }
 
 // NewCluster plans a cluster of n nodes under dir, on ports that are free now; extra are further arguments of each.
@@ -30,23 +37,53 @@ func NewCluster(binary, dir string, n, shards int, extra ...string) (*Cluster, e
 	if err != nil {
 		return nil, err
 	}
-	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
-	var join []string
-	for i := range n {
-		join = append(join, addr(4*i+2))
+	c := &Cluster{binary: binary, dir: dir, extra: extra}
+	for four := range slices.Chunk(ports, 4) {
+		c.plan(four)
 	}
-	c := &Cluster{}
-	for i := range n {
-		node := &Node{Client: addr(4 * i), Peer: addr(4*i + 1), Gossip: addr(4*i + 2), HTTP: addr(4*i + 3)}
-		node.Name, node.Path = fmt.Sprintf("n%d", i+1), binary
-		node.Log = filepath.Join(dir, node.Name+".log")
-		node.Args = append([]string{"server", "--id", node.Name, "--dir", filepath.Join(dir, node.Name), "--client", node.Client,
-			"--peer", node.Peer, "--gossip", node.Gossip, "--http", node.HTTP, "--join", strings.Join(join, ","),
-			"--bootstrap-expect", fmt.Sprint(n), "--shards", fmt.Sprint(shards)}, extra...)
-		c.Nodes = append(c.Nodes, node)
+	for _, node := range c.Nodes {
+		node.Args = slices.Concat(node.Args, []string{"--join", c.seeds(), "--bootstrap-expect", fmt.Sprint(n), "--shards", fmt.Sprint(shards)}, extra)
 	}
 	return c, nil
 }
+
+func (c *Cluster) plan(ports []int) *Node {
+	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
+	node := &Node{Client: addr(0), Peer: addr(1), Gossip: addr(2), HTTP: addr(3)}
+	node.Name, node.Path = fmt.Sprintf("n%d", len(c.All())+1), c.binary
+	node.Dir = filepath.Join(c.dir, node.Name)
+	node.Log = node.Dir + ".log"
+	node.Args = []string{"server", "--id", node.Name, "--dir", node.Dir, "--client", node.Client, "--peer", node.Peer, "--gossip", node.Gossip, "--http", node.HTTP}
+	c.Nodes = append(c.Nodes, node)
+	return node
+}
+
+func (c *Cluster) seeds() string {
+	var join []string
+	for _, n := range c.Nodes {
+		join = append(join, n.Gossip)
+	}
+	return strings.Join(join, ",")
+}
+
+// Add plans one more node, which joins the others.
+func (c *Cluster) Add() (*Node, error) {
+	ports, err := FreePorts(4)
+	if err != nil {
+		return nil, err
+	}
+	node := c.plan(ports)
+	node.Args = slices.Concat(node.Args, []string{"--join", c.seeds()}, c.extra)
+	return node, nil
+}
+
+// Forget makes a node a former one: it is neither started nor waited for any more.
+func (c *Cluster) Forget(node *Node) {
+	c.Nodes, c.Former = slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n == node }), append(c.Former, node)
+}
+
+// All are the nodes, the former ones too.
+func (c *Cluster) All() []*Node { return slices.Concat(c.Former, c.Nodes) }
 
 // Addrs are the client addresses of all nodes.
 func (c *Cluster) Addrs() []string {
@@ -87,7 +124,7 @@ func (c *Cluster) Kill() {
 // Stop ends all nodes in order.
 func (c *Cluster) Stop() {
 	var all []*Process
-	for _, n := range c.Nodes {
+	for _, n := range c.All() {
 		all = append(all, &n.Process)
 	}
 	StopAll(all...)

@@ -45,9 +45,6 @@ func (e *NotLeaderError) Error() string {
 var (
 	// ErrWedged: this replica leads and hears of its majority, but an entry is not applied. Open it again.
 	ErrWedged = errors.New("the Raft group is wedged")
-	// ErrRemoved: the group has committed a configuration without this replica. Ask the recorded map before its files are
-	// deleted; a replica that was added again meets its old removal while it catches up, and is to be opened again.
-	ErrRemoved = errors.New("the replica was removed from its group")
 	// ErrSlowStop: Raft did not stop in time. The log is left open, since Raft may still use it, until Ended. Nothing more is written
 	// to it.
 	ErrSlowStop = errors.New("the replica did not stop in time")

@@ -2,7 +2,7 @@
 // elections, the leader's lease, group commit, linearizable reads, hand-overs, snapshots.
 //
 // Its user gives it a Machine, the replicated state, and has a Group: Propose and Submit, Holds (may it act as the leader), Read, Transfer,
-// AddNonvoter.
+// Reconfigure.
 //
 // Threads: Run starts and waits for all goroutines. All methods may be called from any goroutine. The invariants are in DESIGN.md.
 package group
@@ -131,8 +131,9 @@ type replica struct {
 	raft atomic.Pointer[raft.Raft]
 	// refusedAt is when this replica last refused its vote to one that stood without waiting for a time-out, since its own log is longer.
 	refusedAt atomic.Pointer[time.Time]
-	// applied and poisoned are written by the goroutine that applies.
+	// applied, applies (the configuration) and poisoned are written by the goroutine that applies.
 	applied  atomic.Uint64
+	applies  atomic.Pointer[Servers]
 	poisoned atomic.Pointer[ApplyError]
 
 	// stopping is closed first when Run ends, done last; ended when nothing runs on any more either.
@@ -197,7 +198,7 @@ func (r *replica) raftConfig() *raft.Config {
 	c.MaxAppendEntries, c.TrailingLogs = r.c.MaxAppendEntries, r.c.TrailingLogs
 	// Snapshots are ours to time.
 	c.SnapshotInterval, c.SnapshotThreshold = never, math.MaxUint64
-	// A replica that applies its own removal stops by itself (ErrRemoved), leader or not. If Raft shut itself down nobody could
+	// A replica that was removed is closed by its node. If Raft shut itself down nobody could
 	// wait for its goroutines, and the log could not be closed.
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true

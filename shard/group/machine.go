@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -14,8 +13,6 @@ var errPoisoned = errors.New("the replica has stopped at an entry that it cannot
 // fsm is the raft.BatchingFSM of a replica: what Raft calls, from one goroutine but for Persist, for its State.
 type fsm struct {
 	r *replica
-	// member says that a configuration with this replica was applied. Touched by the goroutine that applies.
-	member bool
 	// refused says which snapshots could not be restored at the start.
 	refused []error
 }
@@ -46,7 +43,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	for _, entry := range entries {
 		switch entry.Type {
 		case raft.LogConfiguration:
-			f.configured(raft.DecodeConfiguration(entry.Data))
+			r.configured(entry.Index, raft.DecodeConfiguration(entry.Data))
 		case raft.LogCommand:
 			if err := r.state.Apply(entry); err != nil {
 				broken := &ApplyError{entry.Index, err}
@@ -61,19 +58,6 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	}
 	r.snapshots.grow(uint64(len(entries)), int64(bytes))
 	return make([]any, len(entries))
-}
-
-// configured ends the replica when it was removed. The configurations from before it was added do not count.
-func (f *fsm) configured(c raft.Configuration) {
-	contains := func(servers []raft.Server) bool {
-		return slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == f.r.c.Node })
-	}
-	switch in := contains(c.Servers); {
-	case f.member && !in && !contains(f.r.servers()):
-		f.r.Fail(ErrRemoved)
-	default:
-		f.member = in
-	}
 }
 
 // Snapshot implements raft.FSM.
@@ -99,6 +83,7 @@ func (f *fsm) Restore(from io.ReadCloser) error {
 			err = fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
+		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
 	}
 	if err != nil {
 		err = fmt.Errorf("restore snapshot: %w", err)

@@ -2,40 +2,36 @@ package group
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
-// A replica that is removed stops and says so, a follower as well as the leader; the others go on.
-func TestRemoved(t *testing.T) {
+// A group shrinks to its leader, which holds its lease alone, and grows again by a replica that meets its own removal. A change that comes late does nothing.
+func TestReconfigure(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader := c.leader()
-		var other *node
-		for _, n := range c.nodes {
-			if n != leader {
-				other = n
+		g, first := leader.group, leader.group.Servers()
+		others := slices.DeleteFunc(slices.Clone(first.Voters), func(id string) bool { return id == leader.id })
+		for _, step := range []struct {
+			change            Change
+			node              string
+			voters, nonvoters int
+		}{{Demote, others[0], 2, 1}, {Remove, others[0], 2, 0}, {Remove, others[1], 1, 0}, {Keep, "", 1, 0}, {Add, others[0], 1, 1}, {Promote, others[0], 2, 0}} {
+			if err := g.Reconfigure(t.Context(), g.Servers().Index, step.change, step.node); err != nil {
+				t.Fatalf("%+v: %v", step, err)
 			}
-		}
-		remove := func(by, who *node) {
-			t.Helper()
-			if err := by.group.raft.Load().RemoveServer(raft.ServerID(who.id), 0, 0).Error(); err != nil {
-				t.Fatal(err)
+			for _, late := range []Change{Keep, Remove} {
+				if err := g.Reconfigure(t.Context(), first.Index, late, leader.id); !errors.Is(err, ErrReconfigured) {
+					t.Errorf("%+v: a late change: %v", step, err)
+				}
 			}
+			time.Sleep(3 * time.Second)
+			if s := g.Servers(); len(s.Voters) != step.voters || len(s.Nonvoters) != step.nonvoters || !g.Holds() {
+				t.Fatalf("%+v: got %+v, holds: %v", step, s, g.Holds())
+			}
+			c.propose("a")
 		}
-		remove(leader, other)
-		// Raft does not tell a removed follower reliably; it stops if it is told.
-		time.Sleep(time.Second)
-		remove(leader, leader)
-		leader.wg.Wait()
-		if !errors.Is(leader.err, ErrRemoved) {
-			t.Errorf("Run returned %v", leader.err)
-		}
-		if next := c.leader(leader, other); next.group.Status().Servers[0].ID != raft.ServerID(next.id) {
-			t.Errorf("got %+v", next.group.Status().Servers)
-		}
-		c.propose("a")
 	})
 }

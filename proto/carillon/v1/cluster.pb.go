@@ -91,8 +91,12 @@ type StatusResponse struct {
 	Copies        int32                `protobuf:"varint,16,opt,name=copies,proto3" json:"copies,omitempty"`
 	CopiesWhole   int32                `protobuf:"varint,17,opt,name=copies_whole,json=copiesWhole,proto3" json:"copies_whole,omitempty"`
 	RestoringLeft *durationpb.Duration `protobuf:"bytes,18,opt,name=restoring_left,json=restoringLeft,proto3" json:"restoring_left,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Moves are the groups that are not yet as they are to be.
+	Moves []*Move `protobuf:"bytes,19,rep,name=moves,proto3" json:"moves,omitempty"`
+	// Directory_leader is the node that leads the directory; empty if the asked one knows none.
+	DirectoryLeader string `protobuf:"bytes,20,opt,name=directory_leader,json=directoryLeader,proto3" json:"directory_leader,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -256,6 +260,20 @@ func (x *StatusResponse) GetRestoringLeft() *durationpb.Duration {
 		return x.RestoringLeft
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetMoves() []*Move {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetDirectoryLeader() string {
+	if x != nil {
+		return x.DirectoryLeader
+	}
+	return ""
 }
 
 // ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer.
@@ -442,7 +460,9 @@ type Member struct {
 	// DirectoryVoter is true if it votes in the directory group.
 	DirectoryVoter bool `protobuf:"varint,11,opt,name=directory_voter,json=directoryVoter,proto3" json:"directory_voter,omitempty"`
 	// Troubles are those of its replicas that do not do their part.
-	Troubles      []*ReplicaTrouble `protobuf:"bytes,12,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	Troubles []*ReplicaTrouble `protobuf:"bytes,12,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	// Drained is true if it gives its replicas up, or has done so.
+	Drained       bool `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -559,6 +579,13 @@ func (x *Member) GetTroubles() []*ReplicaTrouble {
 		return x.Troubles
 	}
 	return nil
+}
+
+func (x *Member) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
 }
 
 type ShardsRequest struct {
@@ -990,12 +1017,297 @@ func (x *ForecastSeries) GetPaused() int64 {
 	return 0
 }
 
+// Move is a group that is not yet as it is to be.
+type Move struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Shard is -1 for the directory, -2 for what is about no group.
+	Shard int32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// From are the nodes that give their replica up, to those that get one.
+	From []string `protobuf:"bytes,2,rep,name=from,proto3" json:"from,omitempty"`
+	To   []string `protobuf:"bytes,3,rep,name=to,proto3" json:"to,omitempty"`
+	// Reason says what comes next, or is waited for, in words.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Move) Reset() {
+	*x = Move{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Move) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Move) ProtoMessage() {}
+
+func (x *Move) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Move.ProtoReflect.Descriptor instead.
+func (*Move) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Move) GetShard() int32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Move) GetFrom() []string {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *Move) GetTo() []string {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *Move) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// ChangeResponse says that a change is committed; to ask for it again does no harm. It is carried out when a status of this map version, or a later one, has no moves.
+type ChangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MapVersion    int64                  `protobuf:"varint,1,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeResponse) Reset() {
+	*x = ChangeResponse{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeResponse) ProtoMessage() {}
+
+func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
+func (*ChangeResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ChangeResponse) GetMapVersion() int64 {
+	if x != nil {
+		return x.MapVersion
+	}
+	return 0
+}
+
+type DrainRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Fewer_copies lets the node go though too few are left for all copies.
+	FewerCopies bool `protobuf:"varint,2,opt,name=fewer_copies,json=fewerCopies,proto3" json:"fewer_copies,omitempty"`
+	// Undo gives a member its share again, also one that is being removed.
+	Undo          bool `protobuf:"varint,3,opt,name=undo,proto3" json:"undo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainRequest) Reset() {
+	*x = DrainRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainRequest) ProtoMessage() {}
+
+func (x *DrainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
+func (*DrainRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DrainRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DrainRequest) GetFewerCopies() bool {
+	if x != nil {
+		return x.FewerCopies
+	}
+	return false
+}
+
+func (x *DrainRequest) GetUndo() bool {
+	if x != nil {
+		return x.Undo
+	}
+	return false
+}
+
+type RemoveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Fewer_copies lets the node go though too few are left for all copies; with replace it goes when enough have joined.
+	FewerCopies   bool `protobuf:"varint,2,opt,name=fewer_copies,json=fewerCopies,proto3" json:"fewer_copies,omitempty"`
+	Replace       bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveRequest) Reset() {
+	*x = RemoveRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveRequest) ProtoMessage() {}
+
+func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
+func (*RemoveRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RemoveRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RemoveRequest) GetFewerCopies() bool {
+	if x != nil {
+		return x.FewerCopies
+	}
+	return false
+}
+
+func (x *RemoveRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+type SetCopiesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Copies is 1, 3 or 5.
+	Copies        int32 `protobuf:"varint,1,opt,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCopiesRequest) Reset() {
+	*x = SetCopiesRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCopiesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCopiesRequest) ProtoMessage() {}
+
+func (x *SetCopiesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCopiesRequest.ProtoReflect.Descriptor instead.
+func (*SetCopiesRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SetCopiesRequest) GetCopies() int32 {
+	if x != nil {
+		return x.Copies
+	}
+	return 0
+}
+
 var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\x9c\x05\n" +
+	"\rStatusRequest\"\xf0\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -1018,7 +1330,9 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x12level_held_back_by\x18\x0f \x03(\tR\x0flevelHeldBackBy\x12\x16\n" +
 	"\x06copies\x18\x10 \x01(\x05R\x06copies\x12!\n" +
 	"\fcopies_whole\x18\x11 \x01(\x05R\vcopiesWhole\x12@\n" +
-	"\x0erestoring_left\x18\x12 \x01(\v2\x19.google.protobuf.DurationR\rrestoringLeft\"j\n" +
+	"\x0erestoring_left\x18\x12 \x01(\v2\x19.google.protobuf.DurationR\rrestoringLeft\x12'\n" +
+	"\x05moves\x18\x13 \x03(\v2\x11.carillon.v1.MoveR\x05moves\x12)\n" +
+	"\x10directory_leader\x18\x14 \x01(\tR\x0fdirectoryLeader\"j\n" +
 	"\x0eReplicaTrouble\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x05R\x05shard\x12\x16\n" +
@@ -1029,7 +1343,7 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x13.carillon.v1.MemberR\amembers\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x03R\n" +
 	"mapVersion\x12\x16\n" +
-	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\xf1\x02\n" +
+	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\x8b\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
@@ -1045,7 +1359,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\aboot_id\x18\n" +
 	" \x01(\tR\x06bootId\x12'\n" +
 	"\x0fdirectory_voter\x18\v \x01(\bR\x0edirectoryVoter\x127\n" +
-	"\btroubles\x18\f \x03(\v2\x1b.carillon.v1.ReplicaTroubleR\btroubles\"\x0f\n" +
+	"\btroubles\x18\f \x03(\v2\x1b.carillon.v1.ReplicaTroubleR\btroubles\x12\x18\n" +
+	"\adrained\x18\x14 \x01(\bR\adrained\"\x0f\n" +
 	"\rShardsRequest\"]\n" +
 	"\x0eShardsResponse\x12*\n" +
 	"\x06shards\x18\x01 \x03(\v2\x12.carillon.v1.ShardR\x06shards\x12\x1f\n" +
@@ -1077,12 +1392,33 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused2\x9e\x02\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"X\n" +
+	"\x04Move\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x05R\x05shard\x12\x12\n" +
+	"\x04from\x18\x02 \x03(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x03(\tR\x02to\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"1\n" +
+	"\x0eChangeResponse\x12\x1f\n" +
+	"\vmap_version\x18\x01 \x01(\x03R\n" +
+	"mapVersion\"Y\n" +
+	"\fDrainRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
+	"\ffewer_copies\x18\x02 \x01(\bR\vfewerCopies\x12\x12\n" +
+	"\x04undo\x18\x03 \x01(\bR\x04undo\"`\n" +
+	"\rRemoveRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
+	"\ffewer_copies\x18\x02 \x01(\bR\vfewerCopies\x12\x18\n" +
+	"\areplace\x18\x03 \x01(\bR\areplace\"*\n" +
+	"\x10SetCopiesRequest\x12\x16\n" +
+	"\x06copies\x18\x01 \x01(\x05R\x06copies2\xeb\x03\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
 	"\x06Shards\x12\x1a.carillon.v1.ShardsRequest\x1a\x1b.carillon.v1.ShardsResponse\x12G\n" +
-	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
+	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12?\n" +
+	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
+	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
+	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
 
 var (
 	file_carillon_v1_cluster_proto_rawDescOnce sync.Once
@@ -1096,7 +1432,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -1110,35 +1446,47 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*ForecastRequest)(nil),       // 9: carillon.v1.ForecastRequest
 	(*ForecastResponse)(nil),      // 10: carillon.v1.ForecastResponse
 	(*ForecastSeries)(nil),        // 11: carillon.v1.ForecastSeries
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*Move)(nil),                  // 12: carillon.v1.Move
+	(*ChangeResponse)(nil),        // 13: carillon.v1.ChangeResponse
+	(*DrainRequest)(nil),          // 14: carillon.v1.DrainRequest
+	(*RemoveRequest)(nil),         // 15: carillon.v1.RemoveRequest
+	(*SetCopiesRequest)(nil),      // 16: carillon.v1.SetCopiesRequest
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	12, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	17, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	13, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
-	5,  // 3: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
-	2,  // 4: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
-	8,  // 5: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
-	2,  // 6: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	12, // 7: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	13, // 8: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	12, // 9: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	13, // 10: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
-	11, // 11: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	0,  // 12: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	3,  // 13: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	6,  // 14: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	9,  // 15: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	1,  // 16: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	4,  // 17: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	7,  // 18: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	10, // 19: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	18, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	12, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
+	5,  // 4: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
+	2,  // 5: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
+	8,  // 6: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
+	2,  // 7: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
+	17, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	18, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	17, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	18, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	11, // 12: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
+	0,  // 13: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	3,  // 14: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	6,  // 15: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	9,  // 16: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	14, // 17: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	15, // 18: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	16, // 19: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	1,  // 20: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	4,  // 21: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	7,  // 22: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	10, // 23: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	13, // 24: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	13, // 25: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	13, // 26: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	20, // [20:27] is the sub-list for method output_type
+	13, // [13:20] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -1152,7 +1500,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,17 +21,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName   = "/carillon.v1.Cluster/Status"
-	Cluster_Members_FullMethodName  = "/carillon.v1.Cluster/Members"
-	Cluster_Shards_FullMethodName   = "/carillon.v1.Cluster/Shards"
-	Cluster_Forecast_FullMethodName = "/carillon.v1.Cluster/Forecast"
+	Cluster_Status_FullMethodName    = "/carillon.v1.Cluster/Status"
+	Cluster_Members_FullMethodName   = "/carillon.v1.Cluster/Members"
+	Cluster_Shards_FullMethodName    = "/carillon.v1.Cluster/Shards"
+	Cluster_Forecast_FullMethodName  = "/carillon.v1.Cluster/Forecast"
+	Cluster_Drain_FullMethodName     = "/carillon.v1.Cluster/Drain"
+	Cluster_Remove_FullMethodName    = "/carillon.v1.Cluster/Remove"
+	Cluster_SetCopies_FullMethodName = "/carillon.v1.Cluster/SetCopies"
 )
 
 // ClusterClient is the client API for Cluster service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Cluster tells how the cluster stands.
+// Cluster tells how the cluster stands, and changes it.
 type ClusterClient interface {
 	// Status is the cluster as the asked node sees it.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
@@ -41,6 +44,12 @@ type ClusterClient interface {
 	Shards(ctx context.Context, in *ShardsRequest, opts ...grpc.CallOption) (*ShardsResponse, error)
 	// Forecast counts what falls due, exactly, as the leaders see it.
 	Forecast(ctx context.Context, in *ForecastRequest, opts ...grpc.CallOption) (*ForecastResponse, error)
+	// Drain moves all replicas of a node to others, and keeps them away.
+	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// Remove drains a node, dead or alive, and ends its membership.
+	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// SetCopies says on how many nodes each timer is kept.
+	SetCopies(ctx context.Context, in *SetCopiesRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 }
 
 type clusterClient struct {
@@ -91,11 +100,41 @@ func (c *clusterClient) Forecast(ctx context.Context, in *ForecastRequest, opts 
 	return out, nil
 }
 
+func (c *clusterClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Drain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Remove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) SetCopies(ctx context.Context, in *SetCopiesRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_SetCopies_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
 //
-// Cluster tells how the cluster stands.
+// Cluster tells how the cluster stands, and changes it.
 type ClusterServer interface {
 	// Status is the cluster as the asked node sees it.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
@@ -105,6 +144,12 @@ type ClusterServer interface {
 	Shards(context.Context, *ShardsRequest) (*ShardsResponse, error)
 	// Forecast counts what falls due, exactly, as the leaders see it.
 	Forecast(context.Context, *ForecastRequest) (*ForecastResponse, error)
+	// Drain moves all replicas of a node to others, and keeps them away.
+	Drain(context.Context, *DrainRequest) (*ChangeResponse, error)
+	// Remove drains a node, dead or alive, and ends its membership.
+	Remove(context.Context, *RemoveRequest) (*ChangeResponse, error)
+	// SetCopies says on how many nodes each timer is kept.
+	SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -126,6 +171,15 @@ func (UnimplementedClusterServer) Shards(context.Context, *ShardsRequest) (*Shar
 }
 func (UnimplementedClusterServer) Forecast(context.Context, *ForecastRequest) (*ForecastResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forecast not implemented")
+}
+func (UnimplementedClusterServer) Drain(context.Context, *DrainRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
+}
+func (UnimplementedClusterServer) Remove(context.Context, *RemoveRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Remove not implemented")
+}
+func (UnimplementedClusterServer) SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetCopies not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -220,6 +274,60 @@ func _Cluster_Forecast_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Drain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrainRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Drain(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Drain_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Drain(ctx, req.(*DrainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Remove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Remove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Remove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Remove(ctx, req.(*RemoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_SetCopies_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetCopiesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).SetCopies(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_SetCopies_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).SetCopies(ctx, req.(*SetCopiesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +350,18 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Forecast",
 			Handler:    _Cluster_Forecast_Handler,
+		},
+		{
+			MethodName: "Drain",
+			Handler:    _Cluster_Drain_Handler,
+		},
+		{
+			MethodName: "Remove",
+			Handler:    _Cluster_Remove_Handler,
+		},
+		{
+			MethodName: "SetCopies",
+			Handler:    _Cluster_SetCopies_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -31,6 +31,7 @@ type DirectoryEntry struct {
 	//	*DirectoryEntry_Create
 	//	*DirectoryEntry_PutMember
 	//	*DirectoryEntry_SetLevel
+	//	*DirectoryEntry_Amend
 	Kind          isDirectoryEntry_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -100,6 +101,15 @@ func (x *DirectoryEntry) GetSetLevel() *SetLevel {
 	return nil
 }
 
+func (x *DirectoryEntry) GetAmend() *DirectoryState {
+	if x != nil {
+		if x, ok := x.Kind.(*DirectoryEntry_Amend); ok {
+			return x.Amend
+		}
+	}
+	return nil
+}
+
 type isDirectoryEntry_Kind interface {
 	isDirectoryEntry_Kind()
 }
@@ -116,11 +126,18 @@ type DirectoryEntry_SetLevel struct {
 	SetLevel *SetLevel `protobuf:"bytes,3,opt,name=set_level,json=setLevel,proto3,oneof"`
 }
 
+type DirectoryEntry_Amend struct {
+	// Amend replaces the state if its version is the next one. From feature level 2 on.
+	Amend *DirectoryState `protobuf:"bytes,4,opt,name=amend,proto3,oneof"`
+}
+
 func (*DirectoryEntry_Create) isDirectoryEntry_Kind() {}
 
 func (*DirectoryEntry_PutMember) isDirectoryEntry_Kind() {}
 
 func (*DirectoryEntry_SetLevel) isDirectoryEntry_Kind() {}
+
+func (*DirectoryEntry_Amend) isDirectoryEntry_Kind() {}
 
 // CreateCluster is the first entry: settings, members and placement in one step. It changes nothing if the cluster exists.
 type CreateCluster struct {
@@ -392,8 +409,12 @@ func (x *DirectoryMember) GetDiskNumber() uint64 {
 
 // ShardReplicas are the nodes that hold a shard; the first is the preferred leader.
 type ShardReplicas struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Nodes []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Joining are those of them that may have no vote yet, leaving are others that may still have one. Founded says that the group has had a leader.
+	Joining       []string `protobuf:"bytes,2,rep,name=joining,proto3" json:"joining,omitempty"`
+	Leaving       []string `protobuf:"bytes,3,rep,name=leaving,proto3" json:"leaving,omitempty"`
+	Founded       bool     `protobuf:"varint,4,opt,name=founded,proto3" json:"founded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -435,6 +456,27 @@ func (x *ShardReplicas) GetNodes() []string {
 	return nil
 }
 
+func (x *ShardReplicas) GetJoining() []string {
+	if x != nil {
+		return x.Joining
+	}
+	return nil
+}
+
+func (x *ShardReplicas) GetLeaving() []string {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
+func (x *ShardReplicas) GetFounded() bool {
+	if x != nil {
+		return x.Founded
+	}
+	return false
+}
+
 // DirectoryState is a snapshot of the directory.
 type DirectoryState struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -444,9 +486,12 @@ type DirectoryState struct {
 	// Version grows with each change of the members or of the placement.
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// Members are sorted by node ID.
-	Members       []*DirectoryMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
-	Placement     []*ShardReplicas   `protobuf:"bytes,6,rep,name=placement,proto3" json:"placement,omitempty"`
-	Level         uint32             `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	Members   []*DirectoryMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	Placement []*ShardReplicas   `protobuf:"bytes,6,rep,name=placement,proto3" json:"placement,omitempty"`
+	Level     uint32             `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	// Farewells are the members that give their replicas up: 1 is drained, 2 removed, 3 replaced. Removed are former members, with the number of their next disk.
+	Farewells     []*NodeNumber `protobuf:"bytes,8,rep,name=farewells,proto3" json:"farewells,omitempty"`
+	Removed       []*NodeNumber `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,16 +575,84 @@ func (x *DirectoryState) GetLevel() uint32 {
 	return 0
 }
 
+func (x *DirectoryState) GetFarewells() []*NodeNumber {
+	if x != nil {
+		return x.Farewells
+	}
+	return nil
+}
+
+func (x *DirectoryState) GetRemoved() []*NodeNumber {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// NodeNumber is an item of a list that is sorted by node.
+type NodeNumber struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeNumber) Reset() {
+	*x = NodeNumber{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeNumber) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeNumber) ProtoMessage() {}
+
+func (x *NodeNumber) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeNumber.ProtoReflect.Descriptor instead.
+func (*NodeNumber) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *NodeNumber) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeNumber) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecarillonlog/v1/directory.proto\x12\x0ecarillonlog.v1\"\xcc\x01\n" +
+	"\x1ecarillonlog/v1/directory.proto\x12\x0ecarillonlog.v1\"\x84\x02\n" +
 	"\x0eDirectoryEntry\x127\n" +
 	"\x06create\x18\x01 \x01(\v2\x1d.carillonlog.v1.CreateClusterH\x00R\x06create\x12@\n" +
 	"\n" +
 	"put_member\x18\x02 \x01(\v2\x1f.carillonlog.v1.DirectoryMemberH\x00R\tputMember\x127\n" +
-	"\tset_level\x18\x03 \x01(\v2\x18.carillonlog.v1.SetLevelH\x00R\bsetLevelB\x06\n" +
+	"\tset_level\x18\x03 \x01(\v2\x18.carillonlog.v1.SetLevelH\x00R\bsetLevel\x126\n" +
+	"\x05amend\x18\x04 \x01(\v2\x1e.carillonlog.v1.DirectoryStateH\x00R\x05amendB\x06\n" +
 	"\x04kind\"\xf0\x01\n" +
 	"\rCreateCluster\x12\x1d\n" +
 	"\n" +
@@ -567,9 +680,12 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x05level\x18\n" +
 	" \x01(\rR\x05level\x12\x1f\n" +
 	"\vdisk_number\x18\v \x01(\x04R\n" +
-	"diskNumber\"%\n" +
+	"diskNumber\"s\n" +
 	"\rShardReplicas\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\x8b\x02\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
+	"\ajoining\x18\x02 \x03(\tR\ajoining\x12\x18\n" +
+	"\aleaving\x18\x03 \x03(\tR\aleaving\x12\x18\n" +
+	"\afounded\x18\x04 \x01(\bR\afounded\"\xfb\x02\n" +
 	"\x0eDirectoryState\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -578,7 +694,13 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x129\n" +
 	"\amembers\x18\x05 \x03(\v2\x1f.carillonlog.v1.DirectoryMemberR\amembers\x12;\n" +
 	"\tplacement\x18\x06 \x03(\v2\x1d.carillonlog.v1.ShardReplicasR\tplacement\x12\x14\n" +
-	"\x05level\x18\a \x01(\rR\x05levelBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"\x05level\x18\a \x01(\rR\x05level\x128\n" +
+	"\tfarewells\x18\b \x03(\v2\x1a.carillonlog.v1.NodeNumberR\tfarewells\x124\n" +
+	"\aremoved\x18\t \x03(\v2\x1a.carillonlog.v1.NodeNumberR\aremoved\"8\n" +
+	"\n" +
+	"NodeNumber\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06numberBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once
@@ -592,7 +714,7 @@ func file_carillonlog_v1_directory_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_directory_proto_rawDescData
 }
 
-var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*DirectoryEntry)(nil),  // 0: carillonlog.v1.DirectoryEntry
 	(*CreateCluster)(nil),   // 1: carillonlog.v1.CreateCluster
@@ -600,20 +722,24 @@ var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*DirectoryMember)(nil), // 3: carillonlog.v1.DirectoryMember
 	(*ShardReplicas)(nil),   // 4: carillonlog.v1.ShardReplicas
 	(*DirectoryState)(nil),  // 5: carillonlog.v1.DirectoryState
+	(*NodeNumber)(nil),      // 6: carillonlog.v1.NodeNumber
 }
 var file_carillonlog_v1_directory_proto_depIdxs = []int32{
-	1, // 0: carillonlog.v1.DirectoryEntry.create:type_name -> carillonlog.v1.CreateCluster
-	3, // 1: carillonlog.v1.DirectoryEntry.put_member:type_name -> carillonlog.v1.DirectoryMember
-	2, // 2: carillonlog.v1.DirectoryEntry.set_level:type_name -> carillonlog.v1.SetLevel
-	3, // 3: carillonlog.v1.CreateCluster.members:type_name -> carillonlog.v1.DirectoryMember
-	4, // 4: carillonlog.v1.CreateCluster.placement:type_name -> carillonlog.v1.ShardReplicas
-	3, // 5: carillonlog.v1.DirectoryState.members:type_name -> carillonlog.v1.DirectoryMember
-	4, // 6: carillonlog.v1.DirectoryState.placement:type_name -> carillonlog.v1.ShardReplicas
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	1,  // 0: carillonlog.v1.DirectoryEntry.create:type_name -> carillonlog.v1.CreateCluster
+	3,  // 1: carillonlog.v1.DirectoryEntry.put_member:type_name -> carillonlog.v1.DirectoryMember
+	2,  // 2: carillonlog.v1.DirectoryEntry.set_level:type_name -> carillonlog.v1.SetLevel
+	5,  // 3: carillonlog.v1.DirectoryEntry.amend:type_name -> carillonlog.v1.DirectoryState
+	3,  // 4: carillonlog.v1.CreateCluster.members:type_name -> carillonlog.v1.DirectoryMember
+	4,  // 5: carillonlog.v1.CreateCluster.placement:type_name -> carillonlog.v1.ShardReplicas
+	3,  // 6: carillonlog.v1.DirectoryState.members:type_name -> carillonlog.v1.DirectoryMember
+	4,  // 7: carillonlog.v1.DirectoryState.placement:type_name -> carillonlog.v1.ShardReplicas
+	6,  // 8: carillonlog.v1.DirectoryState.farewells:type_name -> carillonlog.v1.NodeNumber
+	6,  // 9: carillonlog.v1.DirectoryState.removed:type_name -> carillonlog.v1.NodeNumber
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_directory_proto_init() }
@@ -625,6 +751,7 @@ func file_carillonlog_v1_directory_proto_init() {
 		(*DirectoryEntry_Create)(nil),
 		(*DirectoryEntry_PutMember)(nil),
 		(*DirectoryEntry_SetLevel)(nil),
+		(*DirectoryEntry_Amend)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -632,7 +759,7 @@ func file_carillonlog_v1_directory_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_directory_proto_rawDesc), len(file_carillonlog_v1_directory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -16,6 +16,9 @@ func (m *DirectoryEntry) HasUnknown() bool {
 	if m.GetSetLevel().HasUnknown() {
 		return true
 	}
+	if m.GetAmend().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -75,6 +78,24 @@ func (m *DirectoryState) HasUnknown() bool {
 		if x.HasUnknown() {
 			return true
 		}
+	}
+	for _, x := range m.Farewells {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Removed {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *NodeNumber) HasUnknown() bool {
+	if m == nil {
+		return false
 	}
 	return len(m.unknownFields) > 0
 }

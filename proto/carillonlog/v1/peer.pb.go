@@ -1142,9 +1142,11 @@ type NodeReport struct {
 	// Seen is how far the replicas of the node that asks had come at least, by group, as this node remembers.
 	Seen map[uint32]uint64 `protobuf:"bytes,9,rep,name=seen,proto3" json:"seen,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Restoring is how many of its replicas have lost what they had and not got it back yet, restored how many have since the first was lost, restoring_ms ago.
-	Restoring     uint32 `protobuf:"varint,10,opt,name=restoring,proto3" json:"restoring,omitempty"`
-	Restored      uint32 `protobuf:"varint,11,opt,name=restored,proto3" json:"restored,omitempty"`
-	RestoringMs   int64  `protobuf:"varint,12,opt,name=restoring_ms,json=restoringMs,proto3" json:"restoring_ms,omitempty"`
+	Restoring   uint32 `protobuf:"varint,10,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	Restored    uint32 `protobuf:"varint,11,opt,name=restored,proto3" json:"restored,omitempty"`
+	RestoringMs int64  `protobuf:"varint,12,opt,name=restoring_ms,json=restoringMs,proto3" json:"restoring_ms,omitempty"`
+	// Directory is how its replica of the directory stands; not set unless that is open.
+	Directory     *ReplicaReport `protobuf:"bytes,20,opt,name=directory,proto3" json:"directory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1270,6 +1272,13 @@ func (x *NodeReport) GetRestoringMs() int64 {
 	return 0
 }
 
+func (x *NodeReport) GetDirectory() *ReplicaReport {
+	if x != nil {
+		return x.Directory
+	}
+	return nil
+}
+
 // ReplicaReport is how one replica stands.
 type ReplicaReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1294,8 +1303,10 @@ type ReplicaReport struct {
 	// 64 less, and so on.
 	Checkpoint       uint64   `protobuf:"varint,14,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	CheckpointHashes []uint64 `protobuf:"fixed64,15,rep,packed,name=checkpoint_hashes,json=checkpointHashes,proto3" json:"checkpoint_hashes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Servers is set if the replica is open.
+	Servers       *Servers `protobuf:"bytes,20,opt,name=servers,proto3" json:"servers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaReport) Reset() {
@@ -1433,6 +1444,13 @@ func (x *ReplicaReport) GetCheckpointHashes() []uint64 {
 	return nil
 }
 
+func (x *ReplicaReport) GetServers() *Servers {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
 // Standing is how far a replica has come: the answer to one that may have forgotten how far it had come itself.
 type Standing struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1549,6 +1567,136 @@ func (x *AskStanding) GetDiskNumber() uint64 {
 	return 0
 }
 
+// Servers is the last configuration of its group that a replica has applied, and the entry that made it.
+type Servers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Voters        []string               `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"`
+	Nonvoters     []string               `protobuf:"bytes,3,rep,name=nonvoters,proto3" json:"nonvoters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Servers) Reset() {
+	*x = Servers{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Servers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Servers) ProtoMessage() {}
+
+func (x *Servers) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Servers.ProtoReflect.Descriptor instead.
+func (*Servers) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Servers) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Servers) GetVoters() []string {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+func (x *Servers) GetNonvoters() []string {
+	if x != nil {
+		return x.Nonvoters
+	}
+	return nil
+}
+
+// Step asks the leader of a group to change a server (group.Change) of the configuration with that index, or to hand its lead over.
+type Step struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Change        uint32                 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	HandOver      bool                   `protobuf:"varint,3,opt,name=hand_over,json=handOver,proto3" json:"hand_over,omitempty"`
+	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Step) Reset() {
+	*x = Step{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Step) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Step) ProtoMessage() {}
+
+func (x *Step) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Step.ProtoReflect.Descriptor instead.
+func (*Step) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Step) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Step) GetChange() uint32 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *Step) GetHandOver() bool {
+	if x != nil {
+		return x.HandOver
+	}
+	return false
+}
+
+func (x *Step) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
 var File_carillonlog_v1_peer_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_peer_proto_rawDesc = "" +
@@ -1641,7 +1789,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\x8f\x04\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xcc\x04\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -1658,10 +1806,11 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\trestoring\x18\n" +
 	" \x01(\rR\trestoring\x12\x1a\n" +
 	"\brestored\x18\v \x01(\rR\brestored\x12!\n" +
-	"\frestoring_ms\x18\f \x01(\x03R\vrestoringMs\x1a7\n" +
+	"\frestoring_ms\x18\f \x01(\x03R\vrestoringMs\x12;\n" +
+	"\tdirectory\x18\x14 \x01(\v2\x1d.carillonlog.v1.ReplicaReportR\tdirectory\x1a7\n" +
 	"\tSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xad\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe0\x03\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
@@ -1683,7 +1832,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x0e \x01(\x04R\n" +
 	"checkpoint\x12+\n" +
-	"\x11checkpoint_hashes\x18\x0f \x03(\x06R\x10checkpointHashes\"r\n" +
+	"\x11checkpoint_hashes\x18\x0f \x03(\x06R\x10checkpointHashes\x121\n" +
+	"\aservers\x18\x14 \x01(\v2\x17.carillonlog.v1.ServersR\aservers\"r\n" +
 	"\bStanding\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +
@@ -1692,7 +1842,16 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06voters\x18\x04 \x03(\tR\x06voters\".\n" +
 	"\vAskStanding\x12\x1f\n" +
 	"\vdisk_number\x18\x01 \x01(\x04R\n" +
-	"diskNumberBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"diskNumber\"U\n" +
+	"\aServers\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
+	"\x06voters\x18\x02 \x03(\tR\x06voters\x12\x1c\n" +
+	"\tnonvoters\x18\x03 \x03(\tR\tnonvoters\"e\n" +
+	"\x04Step\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
+	"\x06change\x18\x02 \x01(\rR\x06change\x12\x1b\n" +
+	"\thand_over\x18\x03 \x01(\bR\bhandOver\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04nodeBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_peer_proto_rawDescOnce sync.Once
@@ -1706,7 +1865,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -1727,28 +1886,32 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*ReplicaReport)(nil),   // 16: carillonlog.v1.ReplicaReport
 	(*Standing)(nil),        // 17: carillonlog.v1.Standing
 	(*AskStanding)(nil),     // 18: carillonlog.v1.AskStanding
-	nil,                     // 19: carillonlog.v1.NodeReport.SeenEntry
-	(*DirectoryMember)(nil), // 20: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 21: carillonlog.v1.Record
-	(*Reign)(nil),           // 22: carillonlog.v1.Reign
-	(*Pair)(nil),            // 23: carillonlog.v1.Pair
+	(*Servers)(nil),         // 19: carillonlog.v1.Servers
+	(*Step)(nil),            // 20: carillonlog.v1.Step
+	nil,                     // 21: carillonlog.v1.NodeReport.SeenEntry
+	(*DirectoryMember)(nil), // 22: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 23: carillonlog.v1.Record
+	(*Reign)(nil),           // 24: carillonlog.v1.Reign
+	(*Pair)(nil),            // 25: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	20, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	21, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	22, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
+	22, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	23, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	24, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
 	7,  // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
-	23, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
+	25, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
 	4,  // 6: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
 	14, // 7: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
 	16, // 8: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	19, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	21, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	16, // 10: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	19, // 11: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -1764,7 +1927,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,191 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport/peer"
+)
+
+// What operators ask for is an amendment of the directory's state: any node reads the latest, changes it, and has it committed unless another came in between.
+
+// amend commits a state that was made of the one before by change.
+func (d *directory) amend(ctx context.Context, next *clusterState) error {
+	return d.propose(ctx, &logv1.DirectoryEntry{Kind: &logv1.DirectoryEntry_Amend{Amend: next.proto()}})
+}
+
+// patience bounds a call to another node that commits something.
+func (n *Node) patience() time.Duration { return 6 * n.config.ElectionTimeout }
+
+// call calls a member, which may be this node.
+func (n *Node) call(ctx context.Context, node string, method peer.Method, group uint32, ask message) ([]byte, error) {
+	body, err := ask.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	if node == n.config.ID {
+		return n.handlers[method](ctx, node, group, body)
+	}
+	if body, err = n.mux.Call(ctx, node, method, group, body); err != nil {
+		return nil, writeError(err)
+	}
+	return body, nil
+}
+
+// onDirectory commits a state, if it is given one, and answers with the latest.
+func (n *Node) onDirectory(ctx context.Context, _ string, next *logv1.DirectoryState) (message, error) {
+	d := n.dir.Load()
+	if d == nil {
+		return nil, shard.ErrUnavailable
+	}
+	err := d.Read(ctx)
+	if err == nil && next.Version > 0 {
+		err = d.amend(ctx, stateFromProto(next))
+	}
+	return n.state().proto(), err
+}
+
+// askDirectory is onDirectory at the leader.
+func (n *Node) askDirectory(ctx context.Context, next *logv1.DirectoryState) (*clusterState, error) {
+	d := n.dir.Load()
+	if d == nil || d.Leader() == "" {
+		return nil, fmt.Errorf("%w: the directory has no leader", shard.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	defer cancel()
+	p, err := answered[logv1.DirectoryState](n.call(ctx, d.Leader(), methodDirectory, directoryGroup, next))
+	if err != nil {
+		return nil, fmt.Errorf("%w: ask the directory's leader: %s", shard.ErrUnknown, err.Error())
+	}
+	return stateFromProto(p), nil
+}
+
+// persist repeats what does no harm twice while it fails for a reason that passes, for as long as some elections take.
+func (n *Node) persist(ctx context.Context, do func() error) error {
+	for end := n.mono().Add(5 * n.patience()); ; {
+		err := do()
+		_, elsewhere := errors.AsType[*shard.NotLeaderError](err)
+		_, overloaded := errors.AsType[*shard.OverloadedError](err)
+		if !elsewhere && !overloaded && !errors.Is(err, shard.ErrUnknown) && !errors.Is(err, shard.ErrUnavailable) {
+			return err
+		}
+		if sleep(ctx, routeWaitMax); ctx.Err() != nil || n.mono().After(end) {
+			return err
+		}
+	}
+}
+
+// amend changes the latest state, and returns one that has the change. change may be given a state that has it already.
+func (n *Node) amend(ctx context.Context, change func(next *clusterState) error) (state *clusterState, err error) {
+	if err := n.mayAmend(); err != nil {
+		return nil, err
+	}
+	err = n.persist(ctx, func() error {
+		if state, err = n.askDirectory(ctx, &logv1.DirectoryState{}); err != nil {
+			return err
+		}
+		next := state.change()
+		if err = change(next); err == nil {
+			state, err = n.askDirectory(ctx, next.proto())
+		}
+		return err
+	})
+	return state, err
+}
+
+func (n *Node) mayAmend() error {
+	state := n.state()
+	if state.Level >= movesLevel {
+		return nil
+	}
+	if older := n.below(state, movesLevel); len(older) > 0 {
+		return refuse("feature level", state.Level, "this needs %d: upgrade and start %s", movesLevel, strings.Join(older, ", "))
+	}
+	return errNotFormed // or about to rise
+}
+
+func refuse(field string, value any, limit string, args ...any) error {
+	if text, ok := value.(string); ok {
+		value = fmt.Sprintf("%.80q", text)
+	}
+	return &shard.InvalidError{Field: field, Value: fmt.Sprint(value), Limit: fmt.Sprintf(limit, args...)}
+}
+
+func (b *backend) amend(ctx context.Context, change func(next *clusterState) error) (*carillonv1.ChangeResponse, error) {
+	state, err := b.n.amend(ctx, change)
+	if err != nil {
+		return nil, err
+	}
+	return &carillonv1.ChangeResponse{MapVersion: int64(state.Version)}, nil
+}
+
+func (b *backend) Drain(ctx context.Context, r *carillonv1.DrainRequest) (*carillonv1.ChangeResponse, error) {
+	how := draining
+	if r.Undo {
+		how = staying
+	}
+	return b.amend(ctx, func(s *clusterState) error { return s.part(r.Node, how, s.fewest(r), b.n.alive) })
+}
+
+func (b *backend) Remove(ctx context.Context, r *carillonv1.RemoveRequest) (*carillonv1.ChangeResponse, error) {
+	how := removing
+	if r.Replace {
+		how = replacing
+	}
+	return b.amend(ctx, func(s *clusterState) error {
+		if s.Removed[r.Node] > 0 {
+			return nil
+		}
+		return s.part(r.Node, how, s.fewest(r), b.n.alive)
+	})
+}
+
+// fewest is how many hosts have to be left.
+func (s *clusterState) fewest(r interface{ GetFewerCopies() bool }) int {
+	if r.GetFewerCopies() {
+		return 1
+	}
+	return s.Replicas
+}
+
+// part notes how a member goes, if so many hosts are left.
+func (s *clusterState) part(node string, how farewell, fewest int, alive func(string) bool) error {
+	if _, known := s.Members[node]; !known {
+		return refuse("node", node, "the members are %s", strings.Join(s.memberIDs(), ", "))
+	}
+	if how == staying {
+		delete(s.Farewells, node)
+		return nil
+	}
+	s.Farewells[node] = how
+	switch left := len(s.hosts(alive)); {
+	case left >= fewest || how == replacing || !s.hasPart(node):
+		return nil
+	case left == 0:
+		return refuse("node", node, "no other is left to keep the timers")
+	default:
+		return refuse("node", node, "%d would be left for %d copies: start another node first, or accept fewer copies", left, s.Replicas)
+	}
+}
+
+// validCopies: an even number survives no more than one less does.
+func validCopies(copies int) bool { return copies == 1 || copies == 3 || copies == 5 }
+
+func (b *backend) SetCopies(ctx context.Context, r *carillonv1.SetCopiesRequest) (*carillonv1.ChangeResponse, error) {
+	if !validCopies(int(r.Copies)) {
+		return nil, refuse("copies", r.Copies, "1, 3 or 5")
+	}
+	return b.amend(ctx, func(s *clusterState) error {
+		if hosts := len(s.hosts(b.n.alive)); int(r.Copies) > max(hosts, s.Replicas) {
+			return refuse("copies", r.Copies, "at most one for each node that keeps timers, of which there are %d", hosts)
+		}
+		s.Replicas = int(r.Copies)
+		return nil
+	})
+}

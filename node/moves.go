@@ -1,0 +1,236 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/group"
+)
+
+const (
+	// steerEvery is how often the directory's leader takes steps while something moves, steerAnyway how often it compares the groups with the map while nothing does.
+	steerEvery  = 100 * time.Millisecond
+	steerAnyway = 10 * time.Second
+)
+
+// steer brings the groups to what the map says, while this node leads the directory. Each step follows from what is committed, so whoever leads next goes on.
+func (n *Node) steer(ctx context.Context) error {
+	var calm *clusterState // with which there was nothing to do
+	var calmAt time.Time
+	for ctx.Err() == nil {
+		state, changed := n.fsm.look()
+		d := n.dir.Load()
+		if d == nil || !d.Holds() || state.Level < movesLevel || n.stopping.Load() ||
+			state == calm && n.mono().Sub(calmAt) < steerAnyway && n.plan(state, nil) == nil {
+			sleepUntil(ctx, dutiesEvery, changed)
+			continue
+		}
+		busy, err := n.steerOnce(ctx, d, state)
+		if calm = nil; err != nil {
+			n.log.Debug("a step was not taken; it is tried again", "error", err)
+		} else if !busy {
+			calm, calmAt = state, n.mono()
+		}
+		sleep(ctx, steerEvery)
+	}
+	return nil
+}
+
+// plan is the state in which all hosts have their shares; nil if they have. Without views all shards are taken to have a leader.
+func (n *Node) plan(state *clusterState, views []groupView) *clusterState {
+	needed := slices.ContainsFunc(sortedKeys(state.Farewells), state.hasPart)
+	hosts := state.hosts(func(node string) bool {
+		p, seen := n.gossip.find(node) // nodes that are started together are planned for together
+		return seen && !p.Leaving && (needed || n.mono().Sub(p.Since) > 2*n.config.BalanceAfter)
+	})
+	return state.planned(hosts, func(shard int) bool { return views == nil || views[shard].leader != "" })
+}
+
+// steerOnce takes a step for each group, and notes in the map what has come to its end.
+func (n *Node) steerOnce(ctx context.Context, d *directory, state *clusterState) (busy bool, err error) {
+	views := groupViews(state, n.gather(ctx, state))
+	// The map is known to be the latest after the configurations were read, and a step names its configuration: a leader of the past changes nothing.
+	if err := d.Read(ctx); err != nil || n.state() != state {
+		return true, err
+	}
+	if next := n.plan(state, views); next != nil {
+		n.log.Info("replicas are placed anew", "placement", next.Placement, "voters", next.voters())
+		return true, d.amend(ctx, next)
+	}
+	steps, errs := nextSteps(views), make([]error, len(views))
+	var all sync.WaitGroup
+	for i, v := range views {
+		if s := steps[i]; s.waits == "" && (s != step{} || v.id == directoryGroup || state.Moves[i].underWay()) {
+			all.Go(func() { errs[i] = n.take(ctx, &v, s) })
+		}
+	}
+	all.Wait()
+	next, ended := state.change(), false
+	for i, v := range views {
+		switch {
+		case steps[i] != step{} || errs[i] != nil:
+			busy = true
+		case v.id == directoryGroup:
+			ended = next.dismiss() || ended
+		case state.Moves[i].underWay():
+			next.Moves[i], ended = move{Founded: true}, true
+		}
+	}
+	if ended {
+		return true, d.amend(ctx, next)
+	}
+	return busy, errors.Join(errs...)
+}
+
+// dismiss ends the membership of those that are to go and have no part any more. It says whether there were any.
+func (s *clusterState) dismiss() (some bool) {
+	for id, how := range s.Farewells {
+		if how != draining && !s.hasPart(id) {
+			s.Removed[id], some = s.Members[id].DiskNumber+1, true
+			delete(s.Members, id)
+			delete(s.Farewells, id)
+		}
+	}
+	return some
+}
+
+// take has the leader of a group take a step.
+func (n *Node) take(ctx context.Context, v *groupView, s step) error {
+	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	defer cancel()
+	_, err := n.call(ctx, v.leader, methodStep, v.id, &logv1.Step{Index: v.has.Index, Change: uint32(s.change), HandOver: s.handOver, Node: s.node})
+	if err == nil && s != (step{}) {
+		n.log.Info("a group has changed", "group", storeName(v.id), "step", s.String())
+	}
+	return err
+}
+
+func (n *Node) onStep(ctx context.Context, _ string, id uint32, body []byte) ([]byte, error) {
+	s, open := &logv1.Step{}, n.openGroup(id)
+	switch err := s.UnmarshalVT(body); {
+	case err != nil:
+		return nil, err
+	case open == nil:
+		return nil, shard.ErrUnavailable
+	case s.HandOver:
+		return nil, open.Transfer(ctx, s.Node)
+	}
+	return nil, open.Reconfigure(ctx, s.Index, group.Change(s.Change), s.Node)
+}
+
+func serversToProto(s group.Servers) *logv1.Servers {
+	return &logv1.Servers{Index: s.Index, Voters: s.Voters, Nonvoters: s.Nonvoters}
+}
+
+// moves lists the groups that are not where they are to be, each with what it waits for.
+func (n *Node) moves(state *clusterState, reports map[string]*logv1.NodeReport) (list []*carillonv1.Move) {
+	if state.Level < movesLevel {
+		return nil
+	}
+	state = cmp.Or(n.plan(state, nil), state)
+	views := groupViews(state, reports)
+	for i, s := range nextSteps(views) {
+		v, m, id := views[i], state.Moves[i], i
+		if v.id == directoryGroup {
+			id = directoryTrouble
+		}
+		if v.leader != "" && !m.underWay() {
+			m = move{Joining: except(v.voters, v.has.Voters), Leaving: except(v.has.Voters, v.voters)}
+		} else if v.id == directoryGroup {
+			m.Leaving = sortedKeys(state.Farewells) // for all that is known
+		}
+		if m.underWay() {
+			list = append(list, &carillonv1.Move{Shard: int32(id), To: m.Joining, From: m.Leaving, Reason: s.String()})
+		}
+	}
+	for _, id := range sortedKeys(state.Farewells) {
+		m := &carillonv1.Move{Shard: nodeTrouble, From: []string{id}}
+		switch {
+		case state.Members[id].Voter || slices.Contains(slices.Concat(state.Placement...), id):
+			m.Reason = "waits for a node to take its place: start one with --join"
+		case state.Farewells[id] != draining:
+			m.Reason = "is a member until all has moved"
+		default:
+			continue
+		}
+		list = append(list, m)
+	}
+	return list
+}
+
+// follow opens the replicas that the map gives this node, and deletes those that it gives it no more. A map that is older than the last one which did either is
+// passed over: after a start the directory tells its whole story again.
+func (n *Node) follow(ctx context.Context, state *clusterState) error {
+	id, mine := n.identity.get(), state.shardsOf(n.config.ID)
+	if state.Version < id.MapVersion {
+		return nil
+	}
+	for _, s := range slices.Sorted(maps.Keys(id.Replicas)) {
+		if id.Replicas[s] == storeDropped || state.Moves[s].Founded && !slices.Contains(mine, s) {
+			if err := n.drop(ctx, s, state.Version); err != nil {
+				return fmt.Errorf("delete the replica of shard %d: %w", s, err)
+			}
+		}
+	}
+	var groups []uint32
+	err := n.identity.update(func(d *identityData) {
+		for _, s := range mine {
+			if groups = append(groups, uint32(s)); d.Replicas[s] == "" && state.Moves[s].Founded {
+				d.lose(uint32(s))
+				d.Replicas[s], d.MapVersion = storeOpening, state.Version
+			}
+		}
+	})
+	if err == nil {
+		err = n.identity.begin(groups...)
+	}
+	if err != nil {
+		return err
+	}
+	for _, s := range mine {
+		n.replicas.ensure(s, state.founders(s))
+	}
+	return nil
+}
+
+// founders are the first voters of a shard; none once it is founded.
+func (s *clusterState) founders(shard int) []string {
+	if s.Moves[shard].Founded {
+		return nil
+	}
+	return s.Placement[shard]
+}
+
+// drop closes a replica and deletes its files. After a crash in between it is taken up again.
+func (n *Node) drop(ctx context.Context, shard int, version uint64) error {
+	id := uint32(shard)
+	if err := n.replicas.end(ctx, shard); err != nil {
+		return err
+	}
+	n.proofs.forget(id)
+	n.identity.ended.Delete(id)
+	err := n.identity.update(func(d *identityData) { d.Replicas[shard], d.MapVersion = storeDropped, version })
+	if err == nil && n.segments != nil {
+		err = n.segments.Group(id).Forget()
+	}
+	if err != nil {
+		return err
+	}
+	folder := n.identity.folder(id)
+	if err := errors.Join(os.RemoveAll(folder), syncDir(filepath.Dir(folder)), n.identity.prove(id)); err != nil {
+		return err
+	}
+	n.log.Info("a replica has moved away; its files are deleted", "shard", shard)
+	return n.identity.update(func(d *identityData) { delete(d.Replicas, shard) })
+}

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+// await waits until a change is carried out.
+func (c *testCluster) await(change client.ClusterChange, err error) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*testWait)
+	defer cancel()
+	var left []client.ReplicaMove
+	if err == nil {
+		err = c.client().Await(ctx, change, func(moves []client.ReplicaMove) { left = moves })
+	}
+	if err != nil {
+		c.t.Fatalf("%v; left: %+v", err, left)
+	}
+}
+
+// holds waits until a node has the files of so many shards.
+func (c *testCluster) holds(id string, shards int) {
+	c.t.Helper()
+	eventually(c.t, func() error {
+		folders, _ := os.ReadDir(filepath.Join(c.dir, id, shardsFolder)) // none is none
+		if noted := c.nodes[id].identity.get().Replicas; len(folders) != shards || len(noted) != shards {
+			return fmt.Errorf("%s has the folders %v and has noted %v, want %d", id, folders, noted, shards)
+		}
+		return nil
+	})
+}
+
+// A node dies for good and another takes its place, in the shards and in the directory. Its folder is refused; its name may come back.
+func TestADeadNodeIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2)
+	configs := c.startTrio()
+	c.schedule("before", 20)
+	c.stop("n3")
+	_, err := c.client().Remove(t.Context(), "n3", client.LeaveOptions{})
+	if bad, ok := errors.AsType[*client.InvalidError](err); !ok || !strings.Contains(bad.Limit, "2 would be left for 3 copies") {
+		t.Fatalf("remove without another node: %v", err)
+	}
+	change, err := c.client().Replace(t.Context(), "n3")
+	c.start(c.config("n4", 0))
+	c.waitReady()
+	c.await(change, err)
+	c.whole(20)
+
+	if err := c.restart(configs[2]).mustEnd(t); !errors.Is(err, errDiskChanged) && !errors.Is(err, errRemoved) {
+		t.Errorf("the removed node came back: %v", err)
+	}
+	delete(c.nodes, "n3")
+	c.stop("n1")
+	c.schedule("without n1", 5)
+	configs[2].Dir = t.TempDir()
+	c.restart(configs[2])
+	c.waitReady()
+	c.await(c.client().Remove(t.Context(), "n1", client.LeaveOptions{}))
+	c.whole(25)
+}
+
+// The only copy goes to another node and comes back. The node that has founded the shards does not do so again, nor does it delete what it has when a
+// start tells it of the time in between.
+func TestReplicasGoAndComeBack(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2)
+	first := c.config("n1", 1)
+	first.Copies, first.SnapshotEntries = 1, 100
+	c.start(first)
+	c.waitReady()
+	c.schedule("before", 20)
+	second := c.config("n2", 0)
+	second.LogStore = LogStoreBolt
+	n2 := c.start(second)
+	c.holds("n2", 1) // by itself
+	c.await(c.client().Drain(t.Context(), "n1", client.LeaveOptions{}))
+	c.holds("n1", 0)
+	c.schedule("drained", 10)
+	if _, err := c.client().Undrain(t.Context(), "n1"); err != nil {
+		t.Fatal(err)
+	}
+	delete(c.nodes, "n2")
+	c.await(c.client().Remove(t.Context(), "n2", client.LeaveOptions{}))
+	if err := n2.mustEnd(t); !errors.Is(err, errDiskChanged) && !errors.Is(err, errRemoved) {
+		t.Errorf("the removed node: %v", err)
+	}
+	c.stop("n1")
+	c.restart(first)
+	c.whole(30)
+}

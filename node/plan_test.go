@@ -1,0 +1,125 @@
+package node
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/ring"
+)
+
+// modelGroups are Raft groups as far as the planner can tell: a configuration and a leader each.
+type modelGroups struct {
+	state   *clusterState
+	servers []*logv1.Servers // the shards', then the directory's
+	leaders []string
+	down    string
+}
+
+func newModelGroups(t *testing.T, members []string) *modelGroups {
+	placement, err := ring.Place(members[:3], 8, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &modelGroups{state: stateFromProto(&logv1.DirectoryState{ClusterId: "c", Shards: 8, Replicas: 3, Level: movesLevel})}
+	m.state.Placement = placement
+	for i, id := range members {
+		m.state.Members[id] = member{ID: id, Voter: i < 3}
+	}
+	for _, nodes := range append(slices.Clone(placement), members[:3]) {
+		m.servers, m.leaders = append(m.servers, &logv1.Servers{Voters: nodes}), append(m.leaders, nodes[0])
+	}
+	return m
+}
+
+func (m *modelGroups) reports() map[string]*logv1.NodeReport {
+	reports := map[string]*logv1.NodeReport{}
+	for _, node := range without(m.state.memberIDs(), m.down) {
+		reports[node] = &logv1.NodeReport{}
+		for i, s := range m.servers {
+			r := &logv1.ReplicaReport{Shard: uint32(i), Leading: m.leaders[i] == node, Epoch: 1, Servers: s}
+			if !slices.Contains(slices.Concat(s.Voters, s.Nonvoters), node) {
+				r.Waits = notCopied
+			}
+			if i == len(m.servers)-1 {
+				reports[node].Directory = r
+			} else if slices.Contains(m.state.replicas(i), node) {
+				reports[node].Replicas = append(reports[node].Replicas, r)
+			}
+		}
+	}
+	return reports
+}
+
+// round takes a step for each group, and says whether there was anything to do.
+func (m *modelGroups) round(t *testing.T) (busy bool) {
+	if next := m.state.planned(m.state.hosts(func(string) bool { return true }), func(int) bool { return true }); next != nil {
+		m.state, busy = stateFromProto(next.proto()), true
+	}
+	views := groupViews(m.state, m.reports())
+	for i, s := range nextSteps(views) {
+		has := m.servers[i]
+		switch busy = busy || s != (step{}); {
+		case s == step{}:
+			m.state.Moves[i] = move{Founded: true}
+		case s.handOver:
+			m.leaders[i] = s.node
+		case s.waits == "":
+			next := &logv1.Servers{Voters: without(has.Voters, s.node), Nonvoters: without(has.Nonvoters, s.node)}
+			if s.change == group.Promote {
+				next.Voters = append(next.Voters, s.node)
+			} else if s.change != group.Remove {
+				next.Nonvoters = append(next.Nonvoters, s.node)
+			}
+			if n := len(next.Voters); n != len(has.Voters) && len(without(next.Voters, m.down)) <= n/2 || n < min(len(has.Voters), len(views[i].voters)) ||
+				s.change == group.Promote && !slices.Contains(has.Nonvoters, s.node) || s.node == m.leaders[i] {
+				t.Fatalf("group %d, %v, with %q down: %v", i, has, m.down, s)
+			}
+			m.servers[i] = next
+		}
+		if gone := except(m.servers[i].Voters, m.state.replicas(i)); i < m.state.Shards && len(gone) > 0 {
+			t.Fatalf("%v would delete shard %d, and vote in it", gone, i)
+		}
+	}
+	return busy
+}
+
+// However often the operator changes his mind in the middle of moves, and whichever node is down: no step costs a group its majority or a copy, no voter is
+// told to delete its files, and all comes to rest.
+func TestStepsKeepMajorities(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(21) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random, members := rand.New(rand.NewPCG(seed, 0)), strings.Fields("a b c d e f g h i")[:3+seed%7]
+			m := newModelGroups(t, members)
+			for range 80 {
+				switch node := members[random.IntN(len(members))]; random.IntN(8) {
+				case 0, 1:
+					if next := m.state.change(); next.part(node, farewell(random.IntN(2)), 1, func(string) bool { return true }) == nil {
+						m.state = next
+					}
+				case 2:
+					m.state.Replicas = 1 + 2*random.IntN(3)
+				case 3:
+					m.down = node
+				}
+				m.round(t)
+			}
+			m.down = ""
+			for rounds := 0; m.round(t); rounds++ {
+				if rounds == 100 {
+					t.Fatalf("no rest: %v", nextSteps(groupViews(m.state, m.reports())))
+				}
+			}
+			for node := range m.state.Farewells {
+				if m.state.hasPart(node) {
+					t.Errorf("%s is drained and has %v", node, m.state.shardsOf(node))
+				}
+			}
+		})
+	}
+}
