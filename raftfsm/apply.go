@@ -64,12 +64,17 @@ func (f *FSM) applyEntry(index uint64, e *entry) Applied {
 	for i := range e.commands {
 		f.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
 	}
-	s.table.compact()
+	f.s.table.compact()
 	return a
 }
 
 // applyCommand applies one command; the result is zero before.
 func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
+	if r := f.barred(c); r != nil {
+		*result = *r
+		f.liftOnly(epoch, c)
+		return
+	}
 	switch m := c.message.(type) {
 	case *logv1.Schedule:
 		f.schedule(c, m, result)
@@ -79,6 +84,10 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 		*result = f.eachLetter(c, m, f.redriveOne)
 	case *logv1.Purge:
 		*result = f.eachLetter(c, m, f.purgeOne)
+	case *logv1.Gate:
+		*result = f.gate(m)
+	case *logv1.Import:
+		*result = f.take(m)
 	case *logv1.Atomic:
 		*result = f.atomic(epoch, c)
 	default:

@@ -132,7 +132,7 @@ func (f *FSM) change(t *target, r *record, c *body) Result {
 func (f *FSM) arm(slot uint32, r *record) {
 	op := Op{Kind: Arm, Slot: slot, When: wheel.Tick(r.nextDue)}
 	switch p := &f.s.table.profiles[r.profile]; {
-	case p.parked:
+	case p.parked || f.s.owns.Closed:
 		op = Op{Kind: Disarm, Slot: slot}
 	case p.extra:
 		if expiry := f.s.table.glance(r).Expiry; expiry != 0 {

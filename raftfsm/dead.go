@@ -45,7 +45,7 @@ func (f *FSM) eachLetter(c *command, m letters, one func(letter *target, namespa
 				break
 			}
 			r := Result{Code: NotFound}
-			if t.pending {
+			if t.pending && f.owns(&t.record) {
 				r = one(&t, c.namespace)
 			}
 			if r.Key = strings.Clone(key); r.Code == OK {
@@ -95,7 +95,7 @@ func (f *FSM) lettersOf(namespace, queue string, limit int) (keys []string, more
 			more = true
 			return false
 		}
-		if queue == "" || p.queue == queue {
+		if r := s.table.at(slot); (queue == "" || p.queue == queue) && f.owns(&r) {
 			keys = append(keys, string(blobID(in)))
 		}
 		return true

@@ -100,5 +100,9 @@ func (s *state) digest() uint64 {
 	if s.level > 0 {
 		b = appendNumbers(b, uint64(s.level), s.revision)
 	}
+	if m := s.owns.message(); m != nil {
+		owns, _ := m.MarshalVT() // numbers cannot fail
+		b = append(b, owns...)
+	}
 	return xxhash.Sum64(b)
 }

@@ -93,6 +93,10 @@ func (c *command) of(m *logv1.Command) {
 		c.message = k.Redrive
 	case *logv1.Command_Purge:
 		c.message = k.Purge
+	case *logv1.Command_Gate:
+		c.message = k.Gate
+	case *logv1.Command_Import:
+		c.message = k.Import
 	case *logv1.Command_Atomic:
 		c.message, c.parts = k.Atomic, commandsOf(k.Atomic.Commands, nil)
 	}

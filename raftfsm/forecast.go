@@ -20,18 +20,18 @@ func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
 	}
 	f.mu.Lock()
 	owner := &f.s.table
-	v := owner.share()
+	v, part := owner.share(), f.part()
 	f.mu.Unlock()
 	defer func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		owner.release()
 	}()
-	return v.forecast(q), nil
+	return v.forecast(q, part), nil
 }
 
 // forecast counts by the numbers of the profiles: the first pass finds which are in use, the second counts.
-func (v *view) forecast(q ForecastQuery) []*ForecastRow {
+func (v *view) forecast(q ForecastQuery, part Part) []*ForecastRow {
 	const none = -1
 	rowOf := make([]int32, len(v.profiles))
 	var used []uint32
@@ -67,7 +67,7 @@ func (v *view) forecast(q ForecastQuery) []*ForecastRow {
 		rowOf[n] = int32(len(rows) - 1)
 	}
 	v.each(func(r *record) {
-		if n := rowOf[r.profile]; n != none {
+		if n := rowOf[r.profile]; n != none && part.holds(v, r) {
 			countDue(rows[n], &q, r.nextDue, v.profiles[r.profile].parked)
 		}
 	})

@@ -231,7 +231,7 @@ func (f *FSM) Describe(slots []uint32, out []DueInfo) []DueInfo {
 		}
 		n, p := f.lead.notes.at(slot), &f.s.table.profiles[r.profile]
 		out = append(out, DueInfo{
-			Ref: Ref{Slot: slot, Revision: r.revision}, OK: !p.parked, Namespace: p.namespace, Queue: p.queue,
+			Ref: Ref{Slot: slot, Revision: r.revision}, OK: !p.parked && !f.s.owns.Closed && f.owns(&r), Namespace: p.namespace, Queue: p.queue,
 			NextDue: r.nextDue, Accepted: r.accepted, Attempt: r.attempt, Lease: p.retry.Lease,
 			Handed: n&noteHanded != 0, Held: n&noteHeld != 0, Glance: f.s.table.glance(&r),
 		})
@@ -276,7 +276,7 @@ func (f *FSM) HandOut(epoch uint64, now int64, refs []Ref, out []Handed) []Hande
 func (f *FSM) verdict(r *record, now int64) Verdict {
 	p := &f.s.table.profiles[r.profile]
 	switch {
-	case p.parked:
+	case p.parked || f.s.owns.Closed || !f.owns(r):
 		return Refused
 	case !p.extra:
 		return Give

@@ -136,7 +136,7 @@ func (f *FSM) List(q ListQuery) ListPage {
 			page.More = true
 			return false
 		}
-		if !fits(slot, r) {
+		if !fits(slot, r) || !f.owns(r) {
 			last = slot
 			return true
 		}

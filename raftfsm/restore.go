@@ -193,7 +193,7 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 	if s.level == 0 {
 		s.revision = s.index
 	}
-	s.begun = s.revision
+	s.begun, s.owns = s.revision, ownershipOf(h.Ownership)
 	for i, r := range h.Reigns {
 		if i > 0 && r.Epoch <= h.Reigns[i-1].Epoch || r.Epoch > h.Epoch || i >= maxReigns {
 			return fmt.Errorf("the reigns are not in order: %w", ErrCorrupt)
@@ -209,9 +209,10 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 	return nil
 }
 
-func (d *restoring) record(m *logv1.Record) error {
-	s, c := d.s, m.Timer
-	if c == nil || m.Revision > s.revision || m.Accepted > s.accepted || m.Accepted == 0 {
+// CheckRecord refuses a record that no state of that revision can have; the error wraps ErrCorrupt.
+func CheckRecord(m *logv1.Record, revision uint64) error {
+	c := m.Timer
+	if c == nil || m.Revision > revision || m.Accepted == 0 {
 		return fmt.Errorf("a record lacks its timer, or is younger than the snapshot: %w", ErrCorrupt)
 	}
 	if r := validStored(c); r != nil {
@@ -222,9 +223,29 @@ func (d *restoring) record(m *logv1.Record) error {
 			return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
 		}
 	}
-	r := record{
-		nextDue: m.NextDueMs, accepted: m.Accepted, revision: m.Revision, attempt: m.Attempt, profile: s.profileOf(c.Namespace, c),
+	if size := m.SizeVT(); size > maxSnapshotChunk-snapshotChunk {
+		return fmt.Errorf("a record of %d bytes: %w", size, ErrCorrupt)
 	}
+	return nil
+}
+
+// stored is the two parts of a record; its profile is counted.
+func (s *state) stored(m *logv1.Record) (record, body) {
+	c := m.Timer
+	b := body{id: c.Id, due: c.DueMs, created: m.CreatedMs, lastError: m.LastError, payload: c.Payload, extra: encodeExtra(c.Extra)}
+	b.headers, b.labels = s.pairsOf(c)
+	return record{nextDue: m.NextDueMs, accepted: m.Accepted, revision: m.Revision, attempt: m.Attempt, profile: s.profileOf(c.Namespace, c)}, b
+}
+
+func (d *restoring) record(m *logv1.Record) error {
+	s, c := d.s, m.Timer
+	if err := CheckRecord(m, s.revision); err != nil {
+		return err
+	}
+	if m.Accepted > s.accepted {
+		return fmt.Errorf("a record is younger than the snapshot: %w", ErrCorrupt)
+	}
+	r, b := s.stored(m)
 	if d.records > 0 && compareDue(&d.last, &r) >= 0 {
 		return fmt.Errorf("records are not in order: %w", ErrCorrupt)
 	}
@@ -232,8 +253,6 @@ func (d *restoring) record(m *logv1.Record) error {
 	if t.pending {
 		return fmt.Errorf("a timer is there twice: %w", ErrCorrupt)
 	}
-	b := body{id: c.Id, due: c.DueMs, created: m.CreatedMs, lastError: m.LastError, payload: c.Payload, extra: encodeExtra(c.Extra)}
-	b.headers, b.labels = s.pairsOf(c)
 	s.insert(&t, &r, &b)
 	d.last = r
 	d.records++
@@ -261,15 +280,35 @@ func validStored(c *logv1.Schedule) *Result {
 	return validName("queue", strings.TrimPrefix(c.Queue, "\x00"), MaxQueueBytes)
 }
 
-func (d *restoring) finish(m *logv1.Finished) error {
-	s, w := d.s, &d.s.finished
+func checkFinished(m *logv1.Finished, revision uint64) error {
 	key := &logv1.Schedule{Namespace: m.Namespace, Id: m.Id, Queue: m.Queue}
 	if r := validStored(key); r != nil {
 		return fmt.Errorf("a finished timer with %s: %w", r.Detail, ErrCorrupt)
 	}
 	state := State(m.State)
-	if !slices.Contains([]State{Fired, Cancelled, Dead, Expired}, state) || m.State > math.MaxUint8 || m.Revision > s.revision {
+	if !slices.Contains([]State{Fired, Cancelled, Dead, Expired}, state) || m.State > math.MaxUint8 || m.Revision > revision {
 		return fmt.Errorf("a finished timer of state %d and revision %d: %w", m.State, m.Revision, ErrCorrupt)
+	}
+	return nil
+}
+
+func finishedFrom(m *logv1.Finished) *finishedItem {
+	l := life{m.HandedMs, m.Epoch, m.Fired, m.Failures[:min(len(m.Failures), maxFailures)]}
+	return &finishedItem{
+		namespace: m.Namespace, id: m.Id, queue: m.Queue, revision: m.Revision, due: m.DueMs, created: m.CreatedMs, at: m.FinishedMs,
+		attempt: m.Attempt, state: State(m.State), firing: m.Firing, life: l.append(nil, m.FinishedMs),
+	}
+}
+
+func requestFrom(m *logv1.Request) *requestItem {
+	key := requestKey{binary.BigEndian.Uint64(m.Key), binary.BigEndian.Uint64(m.Key[8:])}
+	return &requestItem{key: key, revision: m.Revision, due: m.DueMs, answer: m.Answer, at: m.AtMs}
+}
+
+func (d *restoring) finish(m *logv1.Finished) error {
+	s, w := d.s, &d.s.finished
+	if err := checkFinished(m, s.revision); err != nil {
+		return err
 	}
 	if m.Sequence <= w.last || m.Sequence > d.header.FinishedSequence || w.live > 0 && m.Sequence-w.first > MaxWindow {
 		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", m.Sequence, w.last, ErrCorrupt)
@@ -279,11 +318,7 @@ func (d *restoring) finish(m *logv1.Finished) error {
 		return fmt.Errorf("a timer is there twice: %w", ErrCorrupt)
 	}
 	w.skip(m.Sequence)
-	l := life{m.HandedMs, m.Epoch, m.Fired, m.Failures[:min(len(m.Failures), maxFailures)]}
-	s.keepFinished(t.hash, &finishedItem{
-		namespace: m.Namespace, id: m.Id, queue: m.Queue, revision: m.Revision, due: m.DueMs, created: m.CreatedMs, at: m.FinishedMs,
-		attempt: m.Attempt, state: state, firing: m.Firing, life: l.append(nil, m.FinishedMs),
-	})
+	s.keepFinished(t.hash, finishedFrom(m))
 	d.finished++
 	return nil
 }
@@ -293,11 +328,7 @@ func (d *restoring) request(m *logv1.Request) error {
 	if len(m.Key) != 16 || m.Revision > s.revision || d.requests == d.header.Requests {
 		return fmt.Errorf("a remembered write with a key of %d bytes and revision %d: %w", len(m.Key), m.Revision, ErrCorrupt)
 	}
-	it := requestItem{
-		key: requestKey{binary.BigEndian.Uint64(m.Key), binary.BigEndian.Uint64(m.Key[8:])}, revision: m.Revision,
-		due: m.DueMs, answer: m.Answer, at: m.AtMs,
-	}
-	s.keepRequest(&it)
+	s.keepRequest(requestFrom(m))
 	d.requests++
 	return nil
 }

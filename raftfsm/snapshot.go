@@ -73,7 +73,7 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.live), uint64(s.requests.live)
 	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.last, s.requests.last, s.level
 	if s.level > 0 {
-		h.Revision = s.revision
+		h.Revision, h.Ownership = s.revision, s.owns.message()
 	}
 	for _, r := range s.reigns {
 		h.Reigns = append(h.Reigns, &logv1.Reign{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})

@@ -36,6 +36,13 @@ func (f *FSM) Stamp(epoch uint64, nowMs int64, cmds []*Command) (clock int64, re
 }
 
 func (f *FSM) stamp(epoch uint64, c *Command) *Result {
+	if o := &f.s.owns; o.Closed || o.Modulus != 0 { // of a timer that is elsewhere no token is known to be stale
+		var named command
+		named.of(c)
+		if r := f.barred(&named); r != nil {
+			return r
+		}
+	}
 	switch k := c.Kind.(type) {
 	case *logv1.Command_Schedule:
 		return f.stampSchedule(epoch, k.Schedule)

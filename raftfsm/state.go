@@ -14,6 +14,7 @@ type state struct {
 	clock, epochClock int64
 	// level is the feature level. It never falls.
 	level uint32
+	owns  Ownership
 	// revision is the last that was given. It grows with each change of a timer and is never below the index of the change's entry; at
 	// level 0 it is that index, which the changes of an entry share.
 	revision uint64

@@ -31,6 +31,10 @@ const (
 	NotPaused
 	// NotPending: the timer is finished; Answer is its State.
 	NotPending
+	// Moved: a split gives the timer to another shard, or to this one in a moment; nothing was changed. The cluster has at least Due shards.
+	Moved
+	// Closed: a backup is being restored; nothing was changed.
+	Closed
 )
 
 // Answers of Cancel (in Result.Answer), of Schedule with if-exists keep, of Redrive and of Purge. AnswerFiring is also that of a Schedule that

@@ -192,6 +192,8 @@ type Command struct {
 	//	*Command_Redrive
 	//	*Command_Purge
 	//	*Command_Atomic
+	//	*Command_Gate
+	//	*Command_Import
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -342,6 +344,24 @@ func (x *Command) GetAtomic() *Atomic {
 	return nil
 }
 
+func (x *Command) GetGate() *Gate {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Gate); ok {
+			return x.Gate
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetImport() *Import {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Import); ok {
+			return x.Import
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -394,6 +414,14 @@ type Command_Atomic struct {
 	Atomic *Atomic `protobuf:"bytes,12,opt,name=atomic,proto3,oneof"`
 }
 
+type Command_Gate struct {
+	Gate *Gate `protobuf:"bytes,13,opt,name=gate,proto3,oneof"`
+}
+
+type Command_Import struct {
+	Import *Import `protobuf:"bytes,14,opt,name=import,proto3,oneof"`
+}
+
 func (*Command_Schedule) isCommand_Kind() {}
 
 func (*Command_Cancel) isCommand_Kind() {}
@@ -417,6 +445,10 @@ func (*Command_Redrive) isCommand_Kind() {}
 func (*Command_Purge) isCommand_Kind() {}
 
 func (*Command_Atomic) isCommand_Kind() {}
+
+func (*Command_Gate) isCommand_Kind() {}
+
+func (*Command_Import) isCommand_Kind() {}
 
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2458,6 +2490,285 @@ func (x *Atomic) GetCommands() []*Command {
 	return nil
 }
 
+// Gate changes which timers a shard answers for.
+type Gate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Step: 1 close, 2 open, 3 discard, 4 adopt, 5 cut (raftfsm/gate.go).
+	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// Copy numbers the attempt to fill the shard.
+	Copy uint64 `protobuf:"varint,2,opt,name=copy,proto3" json:"copy,omitempty"`
+	// Modulus and shards are those of Ownership after a split.
+	Modulus uint32 `protobuf:"varint,3,opt,name=modulus,proto3" json:"modulus,omitempty"`
+	Shards  uint32 `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
+	// A shard opens only under a later epoch, and goes on above the revision.
+	Epoch         uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision      uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Gate) Reset() {
+	*x = Gate{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Gate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Gate) ProtoMessage() {}
+
+func (x *Gate) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Gate.ProtoReflect.Descriptor instead.
+func (*Gate) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Gate) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *Gate) GetCopy() uint64 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *Gate) GetModulus() uint32 {
+	if x != nil {
+		return x.Modulus
+	}
+	return 0
+}
+
+func (x *Gate) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *Gate) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Gate) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// Import brings timers into a shard that is closed. Without a copy it deletes those that an open one has given up.
+type Import struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Copy  uint64                 `protobuf:"varint,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	// Sequence counts from 1; one that comes again changes nothing.
+	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// Revision is at least that of all that it has.
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Gone are the namespaces and IDs of timers that are deleted first.
+	Gone     []*Pair     `protobuf:"bytes,4,rep,name=gone,proto3" json:"gone,omitempty"`
+	Records  []*Record   `protobuf:"bytes,5,rep,name=records,proto3" json:"records,omitempty"`
+	Finished []*Finished `protobuf:"bytes,6,rep,name=finished,proto3" json:"finished,omitempty"`
+	Requests []*Request  `protobuf:"bytes,7,rep,name=requests,proto3" json:"requests,omitempty"`
+	// Restored says that the timers are new to the cluster, so that its limits apply.
+	Restored      bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Import) Reset() {
+	*x = Import{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Import) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Import) ProtoMessage() {}
+
+func (x *Import) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Import.ProtoReflect.Descriptor instead.
+func (*Import) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Import) GetCopy() uint64 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *Import) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *Import) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Import) GetGone() []*Pair {
+	if x != nil {
+		return x.Gone
+	}
+	return nil
+}
+
+func (x *Import) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *Import) GetFinished() []*Finished {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
+func (x *Import) GetRequests() []*Request {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+func (x *Import) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
+// Ownership is raftfsm.Ownership in a snapshot.
+type Ownership struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Modulus       uint32                 `protobuf:"varint,1,opt,name=modulus,proto3" json:"modulus,omitempty"`
+	Shards        uint32                 `protobuf:"varint,2,opt,name=shards,proto3" json:"shards,omitempty"`
+	Closed        bool                   `protobuf:"varint,3,opt,name=closed,proto3" json:"closed,omitempty"`
+	Adopting      bool                   `protobuf:"varint,4,opt,name=adopting,proto3" json:"adopting,omitempty"`
+	Copy          uint64                 `protobuf:"varint,5,opt,name=copy,proto3" json:"copy,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ownership) Reset() {
+	*x = Ownership{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ownership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ownership) ProtoMessage() {}
+
+func (x *Ownership) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
+func (*Ownership) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Ownership) GetModulus() uint32 {
+	if x != nil {
+		return x.Modulus
+	}
+	return 0
+}
+
+func (x *Ownership) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *Ownership) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *Ownership) GetAdopting() bool {
+	if x != nil {
+		return x.Adopting
+	}
+	return false
+}
+
+func (x *Ownership) GetCopy() uint64 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *Ownership) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 // Record is a pending timer in a snapshot.
 type Record struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2475,7 +2786,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2798,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2811,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -2582,7 +2893,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2905,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2918,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -2727,7 +3038,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3050,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3063,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reign) GetEpoch() uint64 {
@@ -2791,7 +3102,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +3114,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +3127,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Request) GetKey() []byte {
@@ -2871,15 +3182,16 @@ type SnapshotHeader struct {
 	// Reigns are in the order of their epochs.
 	Reigns []*Reign `protobuf:"bytes,11,rep,name=reigns,proto3" json:"reigns,omitempty"`
 	// Level is the feature level; revision is the last that was given.
-	Level         uint32 `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`
-	Revision      uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	Level         uint32     `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`
+	Revision      uint64     `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	Ownership     *Ownership `protobuf:"bytes,14,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3203,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3216,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -2998,6 +3310,13 @@ func (x *SnapshotHeader) GetRevision() uint64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetOwnership() *Ownership {
+	if x != nil {
+		return x.Ownership
+	}
+	return nil
+}
+
 // SnapshotTrailer closes a snapshot.
 type SnapshotTrailer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3011,7 +3330,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3023,7 +3342,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3036,7 +3355,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -3063,7 +3382,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3394,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3407,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -3117,7 +3436,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3448,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3461,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -3203,7 +3522,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3534,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3547,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -3273,7 +3592,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xfe\x04\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xe8\x05\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -3289,7 +3608,9 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\aredrive\x18\n" +
 	" \x01(\v2\x17.carillonlog.v1.RedriveH\x00R\aredrive\x12-\n" +
 	"\x05purge\x18\v \x01(\v2\x15.carillonlog.v1.PurgeH\x00R\x05purge\x120\n" +
-	"\x06atomic\x18\f \x01(\v2\x16.carillonlog.v1.AtomicH\x00R\x06atomicB\x06\n" +
+	"\x06atomic\x18\f \x01(\v2\x16.carillonlog.v1.AtomicH\x00R\x06atomic\x120\n" +
+	"\x04gate\x18\r \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
+	"\x06import\x18\x0e \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06importB\x06\n" +
 	"\x04kind\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3486,7 +3807,30 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x05 \x01(\fR\trequestId\"=\n" +
 	"\x06Atomic\x123\n" +
-	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xe8\x01\n" +
+	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\x92\x01\n" +
+	"\x04Gate\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
+	"\x04copy\x18\x02 \x01(\x04R\x04copy\x12\x18\n" +
+	"\amodulus\x18\x03 \x01(\rR\amodulus\x12\x16\n" +
+	"\x06shards\x18\x04 \x01(\rR\x06shards\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\"\xb7\x02\n" +
+	"\x06Import\x12\x12\n" +
+	"\x04copy\x18\x01 \x01(\x04R\x04copy\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12(\n" +
+	"\x04gone\x18\x04 \x03(\v2\x14.carillonlog.v1.PairR\x04gone\x120\n" +
+	"\arecords\x18\x05 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x124\n" +
+	"\bfinished\x18\x06 \x03(\v2\x18.carillonlog.v1.FinishedR\bfinished\x123\n" +
+	"\brequests\x18\a \x03(\v2\x17.carillonlog.v1.RequestR\brequests\x12\x1a\n" +
+	"\brestored\x18\b \x01(\bR\brestored\"\xa1\x01\n" +
+	"\tOwnership\x12\x18\n" +
+	"\amodulus\x18\x01 \x01(\rR\amodulus\x12\x16\n" +
+	"\x06shards\x18\x02 \x01(\rR\x06shards\x12\x16\n" +
+	"\x06closed\x18\x03 \x01(\bR\x06closed\x12\x1a\n" +
+	"\badopting\x18\x04 \x01(\bR\badopting\x12\x12\n" +
+	"\x04copy\x18\x05 \x01(\x04R\x04copy\x12\x1a\n" +
+	"\bsequence\x18\x06 \x01(\x04R\bsequence\"\xe8\x01\n" +
 	"\x06Record\x12.\n" +
 	"\x05timer\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleR\x05timer\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\x04R\baccepted\x12\x1a\n" +
@@ -3525,7 +3869,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xaa\x03\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xe9\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -3540,7 +3884,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	" \x01(\x04R\x0frequestSequence\x12-\n" +
 	"\x06reigns\x18\v \x03(\v2\x15.carillonlog.v1.ReignR\x06reigns\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12 \n" +
-	"\brevision\x18\r \x01(\x04B\x04\x88\xb5\x18\x01R\brevision\"L\n" +
+	"\brevision\x18\r \x01(\x04B\x04\x88\xb5\x18\x01R\brevision\x12=\n" +
+	"\townership\x18\x0e \x01(\v2\x19.carillonlog.v1.OwnershipB\x04\x88\xb5\x18\x02R\townership\"L\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1d\n" +
 	"\n" +
@@ -3572,7 +3917,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -3598,16 +3943,19 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Redrive)(nil),                   // 21: carillonlog.v1.Redrive
 	(*Purge)(nil),                     // 22: carillonlog.v1.Purge
 	(*Atomic)(nil),                    // 23: carillonlog.v1.Atomic
-	(*Record)(nil),                    // 24: carillonlog.v1.Record
-	(*Finished)(nil),                  // 25: carillonlog.v1.Finished
-	(*Reign)(nil),                     // 26: carillonlog.v1.Reign
-	(*Request)(nil),                   // 27: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 28: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 29: carillonlog.v1.SnapshotTrailer
-	(*CommandList)(nil),               // 30: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 31: carillonlog.v1.Result
-	(*ResultList)(nil),                // 32: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 33: google.protobuf.FieldOptions
+	(*Gate)(nil),                      // 24: carillonlog.v1.Gate
+	(*Import)(nil),                    // 25: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 26: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 27: carillonlog.v1.Record
+	(*Finished)(nil),                  // 28: carillonlog.v1.Finished
+	(*Reign)(nil),                     // 29: carillonlog.v1.Reign
+	(*Request)(nil),                   // 30: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 31: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 32: carillonlog.v1.SnapshotTrailer
+	(*CommandList)(nil),               // 33: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 34: carillonlog.v1.Result
+	(*ResultList)(nil),                // 35: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 36: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -3624,33 +3972,40 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	21, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
 	22, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
 	23, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	3,  // 14: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	3,  // 15: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	4,  // 16: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	6,  // 17: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	10, // 18: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	8,  // 19: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	9,  // 20: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	7,  // 21: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	11, // 22: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	11, // 23: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	12, // 24: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	12, // 25: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	12, // 26: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	12, // 27: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 28: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	5,  // 29: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	8,  // 30: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	26, // 31: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
-	2,  // 32: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	31, // 33: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	31, // 34: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	33, // 35: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	35, // [35:36] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	24, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	25, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	3,  // 16: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	3,  // 17: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	4,  // 18: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	6,  // 19: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	10, // 20: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	8,  // 21: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	9,  // 22: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	7,  // 23: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	11, // 24: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	11, // 25: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	12, // 26: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	12, // 27: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	12, // 28: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	12, // 29: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	2,  // 30: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	3,  // 31: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	27, // 32: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	28, // 33: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	30, // 34: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	5,  // 35: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	8,  // 36: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	29, // 37: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
+	26, // 38: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	2,  // 39: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	34, // 40: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	34, // 41: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	36, // 42: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	42, // [42:43] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -3671,6 +4026,8 @@ func file_carillonlog_v1_log_proto_init() {
 		(*Command_Redrive)(nil),
 		(*Command_Purge)(nil),
 		(*Command_Atomic)(nil),
+		(*Command_Gate)(nil),
+		(*Command_Import)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3678,7 +4035,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   36,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

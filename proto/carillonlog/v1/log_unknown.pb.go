@@ -67,6 +67,12 @@ func (m *Command) HasUnknown() bool {
 	if m.GetAtomic().HasUnknown() {
 		return true
 	}
+	if m.GetGate().HasUnknown() {
+		return true
+	}
+	if m.GetImport().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -292,6 +298,50 @@ func (m *Atomic) HasUnknown() bool {
 }
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Gate) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Import) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	for _, x := range m.Gone {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Records {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Finished {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Requests {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Ownership) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *Record) HasUnknown() bool {
 	if m == nil {
 		return false
@@ -340,6 +390,9 @@ func (m *SnapshotHeader) HasUnknown() bool {
 		if x.HasUnknown() {
 			return true
 		}
+	}
+	if m.GetOwnership().HasUnknown() {
+		return true
 	}
 	return len(m.unknownFields) > 0
 }

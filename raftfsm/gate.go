@@ -1,0 +1,285 @@
+package raftfsm
+
+import (
+	"slices"
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/cespare/xxhash/v2"
+)
+
+// Timers come into a shard from a backup, or from the shard that is split, through its log: a Gate closes it, Imports fill it, a Gate opens it. An open shard
+// takes no timers so, and a closed one neither fires nor changes any: no timer has two owners.
+
+// gateLevel is the feature level of Gate and Import.
+const gateLevel = 2
+
+// Steps of a Gate. The numbers are in the log.
+const (
+	// GateClose closes an empty shard for a restore, or empties one that an earlier restore has closed. GateOpen ends that restore; GateDiscard does so without
+	// what has come.
+	GateClose uint32 = iota + 1
+	GateOpen
+	GateDiscard
+	// GateAdopt closes and empties the new shard of a split; Revision of its result is the number of the copy, or 0 if GateOpen has come already.
+	GateAdopt
+	// GateCut has the shard that is split give its half up, for ever. The timers stay as they are until Imports name them as gone.
+	GateCut
+)
+
+// Ownership says which timers a shard answers for. The zero value is all that are sent to it.
+type Ownership struct {
+	// Modulus is set by a split: the shard owns the timers whose hash leaves its number. The cluster had so many Shards after that.
+	Modulus, Shards uint32
+	// Closed says that it is being filled, Adopting that a split does so.
+	Closed, Adopting bool
+	// copy numbers the attempt to fill it, sequence the last Import of that.
+	copy, sequence uint64
+}
+
+func ownershipOf(m *logv1.Ownership) Ownership {
+	return Ownership{m.GetModulus(), m.GetShards(), m.GetClosed(), m.GetAdopting(), m.GetCopy(), m.GetSequence()}
+}
+
+func (o Ownership) message() *logv1.Ownership {
+	if o == (Ownership{}) {
+		return nil
+	}
+	return &logv1.Ownership{Modulus: o.Modulus, Shards: o.Shards, Closed: o.Closed, Adopting: o.Adopting, Copy: o.copy, Sequence: o.sequence}
+}
+
+// Ownership is that after the last entry.
+func (f *FSM) Ownership() Ownership {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.owns
+}
+
+// Part is the timers whose hash leaves Shard when it is divided by Modulus; all if that is 0.
+type Part struct{ Shard, Modulus uint32 }
+
+// Has says whether a timer is one of them. The hash is carillonv1.KeyHash, which this package may not import.
+func (p Part) Has(namespace, id string) bool {
+	if p.Modulus == 0 {
+		return true
+	}
+	var room [320]byte
+	key := append(append(append(room[:0], space(namespace)...), 0), hashTag(id)...)
+	return xxhash.Sum64(key)%uint64(p.Modulus) == uint64(p.Shard)
+}
+
+// TimerOf names the timer by which a record is placed: a dead letter lies where its timer did.
+func TimerOf(r *logv1.Record) (namespace, id string) {
+	if dead := r.Timer.Extra.GetDead(); dead != nil {
+		return strings.TrimPrefix(r.Timer.Namespace, deadNamespace("")), dead.Id
+	}
+	return r.Timer.Namespace, r.Timer.Id
+}
+
+func (p Part) holds(v *view, r *record) bool {
+	if p.Modulus == 0 {
+		return true
+	}
+	if namespace, dead := strings.CutPrefix(v.namespace(r), deadNamespace("")); dead {
+		c := v.body(r)
+		return p.Has(namespace, c.more().GetDead().GetId())
+	}
+	return p.Has(v.namespace(r), borrow(v.id(r)))
+}
+
+// All methods from here on are called with mu held.
+
+func (f *FSM) part() Part { return Part{f.o.Shard, f.s.owns.Modulus} }
+
+// owns says that a record has not gone to another shard.
+func (f *FSM) owns(r *record) bool { return f.part().holds(&f.s.table.view, r) }
+
+// barred refuses a command that is not this shard's to apply.
+func (f *FSM) barred(c *command) *Result {
+	o := &f.s.owns
+	if !o.Closed && o.Modulus == 0 {
+		return nil
+	}
+	switch c.message.(type) {
+	case *logv1.Gate, *logv1.Import:
+		return nil
+	}
+	if len(c.parts) > 0 {
+		c = &c.parts[0]
+	}
+	switch {
+	case o.Adopting || c.id != "" && !f.part().Has(c.namespace, c.id):
+		return &Result{Code: Moved, Due: int64(o.Shards)}
+	case o.Closed:
+		return &Result{Code: Closed}
+	}
+	return nil
+}
+
+func overtaken(copy uint64) Result {
+	return *invalid("copy", "attempt %d to fill the shard was ended by another", copy)
+}
+
+// gate applies a step; each may come twice, and late.
+func (f *FSM) gate(m *logv1.Gate) Result {
+	o := f.s.owns
+	switch {
+	case f.s.level < gateLevel:
+		return Result{Code: StaleEpoch, Detail: "the shard has not risen to the feature level yet"}
+	case m.Step == GateCut:
+		o.Modulus, o.Shards = max(o.Modulus, m.Modulus), max(o.Shards, m.Shards)
+	case m.Step == GateOpen:
+		return f.open(m)
+	case m.Step == GateAdopt && o.Modulus != 0 && !o.Adopting:
+		return Result{}
+	case m.Step != GateDiscard && !o.Closed && f.s.table.count() > 0:
+		return Result{Code: AlreadyExists}
+	case m.Step == GateAdopt:
+		f.empty()
+		o = Ownership{Modulus: m.Modulus, Shards: m.Shards, Closed: true, Adopting: true, copy: o.copy + 1}
+	case m.Step != GateClose && m.Step != GateDiscard:
+		return *invalid("step", "%d; 1 to %d are allowed", m.Step, GateCut)
+	case m.Copy < o.copy || o.Adopting:
+		return overtaken(m.Copy)
+	case m.Copy > o.copy || m.Step == GateDiscard:
+		f.empty()
+		o.Closed, o.copy, o.sequence = m.Step == GateClose, m.Copy, 0
+	}
+	f.s.owns = o
+	return Result{Revision: o.copy}
+}
+
+// empty drops what Imports have brought to a shard that is closed.
+func (f *FSM) empty() {
+	old := f.s
+	if old.owns.sequence == 0 {
+		return
+	}
+	s := newState(f.o)
+	s.index, s.epoch, s.clock, s.epochClock, s.level = old.index, old.epoch, old.clock, old.epochClock, old.level
+	s.revision, s.begun, s.told, s.reached, s.seed, s.reigns = old.revision, old.begun, old.told, old.reached, old.seed, old.reigns
+	for i := range s.reigns {
+		s.sum += s.reignSum(&s.reigns[i])
+	}
+	f.s = s
+	f.lead.reset()
+}
+
+// open counts as the beginning of an epoch: what is due may be out already, from the shard that had it.
+func (f *FSM) open(m *logv1.Gate) Result {
+	s, o := f.s, &f.s.owns
+	switch {
+	case !o.Closed:
+		return Result{}
+	case m.Copy != o.copy:
+		return overtaken(m.Copy)
+	case s.epoch <= m.Epoch:
+		return Result{Code: StaleEpoch, Detail: "tokens would not grow under this epoch"}
+	case o.Adopting:
+		o.copy = 0 // restores count by themselves
+	}
+	o.Closed, o.Adopting, o.sequence = false, false, 0
+	s.revision = max(s.revision, m.Revision)
+	s.begun = s.revision
+	s.begin(s.epoch, s.told)
+	items := make([]dueItem, 0, s.table.count())
+	s.table.each(func(r *record) { items = append(items, dueItem{r.nextDue, r.accepted, r.where}) })
+	slices.SortFunc(items, byDue)
+	for _, item := range items {
+		slot := blobSlot(s.table.slabs[item.where.slab()][item.where.offset():])
+		r := s.table.at(slot)
+		f.arm(slot, &r)
+	}
+	return Result{}
+}
+
+// take applies an Import. Due of the result is how many timers the shard has.
+func (f *FSM) take(m *logv1.Import) Result {
+	s := f.s
+	switch o := &s.owns; {
+	case m.Copy == 0:
+		for _, key := range m.Gone {
+			if t := s.find(key.Key, key.Value); t.pending && !f.owns(&t.record) {
+				f.evict(key.Key, key.Value)
+			}
+		}
+	case !o.Closed || m.Copy != o.copy || m.Sequence > o.sequence+1:
+		return overtaken(m.Copy)
+	case m.Sequence > o.sequence:
+		if r := validImport(m); r != nil {
+			return *r
+		}
+		o.sequence, s.revision = m.Sequence, max(s.revision, m.Revision)
+		for _, key := range m.Gone {
+			f.evict(key.Key, key.Value)
+		}
+		for _, r := range m.Records {
+			f.takeRecord(r)
+		}
+		f.takeMemories(m)
+	}
+	return Result{Due: int64(s.table.count())}
+}
+
+// evict leaves no trace of a timer, and returns its place.
+func (f *FSM) evict(namespace, id string) target {
+	t := f.s.find(namespace, id)
+	if t.pending {
+		f.s.remove(&t)
+		f.lead.vacate(&t)
+		f.ops = append(f.ops, Op{Kind: Disarm, Slot: t.slot})
+	} else if seq, ok := f.s.findFinished(&t); ok {
+		f.s.forget(seq)
+	}
+	return target{namespace: namespace, id: id, hash: t.hash}
+}
+
+func (f *FSM) takeRecord(m *logv1.Record) {
+	s := f.s
+	r, b := s.stored(m)
+	if !s.owns.Adopting { // those of several shards come together
+		if r.accepted = s.accepted + 1; m.Timer.Extra.GetDead() != nil {
+			r.revision = s.revise()
+			b.id = letterKey(r.revision, 1)
+		}
+	}
+	s.accepted = max(s.accepted, r.accepted)
+	t := f.evict(m.Timer.Namespace, b.id)
+	s.insert(&t, &r, &b)
+	f.lead.occupy(&t)
+}
+
+func (f *FSM) takeMemories(m *logv1.Import) {
+	s := f.s
+	for _, end := range m.Finished {
+		end.FinishedMs = min(end.FinishedMs, s.clock)
+		s.keepFinished(f.evict(end.Namespace, end.Id).hash, finishedFrom(end))
+		for s.finished.over() {
+			s.forget(s.finished.first)
+		}
+	}
+	for _, write := range m.Requests {
+		write.AtMs = min(write.AtMs, s.clock)
+		s.remember(requestFrom(write))
+	}
+}
+
+// validImport refuses what a snapshot could not be read with.
+func validImport(m *logv1.Import) *Result {
+	for _, r := range m.Records {
+		if err := CheckRecord(r, m.Revision); err != nil {
+			return invalid("records", "%v", err)
+		}
+	}
+	for _, end := range m.Finished {
+		if err := checkFinished(end, m.Revision); err != nil {
+			return invalid("finished", "%v", err)
+		}
+	}
+	for _, write := range m.Requests {
+		if len(write.Key) != 16 || write.Revision > m.Revision {
+			return invalid("requests", "a key of %d bytes, and revision %d", len(write.Key), write.Revision)
+		}
+	}
+	return nil
+}
