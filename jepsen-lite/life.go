@@ -18,7 +18,7 @@ import (
 // middle, and with that of the leader of a shard.
 type drill func(o *operator)
 
-var drills = map[string]drill{"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe}
+var drills = map[string]drill{"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp}
 
 // operator is one round of a drill. After its first error it does nothing.
 type operator struct {

@@ -171,7 +171,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 			firing++
 		}
 	}
-	status.Ready, status.Troubles = firing == state.Shards, troubles(state, reports)
+	status.Ready, status.Troubles = firing == state.Shards && state.Restore.Phase == 0, troubles(state, reports)
 	status.Moves = n.moves(state, reports)
 	if d := n.dir.Load(); d != nil {
 		status.DirectoryLeader = d.Leader()

@@ -30,6 +30,9 @@ type clusterState struct {
 	// Farewells are the members that give their replicas up. Removed are former members, with the number of their next disk.
 	Farewells map[string]farewell
 	Removed   map[string]uint64
+	// FirstTerms has the lowest term under which a shard is to fire, if its timers had tokens elsewhere.
+	FirstTerms map[int]uint64
+	Restore    restore
 }
 
 // member is a node as the directory knows it, and as it tells of itself in gossip: there its keys are short.
@@ -152,6 +155,7 @@ func (s *clusterState) change() *clusterState {
 	next.Version++
 	next.Members, next.Placement = maps.Clone(s.Members), slices.Clone(s.Placement)
 	next.Moves, next.Farewells, next.Removed = maps.Clone(s.Moves), maps.Clone(s.Farewells), maps.Clone(s.Removed)
+	next.FirstTerms = maps.Clone(s.FirstTerms)
 	return &next
 }
 
@@ -180,11 +184,15 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 		ClusterID: p.ClusterId, Shards: int(p.Shards), Replicas: int(p.Replicas), Version: p.Version, Level: p.Level,
 		Members: make(map[string]member, len(p.Members)),
 		Moves:   map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
+		FirstTerms: map[int]uint64{}, Restore: restore{p.RestoreCopy, restorePhase(p.RestorePhase)},
 	}
 	for _, m := range p.Members {
 		s.Members[m.NodeId] = memberFromProto(m)
 	}
 	for shard, r := range p.Placement {
+		if r.FirstTerm > 0 {
+			s.FirstTerms[shard] = r.FirstTerm
+		}
 		if r.Founded {
 			s.Moves[shard] = move{r.Joining, r.Leaving, true}
 		}
@@ -201,8 +209,9 @@ func (s *clusterState) proto() *logv1.DirectoryState {
 	}
 	for shard, nodes := range s.Placement {
 		m := s.Moves[shard]
-		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded})
+		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded, FirstTerm: s.FirstTerms[shard]})
 	}
+	p.RestoreCopy, p.RestorePhase = s.Restore.Copy, uint32(s.Restore.Phase)
 	p.Farewells, p.Removed = numbersToProto(s.Farewells), numbersToProto(s.Removed)
 	return p
 }

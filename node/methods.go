@@ -48,6 +48,8 @@ const (
 	methodStep peer.Method = 20
 	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
 	methodDirectory peer.Method = 21
+	// methodBackup: logv1.BackupStep -> logv1.BackupFrame.
+	methodBackup peer.Method = 22
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.
@@ -176,7 +178,7 @@ func (n *Node) handle() {
 		methodReport: n.onReport, methodApply: n.onApply, methodGet: ofShard(n, n.onGet), methodList: ofShard(n, onList),
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
-		methodStep: n.onStep, methodDirectory: to(n.onDirectory),
+		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup),
 	}
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))

@@ -90,7 +90,7 @@ func (n *Node) steerOnce(ctx context.Context, d *directory, state *clusterState)
 	if ended {
 		return true, d.amend(ctx, next)
 	}
-	return busy, errors.Join(errs...)
+	return busy, errors.Join(append(errs, n.endRestore(ctx, d, state))...)
 }
 
 // dismiss ends the membership of those that are to go and have no part any more. It says whether there were any.
@@ -165,6 +165,9 @@ func (n *Node) moves(state *clusterState, reports map[string]*logv1.NodeReport) 
 			continue
 		}
 		list = append(list, m)
+	}
+	if p := state.Restore.Phase; p != 0 {
+		list = append(list, &carillonv1.Move{Shard: nodeTrouble, Reason: p.String()})
 	}
 	return list
 }

@@ -62,6 +62,7 @@ type Node struct {
 	stopping  atomic.Bool
 	skips     raftfsm.Skips
 	lookedAt  atomic.Int64 // when noteCaughtUp looked last, by the wall clock in Unix milliseconds
+	backups   heldBackups
 	proofs    *proofs
 
 	listening, ready chan struct{} // closed once
@@ -210,7 +211,7 @@ func (n *Node) startParts() running {
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
-			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer),
+			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("led shards", n.tend),
 		},
 	}
 	if n.segments != nil {

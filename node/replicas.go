@@ -118,10 +118,15 @@ func (s *replicaSet) all() []*replica {
 
 // local is the shard of this node that takes calls; nil if there is none.
 func (s *replicaSet) local(id int) localShard {
+	if open := s.opened(id); open != nil {
+		return open
+	}
+	return nil
+}
+
+func (s *replicaSet) opened(id int) *shard.Shard {
 	if r := s.get(id); r != nil {
-		if open := r.open.Load(); open != nil {
-			return open
-		}
+		return r.open.Load()
 	}
 	return nil
 }

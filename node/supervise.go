@@ -93,6 +93,9 @@ func (r *supervised) keep(ctx context.Context, run func(context.Context) error) 
 	for ctx.Err() == nil {
 		began := r.n.mono()
 		err := run(ctx)
+		if !errors.Is(err, group.ErrSlowStop) && (errors.Is(err, errFirstTerm) || ctx.Err() != nil && errors.Is(err, group.ErrUnavailable)) {
+			continue // it was told to end, or had not begun
+		}
 		if ctx.Err() != nil {
 			return err
 		}
@@ -155,6 +158,9 @@ func (r *supervised) run(ctx context.Context, first []raft.Server, open func(gro
 	defer r.files.Store(nil)
 	err = r.admit(ctx, replica, transport, first)
 	r.waits.Store(nil)
+	if err == nil {
+		err = replica.Files().RaiseTerm(n.state().FirstTerms[int(r.id)])
+	}
 	if err != nil {
 		return errors.Join(err, replica.Close())
 	}

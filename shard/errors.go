@@ -62,6 +62,7 @@ func (e *NotSupportedError) Error() string { return e.Field + " is not supported
 var plain = map[raftfsm.Code]error{
 	raftfsm.NotFound: ErrNotFound, raftfsm.AlreadyExists: ErrAlreadyExists, raftfsm.IsPaused: ErrPaused,
 	raftfsm.NotPaused: ErrNotPaused, raftfsm.StaleToken: ErrStaleToken, raftfsm.StaleEpoch: ErrUnavailable,
+	raftfsm.Closed: fmt.Errorf("%w: a backup is being restored, or is held (carillon cluster status)", ErrUnavailable),
 }
 
 // ErrOf is the error that a result stands for: nil for OK. A result does not know the revision that was expected.

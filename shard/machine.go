@@ -46,6 +46,10 @@ func addedBy(cmd *raftfsm.Command) int {
 	switch k := cmd.GetKind().(type) {
 	case *logv1.Command_Schedule:
 		return 1
+	case *logv1.Command_Import:
+		if k.Import.GetRestored() {
+			return len(k.Import.Records)
+		}
 	case *logv1.Command_Atomic:
 		n := 0
 		for _, part := range k.Atomic.GetCommands() {
@@ -123,7 +127,9 @@ func (m machine) Lost(cmds []*raftfsm.Command) { m.s.fsm.ReleaseHolds(cmds) }
 func (m machine) Apply(entry *raft.Log) error {
 	s := m.s
 	s.checkpoints.pass(entry.Index, s.fsm)
+	s.applying.Lock()
 	a, err := s.fsm.Apply(entry.Index, entry.Data)
+	s.applying.Unlock()
 	if err != nil {
 		return err
 	}

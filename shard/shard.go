@@ -14,6 +14,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -52,6 +53,8 @@ type Shard struct {
 	fsm  *raftfsm.FSM
 	exec *executor.Exec
 
+	// applying is held while an entry is applied, and by Hold.
+	applying    sync.Mutex
 	checkpoints checkpoints
 	// kept is how many timers are not finished. Written by the goroutine that applies.
 	kept atomic.Int64

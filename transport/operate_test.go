@@ -2,8 +2,10 @@ package transport
 
 import (
 	"context"
+	"io"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/shard"
 )
 
 // What the Operator of a node does is tested with real nodes.
@@ -18,4 +20,16 @@ func (*fakeBackend) Remove(context.Context, *carillonv1.RemoveRequest) (*carillo
 
 func (*fakeBackend) SetCopies(context.Context, *carillonv1.SetCopiesRequest) (*carillonv1.ChangeResponse, error) {
 	return &carillonv1.ChangeResponse{}, nil
+}
+
+func (*fakeBackend) EndRestore(context.Context, *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error) {
+	return &carillonv1.ChangeResponse{}, nil
+}
+
+func (*fakeBackend) Backup(context.Context, func(*carillonv1.BackupChunk) error) error {
+	return shard.ErrUnavailable
+}
+
+func (*fakeBackend) Restore(context.Context, io.Reader, bool) (*carillonv1.RestoreResponse, error) {
+	return nil, shard.ErrUnavailable
 }

@@ -36,6 +36,8 @@ var jsonFields = map[reflect.Type]string{
 		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
 	reflect.TypeFor[client.ReplicaMove]():    `shard from to reason`,
 	reflect.TypeFor[client.ClusterChange]():  `map_version`,
+	reflect.TypeFor[backupFile]():            `file timers taken cluster_id paused?`,
+	reflect.TypeFor[imported]():              `imported kept failed`,
 	reflect.TypeFor[client.Member]():         `id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id troubles drained?`,
 	reflect.TypeFor[client.Shard]():          `id leader firing epoch replicas pending overdue applied_index troubles`,
 	reflect.TypeFor[client.ReplicaTrouble](): `node shard failed reason`,

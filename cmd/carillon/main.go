@@ -87,6 +87,7 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 			newScheduleCommand(), newPreviewCommand(), newGetCommand(), newExplainCommand(), newRescheduleCommand(), newCancelCommand(),
 			newPauseCommand(), newResumeCommand(), newFireCommand(), newListCommand(), newCountCommand(), newWorkCommand(), newDeadCommand(),
 		}},
+		{"Keep timers in files:", []*cobra.Command{newBackupCommand(), newRestoreCommand(), newExportCommand(), newImportCommand()}},
 		{"Look at a cluster:", []*cobra.Command{newClusterCommand(), newForecastCommand(), newBenchCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})

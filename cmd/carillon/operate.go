@@ -36,15 +36,22 @@ func changeCluster(cmd *cobra.Command, commit func(ctx context.Context, s *sessi
 		if *detach {
 			return s.print(change, []row{{"map version", fmt.Sprint(change.MapVersion)}})
 		}
-		tell := s.progress()
-		err = s.Await(ctx, change, func(moves []client.ReplicaMove) {
-			tell("%d to go; %s: %s", len(moves), moveName(moves[0]), shown(moves[0].Reason))
-		})
-		if err != nil {
-			return fmt.Errorf("the change is committed and goes on, see carillon cluster status: %w", err)
+		if err := s.await(ctx, change); err != nil {
+			return err
 		}
 		return show((*client.Client).Members, (*session).printMembers)(ctx, s, nil)
 	})
+}
+
+func (s *session) await(ctx context.Context, change client.ClusterChange) error {
+	tell := s.progress()
+	err := s.Await(ctx, change, func(moves []client.ReplicaMove) {
+		tell("%d to go; %s: %s", len(moves), moveName(moves[0]), shown(moves[0].Reason))
+	})
+	if err != nil {
+		return fmt.Errorf("the change is committed and goes on, see carillon cluster status: %w", err)
+	}
+	return nil
 }
 
 // progress returns what says how far a command is: once a second at most, and nothing twice.

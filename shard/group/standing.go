@@ -119,6 +119,17 @@ func (s *Stores) Renounce(term uint64, self string) error {
 	return nil
 }
 
+// RaiseTerm makes the term at least so high, as the message of a candidate might. Raft must not run.
+func (s *Stores) RaiseTerm(term uint64) error {
+	if term == 0 {
+		return nil
+	}
+	if own, err := s.Standing(); err != nil || own.Term >= term {
+		return err
+	}
+	return s.Stable.SetUint64([]byte(termKey), term)
+}
+
 // Files are what the replica keeps on disk, to be read. Before Run they may be written, too.
 func (r *replica) Files() *Stores {
 	return &Stores{Log: r.disk, Stable: r.disk, Snapshots: r.stores.Snapshots}

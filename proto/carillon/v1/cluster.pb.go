@@ -1302,6 +1302,263 @@ func (x *SetCopiesRequest) GetCopies() int32 {
 	return 0
 }
 
+type BackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupRequest) Reset() {
+	*x = BackupRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupRequest) ProtoMessage() {}
+
+func (x *BackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
+func (*BackupRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+// BackupChunk has the next bytes of a backup, with which so many of its timers are done.
+type BackupChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Done          int64                  `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Timers        int64                  `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupChunk) Reset() {
+	*x = BackupChunk{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupChunk) ProtoMessage() {}
+
+func (x *BackupChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
+func (*BackupChunk) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *BackupChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *BackupChunk) GetDone() int64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *BackupChunk) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+type RestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Data are the next bytes of a backup, at most 1 MiB.
+	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// Hold, in the first message, keeps the timers from firing and changing until EndRestore.
+	Hold          bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreRequest) Reset() {
+	*x = RestoreRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreRequest) ProtoMessage() {}
+
+func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
+func (*RestoreRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RestoreRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+type RestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Map_version is as in ChangeResponse.
+	MapVersion int64 `protobuf:"varint,1,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
+	Timers     int64 `protobuf:"varint,2,opt,name=timers,proto3" json:"timers,omitempty"`
+	// Paused counts the at-most-once timers that have been due: they may have fired, so they are paused.
+	Paused        int64 `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreResponse) Reset() {
+	*x = RestoreResponse{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreResponse) ProtoMessage() {}
+
+func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
+func (*RestoreResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RestoreResponse) GetMapVersion() int64 {
+	if x != nil {
+		return x.MapVersion
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetPaused() int64 {
+	if x != nil {
+		return x.Paused
+	}
+	return 0
+}
+
+type EndRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Abort         bool                   `protobuf:"varint,1,opt,name=abort,proto3" json:"abort,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndRestoreRequest) Reset() {
+	*x = EndRestoreRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndRestoreRequest) ProtoMessage() {}
+
+func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
+func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *EndRestoreRequest) GetAbort() bool {
+	if x != nil {
+		return x.Abort
+	}
+	return false
+}
+
 var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_cluster_proto_rawDesc = "" +
@@ -1410,7 +1667,22 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\ffewer_copies\x18\x02 \x01(\bR\vfewerCopies\x12\x18\n" +
 	"\areplace\x18\x03 \x01(\bR\areplace\"*\n" +
 	"\x10SetCopiesRequest\x12\x16\n" +
-	"\x06copies\x18\x01 \x01(\x05R\x06copies2\xeb\x03\n" +
+	"\x06copies\x18\x01 \x01(\x05R\x06copies\"\x0f\n" +
+	"\rBackupRequest\"M\n" +
+	"\vBackupChunk\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x16\n" +
+	"\x06timers\x18\x03 \x01(\x03R\x06timers\"8\n" +
+	"\x0eRestoreRequest\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
+	"\x04hold\x18\x02 \x01(\bR\x04hold\"b\n" +
+	"\x0fRestoreResponse\x12\x1f\n" +
+	"\vmap_version\x18\x01 \x01(\x03R\n" +
+	"mapVersion\x12\x16\n" +
+	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x16\n" +
+	"\x06paused\x18\x03 \x01(\x03R\x06paused\")\n" +
+	"\x11EndRestoreRequest\x12\x14\n" +
+	"\x05abort\x18\x01 \x01(\bR\x05abort2\xc0\x05\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
@@ -1418,7 +1690,11 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12?\n" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
-	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
+	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12@\n" +
+	"\x06Backup\x12\x1a.carillon.v1.BackupRequest\x1a\x18.carillon.v1.BackupChunk0\x01\x12F\n" +
+	"\aRestore\x12\x1b.carillon.v1.RestoreRequest\x1a\x1c.carillon.v1.RestoreResponse(\x01\x12I\n" +
+	"\n" +
+	"EndRestore\x12\x1e.carillon.v1.EndRestoreRequest\x1a\x1b.carillon.v1.ChangeResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
 
 var (
 	file_carillon_v1_cluster_proto_rawDescOnce sync.Once
@@ -1432,7 +1708,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -1451,22 +1727,27 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*DrainRequest)(nil),          // 14: carillon.v1.DrainRequest
 	(*RemoveRequest)(nil),         // 15: carillon.v1.RemoveRequest
 	(*SetCopiesRequest)(nil),      // 16: carillon.v1.SetCopiesRequest
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*BackupRequest)(nil),         // 17: carillon.v1.BackupRequest
+	(*BackupChunk)(nil),           // 18: carillon.v1.BackupChunk
+	(*RestoreRequest)(nil),        // 19: carillon.v1.RestoreRequest
+	(*RestoreResponse)(nil),       // 20: carillon.v1.RestoreResponse
+	(*EndRestoreRequest)(nil),     // 21: carillon.v1.EndRestoreRequest
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	17, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	22, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	18, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	23, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	12, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
 	5,  // 4: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
 	2,  // 5: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
 	8,  // 6: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
 	2,  // 7: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	17, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	18, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	17, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	18, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	22, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	23, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	22, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	23, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
 	11, // 12: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
 	0,  // 13: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
 	3,  // 14: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
@@ -1475,15 +1756,21 @@ var file_carillon_v1_cluster_proto_depIdxs = []int32{
 	14, // 17: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
 	15, // 18: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
 	16, // 19: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	1,  // 20: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	4,  // 21: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	7,  // 22: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	10, // 23: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	13, // 24: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	13, // 25: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	13, // 26: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	20, // [20:27] is the sub-list for method output_type
-	13, // [13:20] is the sub-list for method input_type
+	17, // 20: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	19, // 21: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	21, // 22: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 23: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	4,  // 24: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	7,  // 25: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	10, // 26: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	13, // 27: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	13, // 28: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	13, // 29: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	18, // 30: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	20, // 31: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	13, // 32: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	23, // [23:33] is the sub-list for method output_type
+	13, // [13:23] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -1500,7 +1787,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

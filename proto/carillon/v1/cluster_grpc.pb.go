@@ -21,13 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName    = "/carillon.v1.Cluster/Status"
-	Cluster_Members_FullMethodName   = "/carillon.v1.Cluster/Members"
-	Cluster_Shards_FullMethodName    = "/carillon.v1.Cluster/Shards"
-	Cluster_Forecast_FullMethodName  = "/carillon.v1.Cluster/Forecast"
-	Cluster_Drain_FullMethodName     = "/carillon.v1.Cluster/Drain"
-	Cluster_Remove_FullMethodName    = "/carillon.v1.Cluster/Remove"
-	Cluster_SetCopies_FullMethodName = "/carillon.v1.Cluster/SetCopies"
+	Cluster_Status_FullMethodName     = "/carillon.v1.Cluster/Status"
+	Cluster_Members_FullMethodName    = "/carillon.v1.Cluster/Members"
+	Cluster_Shards_FullMethodName     = "/carillon.v1.Cluster/Shards"
+	Cluster_Forecast_FullMethodName   = "/carillon.v1.Cluster/Forecast"
+	Cluster_Drain_FullMethodName      = "/carillon.v1.Cluster/Drain"
+	Cluster_Remove_FullMethodName     = "/carillon.v1.Cluster/Remove"
+	Cluster_SetCopies_FullMethodName  = "/carillon.v1.Cluster/SetCopies"
+	Cluster_Backup_FullMethodName     = "/carillon.v1.Cluster/Backup"
+	Cluster_Restore_FullMethodName    = "/carillon.v1.Cluster/Restore"
+	Cluster_EndRestore_FullMethodName = "/carillon.v1.Cluster/EndRestore"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -50,6 +53,12 @@ type ClusterClient interface {
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// SetCopies says on how many nodes each timer is kept.
 	SetCopies(ctx context.Context, in *SetCopiesRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// Backup sends all timers and dead letters as they were at one instant.
+	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error)
+	// Restore brings a backup into a cluster without timers: all of it, or nothing.
+	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreResponse], error)
+	// EndRestore lets a restore that is held fire, or deletes one that is held or was cut off.
+	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 }
 
 type clusterClient struct {
@@ -130,6 +139,48 @@ func (c *clusterClient) SetCopies(ctx context.Context, in *SetCopiesRequest, opt
 	return out, nil
 }
 
+func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[0], Cluster_Backup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[BackupRequest, BackupChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_BackupClient = grpc.ServerStreamingClient[BackupChunk]
+
+func (c *clusterClient) Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[1], Cluster_Restore_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreRequest, RestoreResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_RestoreClient = grpc.ClientStreamingClient[RestoreRequest, RestoreResponse]
+
+func (c *clusterClient) EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_EndRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -150,6 +201,12 @@ type ClusterServer interface {
 	Remove(context.Context, *RemoveRequest) (*ChangeResponse, error)
 	// SetCopies says on how many nodes each timer is kept.
 	SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error)
+	// Backup sends all timers and dead letters as they were at one instant.
+	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error
+	// Restore brings a backup into a cluster without timers: all of it, or nothing.
+	Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]) error
+	// EndRestore lets a restore that is held fire, or deletes one that is held or was cut off.
+	EndRestore(context.Context, *EndRestoreRequest) (*ChangeResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -180,6 +237,15 @@ func (UnimplementedClusterServer) Remove(context.Context, *RemoveRequest) (*Chan
 }
 func (UnimplementedClusterServer) SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCopies not implemented")
+}
+func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error {
+	return status.Error(codes.Unimplemented, "method Backup not implemented")
+}
+func (UnimplementedClusterServer) Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]) error {
+	return status.Error(codes.Unimplemented, "method Restore not implemented")
+}
+func (UnimplementedClusterServer) EndRestore(context.Context, *EndRestoreRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndRestore not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -328,6 +394,42 @@ func _Cluster_SetCopies_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(BackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServer).Backup(m, &grpc.GenericServerStream[BackupRequest, BackupChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_BackupServer = grpc.ServerStreamingServer[BackupChunk]
+
+func _Cluster_Restore_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ClusterServer).Restore(&grpc.GenericServerStream[RestoreRequest, RestoreResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_RestoreServer = grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]
+
+func _Cluster_EndRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).EndRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_EndRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).EndRestore(ctx, req.(*EndRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -363,7 +465,22 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "SetCopies",
 			Handler:    _Cluster_SetCopies_Handler,
 		},
+		{
+			MethodName: "EndRestore",
+			Handler:    _Cluster_EndRestore_Handler,
+		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Backup",
+			Handler:       _Cluster_Backup_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Restore",
+			Handler:       _Cluster_Restore_Handler,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "carillon/v1/cluster.proto",
 }

@@ -412,9 +412,11 @@ type ShardReplicas struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nodes []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Joining are those of them that may have no vote yet, leaving are others that may still have one. Founded says that the group has had a leader.
-	Joining       []string `protobuf:"bytes,2,rep,name=joining,proto3" json:"joining,omitempty"`
-	Leaving       []string `protobuf:"bytes,3,rep,name=leaving,proto3" json:"leaving,omitempty"`
-	Founded       bool     `protobuf:"varint,4,opt,name=founded,proto3" json:"founded,omitempty"`
+	Joining []string `protobuf:"bytes,2,rep,name=joining,proto3" json:"joining,omitempty"`
+	Leaving []string `protobuf:"bytes,3,rep,name=leaving,proto3" json:"leaving,omitempty"`
+	Founded bool     `protobuf:"varint,4,opt,name=founded,proto3" json:"founded,omitempty"`
+	// First_term is the lowest term under which the group is to fire: its timers had tokens elsewhere.
+	FirstTerm     uint64 `protobuf:"varint,5,opt,name=first_term,json=firstTerm,proto3" json:"first_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +479,13 @@ func (x *ShardReplicas) GetFounded() bool {
 	return false
 }
 
+func (x *ShardReplicas) GetFirstTerm() uint64 {
+	if x != nil {
+		return x.FirstTerm
+	}
+	return 0
+}
+
 // DirectoryState is a snapshot of the directory.
 type DirectoryState struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -490,8 +499,11 @@ type DirectoryState struct {
 	Placement []*ShardReplicas   `protobuf:"bytes,6,rep,name=placement,proto3" json:"placement,omitempty"`
 	Level     uint32             `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	// Farewells are the members that give their replicas up: 1 is drained, 2 removed, 3 replaced. Removed are former members, with the number of their next disk.
-	Farewells     []*NodeNumber `protobuf:"bytes,8,rep,name=farewells,proto3" json:"farewells,omitempty"`
-	Removed       []*NodeNumber `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
+	Farewells []*NodeNumber `protobuf:"bytes,8,rep,name=farewells,proto3" json:"farewells,omitempty"`
+	Removed   []*NodeNumber `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
+	// Restore_copy numbers the restore that is under way; restore_phase: 1 loading, 2 held, 3 opening, 4 discarding.
+	RestoreCopy   uint64 `protobuf:"varint,10,opt,name=restore_copy,json=restoreCopy,proto3" json:"restore_copy,omitempty"`
+	RestorePhase  uint32 `protobuf:"varint,11,opt,name=restore_phase,json=restorePhase,proto3" json:"restore_phase,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,6 +601,20 @@ func (x *DirectoryState) GetRemoved() []*NodeNumber {
 	return nil
 }
 
+func (x *DirectoryState) GetRestoreCopy() uint64 {
+	if x != nil {
+		return x.RestoreCopy
+	}
+	return 0
+}
+
+func (x *DirectoryState) GetRestorePhase() uint32 {
+	if x != nil {
+		return x.RestorePhase
+	}
+	return 0
+}
+
 // NodeNumber is an item of a list that is sorted by node.
 type NodeNumber struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -680,12 +706,14 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x05level\x18\n" +
 	" \x01(\rR\x05level\x12\x1f\n" +
 	"\vdisk_number\x18\v \x01(\x04R\n" +
-	"diskNumber\"s\n" +
+	"diskNumber\"\x92\x01\n" +
 	"\rShardReplicas\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\ajoining\x18\x02 \x03(\tR\ajoining\x12\x18\n" +
 	"\aleaving\x18\x03 \x03(\tR\aleaving\x12\x18\n" +
-	"\afounded\x18\x04 \x01(\bR\afounded\"\xfb\x02\n" +
+	"\afounded\x18\x04 \x01(\bR\afounded\x12\x1d\n" +
+	"\n" +
+	"first_term\x18\x05 \x01(\x04R\tfirstTerm\"\xc3\x03\n" +
 	"\x0eDirectoryState\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -696,7 +724,10 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\tplacement\x18\x06 \x03(\v2\x1d.carillonlog.v1.ShardReplicasR\tplacement\x12\x14\n" +
 	"\x05level\x18\a \x01(\rR\x05level\x128\n" +
 	"\tfarewells\x18\b \x03(\v2\x1a.carillonlog.v1.NodeNumberR\tfarewells\x124\n" +
-	"\aremoved\x18\t \x03(\v2\x1a.carillonlog.v1.NodeNumberR\aremoved\"8\n" +
+	"\aremoved\x18\t \x03(\v2\x1a.carillonlog.v1.NodeNumberR\aremoved\x12!\n" +
+	"\frestore_copy\x18\n" +
+	" \x01(\x04R\vrestoreCopy\x12#\n" +
+	"\rrestore_phase\x18\v \x01(\rR\frestorePhase\"8\n" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +

@@ -413,6 +413,11 @@ func (m *ShardReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FirstTerm != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FirstTerm))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.Founded {
 		i--
 		if m.Founded {
@@ -482,6 +487,16 @@ func (m *DirectoryState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.RestorePhase != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RestorePhase))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.RestoreCopy != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RestoreCopy))
+		i--
+		dAtA[i] = 0x50
 	}
 	if len(m.Removed) > 0 {
 		for iNdEx := len(m.Removed) - 1; iNdEx >= 0; iNdEx-- {
@@ -804,6 +819,9 @@ func (m *ShardReplicas) SizeVT() (n int) {
 	if m.Founded {
 		n += 2
 	}
+	if m.FirstTerm != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FirstTerm))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -853,6 +871,12 @@ func (m *DirectoryState) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.RestoreCopy != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RestoreCopy))
+	}
+	if m.RestorePhase != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RestorePhase))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1897,6 +1921,25 @@ func (m *ShardReplicas) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Founded = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FirstTerm", wireType)
+			}
+			m.FirstTerm = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FirstTerm |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2192,6 +2235,44 @@ func (m *DirectoryState) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RestoreCopy", wireType)
+			}
+			m.RestoreCopy = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RestoreCopy |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RestorePhase", wireType)
+			}
+			m.RestorePhase = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RestorePhase |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

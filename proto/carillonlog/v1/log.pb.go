@@ -415,11 +415,11 @@ type Command_Atomic struct {
 }
 
 type Command_Gate struct {
-	Gate *Gate `protobuf:"bytes,13,opt,name=gate,proto3,oneof"`
+	Gate *Gate `protobuf:"bytes,16,opt,name=gate,proto3,oneof"`
 }
 
 type Command_Import struct {
-	Import *Import `protobuf:"bytes,14,opt,name=import,proto3,oneof"`
+	Import *Import `protobuf:"bytes,17,opt,name=import,proto3,oneof"`
 }
 
 func (*Command_Schedule) isCommand_Kind() {}
@@ -3372,6 +3372,144 @@ func (x *SnapshotTrailer) GetStateHash() uint64 {
 	return 0
 }
 
+// BackupFrame is a piece of a backup (node/backupfile.go): the first has the header, the last says end.
+type BackupFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *BackupHeader          `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
+	End           bool                   `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupFrame) Reset() {
+	*x = BackupFrame{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupFrame) ProtoMessage() {}
+
+func (x *BackupFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
+func (*BackupFrame) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *BackupFrame) GetHeader() *BackupHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *BackupFrame) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *BackupFrame) GetEnd() bool {
+	if x != nil {
+		return x.End
+	}
+	return false
+}
+
+type BackupHeader struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	TakenMs   int64                  `protobuf:"varint,2,opt,name=taken_ms,json=takenMs,proto3" json:"taken_ms,omitempty"`
+	Timers    uint64                 `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	// Epoch and revision are the highest of all shards.
+	Epoch         uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupHeader) Reset() {
+	*x = BackupHeader{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupHeader) ProtoMessage() {}
+
+func (x *BackupHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
+func (*BackupHeader) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *BackupHeader) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *BackupHeader) GetTakenMs() int64 {
+	if x != nil {
+		return x.TakenMs
+	}
+	return 0
+}
+
+func (x *BackupHeader) GetTimers() uint64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *BackupHeader) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *BackupHeader) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // CommandList and ResultList carry commands from the node that was asked to the node that leads.
 type CommandList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3382,7 +3520,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3532,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3545,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -3436,7 +3574,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3586,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3599,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -3522,7 +3660,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3672,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3685,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -3609,8 +3747,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	" \x01(\v2\x17.carillonlog.v1.RedriveH\x00R\aredrive\x12-\n" +
 	"\x05purge\x18\v \x01(\v2\x15.carillonlog.v1.PurgeH\x00R\x05purge\x120\n" +
 	"\x06atomic\x18\f \x01(\v2\x16.carillonlog.v1.AtomicH\x00R\x06atomic\x120\n" +
-	"\x04gate\x18\r \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
-	"\x06import\x18\x0e \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06importB\x06\n" +
+	"\x04gate\x18\x10 \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
+	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06importB\x06\n" +
 	"\x04kind\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3889,7 +4027,18 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1d\n" +
 	"\n" +
-	"state_hash\x18\x02 \x01(\x04R\tstateHash\"B\n" +
+	"state_hash\x18\x02 \x01(\x04R\tstateHash\"\x87\x01\n" +
+	"\vBackupFrame\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.carillonlog.v1.BackupHeaderR\x06header\x120\n" +
+	"\arecords\x18\x02 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\bR\x03end\"\x92\x01\n" +
+	"\fBackupHeader\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
+	"\btaken_ms\x18\x02 \x01(\x03R\atakenMs\x12\x16\n" +
+	"\x06timers\x18\x03 \x01(\x04R\x06timers\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\"B\n" +
 	"\vCommandList\x123\n" +
 	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xbf\x01\n" +
 	"\x06Result\x12\x12\n" +
@@ -3917,7 +4066,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -3952,10 +4101,12 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Request)(nil),                   // 30: carillonlog.v1.Request
 	(*SnapshotHeader)(nil),            // 31: carillonlog.v1.SnapshotHeader
 	(*SnapshotTrailer)(nil),           // 32: carillonlog.v1.SnapshotTrailer
-	(*CommandList)(nil),               // 33: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 34: carillonlog.v1.Result
-	(*ResultList)(nil),                // 35: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 36: google.protobuf.FieldOptions
+	(*BackupFrame)(nil),               // 33: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 34: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 35: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 36: carillonlog.v1.Result
+	(*ResultList)(nil),                // 37: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 38: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -3997,15 +4148,17 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	8,  // 36: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
 	29, // 37: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
 	26, // 38: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	2,  // 39: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	34, // 40: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	34, // 41: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	36, // 42: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	42, // [42:43] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	34, // 39: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	27, // 40: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 41: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	36, // 42: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	36, // 43: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	38, // 44: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	44, // [44:45] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -4035,7 +4188,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -406,6 +406,30 @@ func (m *SnapshotTrailer) HasUnknown() bool {
 }
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *BackupFrame) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetHeader().HasUnknown() {
+		return true
+	}
+	for _, x := range m.Records {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *BackupHeader) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *CommandList) HasUnknown() bool {
 	if m == nil {
 		return false

@@ -1697,6 +1697,67 @@ func (x *Step) GetNode() string {
 	return ""
 }
 
+// BackupStep asks a node for its part of a backup: 1 hold the shards, 2 let them go on, 3 read the next records, 4 end.
+type BackupStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Step          uint32                 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
+	Shards        []uint32               `protobuf:"varint,3,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStep) Reset() {
+	*x = BackupStep{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStep) ProtoMessage() {}
+
+func (x *BackupStep) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
+func (*BackupStep) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *BackupStep) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *BackupStep) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *BackupStep) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
 var File_carillonlog_v1_peer_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_peer_proto_rawDesc = "" +
@@ -1851,7 +1912,12 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\rR\x06change\x12\x1b\n" +
 	"\thand_over\x18\x03 \x01(\bR\bhandOver\x12\x12\n" +
-	"\x04node\x18\x04 \x01(\tR\x04nodeBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"\x04node\x18\x04 \x01(\tR\x04node\"H\n" +
+	"\n" +
+	"BackupStep\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\rR\x04step\x12\x16\n" +
+	"\x06shards\x18\x03 \x03(\rR\x06shardsBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_peer_proto_rawDescOnce sync.Once
@@ -1865,7 +1931,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -1888,23 +1954,24 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*AskStanding)(nil),     // 18: carillonlog.v1.AskStanding
 	(*Servers)(nil),         // 19: carillonlog.v1.Servers
 	(*Step)(nil),            // 20: carillonlog.v1.Step
-	nil,                     // 21: carillonlog.v1.NodeReport.SeenEntry
-	(*DirectoryMember)(nil), // 22: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 23: carillonlog.v1.Record
-	(*Reign)(nil),           // 24: carillonlog.v1.Reign
-	(*Pair)(nil),            // 25: carillonlog.v1.Pair
+	(*BackupStep)(nil),      // 21: carillonlog.v1.BackupStep
+	nil,                     // 22: carillonlog.v1.NodeReport.SeenEntry
+	(*DirectoryMember)(nil), // 23: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 24: carillonlog.v1.Record
+	(*Reign)(nil),           // 25: carillonlog.v1.Reign
+	(*Pair)(nil),            // 26: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	22, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	23, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	24, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
+	23, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	24, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	25, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
 	7,  // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
-	25, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
+	26, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
 	4,  // 6: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
 	14, // 7: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
 	16, // 8: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	21, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	22, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
 	16, // 10: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
 	19, // 11: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
 	12, // [12:12] is the sub-list for method output_type
@@ -1927,7 +1994,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

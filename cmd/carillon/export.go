@@ -1,0 +1,282 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
+	"github.com/spf13/cobra"
+)
+
+// importBatch is how many timers are scheduled, or listed, at a time.
+const importBatch = 1000
+
+func newExportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export", Short: "Print the pending and paused timers of a namespace, a line of JSON each", Args: arguments(),
+		Long:    "Print the pending and paused timers of a namespace, a line of JSON each. They are read page by page, not at one instant as a backup is.",
+		Example: "  carillon export > timers.jsonl\n  carillon export --namespace shop --prefix order- > orders.jsonl",
+	}
+	c, prefix := new(connection), cmd.Flags().String("prefix", "", "only the IDs that begin with this `text`")
+	c.flagsWithNamespace(cmd.Flags())
+	return c.operate(cmd, func(ctx context.Context, s *session, _ []string) error {
+		out := bufio.NewWriter(s.out)
+		for t, err := range s.List(ctx, client.ListQuery{Prefix: *prefix, Limit: importBatch}) {
+			if err == nil {
+				err = printJSON(out, t)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return out.Flush()
+	})
+}
+
+// imported counts what became of the lines of a file.
+type imported struct{ Imported, Kept, Failed int }
+
+func newImportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "import FILE", Short: "Schedule the timers of a file with a line of JSON each, as export prints them", Args: arguments("FILE"),
+		Long: `Schedule the timers of a file with a line of JSON each, as export prints them, in the namespace of --namespace; - is the standard input.
+
+Nothing is scheduled if a line cannot be read. A timer that is pending already stays as it is. Attempts count from 0 again.`,
+		Example: `  carillon import timers.jsonl
+  echo '{"id": "tea", "due": "2030-01-31T08:00:00Z", "queue": "kitchen", "payload": "green"}' | carillon import -`,
+	}
+	c, replace := new(connection), cmd.Flags().Bool("replace", false, "replace timers that are pending already")
+	c.flagsWithNamespace(cmd.Flags())
+	return c.operate(cmd, func(ctx context.Context, s *session, args []string) error {
+		text, err := readText(cmd.InOrStdin(), args[0])
+		if err != nil {
+			return err
+		}
+		if err := eachBatch(text, func([]timerLine) error { return nil }); err != nil {
+			return err
+		}
+		var sum imported
+		tell, exists := s.progress(), client.Keep
+		if *replace {
+			exists = client.Replace
+		}
+		err = eachBatch(text, func(lines []timerLine) error {
+			tell("line %d", lines[0].number)
+			return s.importLines(ctx, lines, exists, &sum)
+		})
+		if err == nil && sum.Failed > 0 {
+			err = fmt.Errorf("import: %d timers were refused", sum.Failed)
+		}
+		return cmp.Or(err, s.print(sum, []row{{"imported", fmt.Sprint(sum.Imported)}, {"kept", fmt.Sprint(sum.Kept)}, {"failed", fmt.Sprint(sum.Failed)}}))
+	})
+}
+
+func readText(in io.Reader, name string) (b []byte, err error) {
+	if name == "-" {
+		b, err = io.ReadAll(in)
+	} else {
+		b, err = os.ReadFile(name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return input.Text(b)
+}
+
+type timerLine struct {
+	client.TimerStatus
+	number int
+}
+
+func eachBatch(text []byte, do func([]timerLine) error) error {
+	var batch []timerLine
+	clock, number := newClock(""), 0
+	for raw := range bytes.Lines(text) {
+		if number++; len(bytes.TrimSpace(raw)) == 0 {
+			continue
+		}
+		if len(batch) == importBatch {
+			if err := do(batch); err != nil {
+				return err
+			}
+			batch = batch[:0]
+		}
+		l := timerLine{number: number}
+		switch err := clock.fromJSON("timer", bytes.TrimSpace(raw), reflect.ValueOf(&l.TimerStatus).Elem()); {
+		case err != nil:
+			return usagef("line %d: %w", number, err)
+		case !utf8.Valid(raw):
+			return usagef("line %d is neither UTF-8 nor UTF-16", number)
+		case l.ID == "" || l.Due.IsZero() && l.Repeat == client.Repeat{}:
+			return usagef("line %d: id is needed, and due or repeat", number)
+		}
+		batch = append(batch, l)
+	}
+	if len(batch) == 0 {
+		return nil
+	}
+	return do(batch)
+}
+
+// timer is what is left to do of one that was exported.
+func (l *timerLine) timer() client.Timer {
+	t := l.Timer
+	if l.Attempt > 0 && l.NextDue.After(t.Due) {
+		t.Due = l.NextDue
+	}
+	if l.Revision != 0 && t.Repeat == (client.Repeat{}) {
+		t.Window = 0 // it has its place in it
+	}
+	if t.Repeat.MaxCount > 0 {
+		t.Repeat.MaxCount = max(1, t.Repeat.MaxCount-l.Fired)
+	}
+	return t
+}
+
+func (s *session) importLines(ctx context.Context, lines []timerLine, exists client.IfExists, sum *imported) error {
+	count := func(l *timerLine, done client.Scheduled, err error) error {
+		switch _, refused := errors.AsType[*client.InvalidError](err); {
+		case refused:
+			sum.Failed++
+			fmt.Fprintf(s.errs, "line %d: %s\n", l.number, oneLine(err.Error()))
+		case err != nil:
+			return fmt.Errorf("line %d: %w", l.number, err)
+		case done.Kept:
+			sum.Kept++
+		default:
+			sum.Imported++
+		}
+		return nil
+	}
+	var timers []client.Timer
+	var of []*timerLine
+	for i := range lines {
+		l := &lines[i]
+		if l.IfExists = exists; l.State != client.Paused {
+			timers, of = append(timers, l.timer()), append(of, l)
+			continue
+		}
+		done, err := s.importPaused(ctx, l)
+		if err = count(l, done, err); err != nil {
+			return err
+		}
+	}
+	if len(timers) == 0 {
+		return nil
+	}
+	results, err := s.ScheduleBatch(ctx, timers)
+	for i, r := range results {
+		err = cmp.Or(err, count(of[i], r.Scheduled, r.Err))
+	}
+	return err
+}
+
+// importPaused schedules a timer as late as it can be, pauses it, and only then gives it its time, which may have passed.
+func (s *session) importPaused(ctx context.Context, l *timerLine) (client.Scheduled, error) {
+	t, soon := l.timer(), time.Now().Add(time.Minute)
+	move := client.Move{Due: t.Due}
+	if l.TimeLeft > 0 {
+		move = client.Move{After: l.TimeLeft}
+	}
+	t.Due = soon.AddDate(50, 0, 0)
+	for _, end := range []time.Time{t.Expiry, t.Repeat.End} {
+		if !end.IsZero() && end.Before(t.Due) {
+			t.Due = end.Add(-time.Millisecond)
+		}
+	}
+	if l.Due.IsZero() || t.Due.Before(soon) {
+		return client.Scheduled{}, &client.InvalidError{Field: "state", Value: "paused", Limit: "only with due, and at least a minute before the timer expires or ends"}
+	}
+	if t.Repeat.Every > 0 && t.Repeat.Start.IsZero() {
+		t.Repeat.Start = l.Due
+	}
+	ctx = context.WithoutCancel(ctx) // Ctrl-C leaves none half made
+	done, err := s.Schedule(ctx, t)
+	if err != nil || done.Kept {
+		return done, err
+	}
+	if _, err = s.Pause(ctx, t.ID, client.Pause{Freeze: l.TimeLeft > 0}); err == nil {
+		_, err = s.Reschedule(ctx, t.ID, move)
+	}
+	if err != nil {
+		err = fmt.Errorf("it is scheduled for %s, import it again with --replace: %w", stamp(t.Due), err)
+	}
+	return done, err
+}
+
+// jsonWords are the values that a file may have of the types that are printed as words.
+var jsonWords = map[reflect.Type][]fmt.Stringer{
+	reflect.TypeFor[client.State]():   {client.Pending, client.Firing, client.Paused},
+	reflect.TypeFor[client.Misfire](): {client.MisfireOne, client.MisfireNone, client.MisfireAll},
+	reflect.TypeFor[client.Overlap](): {client.OverlapSkip, client.OverlapOne, client.OverlapAllow},
+}
+
+// fromJSON reads what jsonOf gives. Times may also be written as the flags take them.
+func (c *clock) fromJSON(name string, raw []byte, v reflect.Value) (err error) {
+	if form, ok := jsonForms()[v.Type()]; ok {
+		return c.fieldsFromJSON(name, raw, form, v)
+	}
+	text := string(raw)
+	_ = json.Unmarshal(raw, &text) // what is no string stands for itself
+	switch to := v.Addr().Interface().(type) {
+	case *time.Time:
+		*to, _, err = c.Instant(text)
+	case *time.Duration:
+		*to, err = input.Span(text)
+	case *[]byte:
+		if *to = []byte(text); strings.HasSuffix(name, "_base64") {
+			*to, err = base64.StdEncoding.DecodeString(text)
+		}
+	case fmt.Stringer:
+		words := jsonWords[v.Type()]
+		if i := slices.IndexFunc(words, func(w fmt.Stringer) bool { return w.String() == text }); i >= 0 {
+			v.Set(reflect.ValueOf(words[i]))
+		} else {
+			err = fmt.Errorf("one of %v", words)
+		}
+	default:
+		if json.Unmarshal(raw, to) != nil {
+			kinds := map[reflect.Kind]string{reflect.String: "a string", reflect.Bool: "true or false", reflect.Map: "an object of strings", reflect.Float64: "a number"}
+			err = errors.New(cmp.Or(kinds[v.Kind()], "a whole number"))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s %.60q is not valid: %w", name, text, err)
+	}
+	return nil
+}
+
+func (c *clock) fieldsFromJSON(name string, raw []byte, form jsonForm, v reflect.Value) error {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(raw, &fields) != nil {
+		return fmt.Errorf("%s %.60q is not valid: an object of JSON, on one line", name, raw)
+	}
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		f, known := form.as.FieldByName("X_" + key)
+		if !known {
+			return fmt.Errorf("%s has no field %.60q, only: %s", name, key, strings.ReplaceAll(jsonFields[v.Type()], "?", ""))
+		}
+		if string(fields[key]) == "null" {
+			continue
+		}
+		if err := c.fromJSON(key, fields[key], v.FieldByIndex(form.fields[f.Index[0]].from)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// chain schedules one timer after the other until stop is called, which returns how many.
+func chain(t *testing.T, cl *client.Client) (acked *atomic.Int64, stop func() int64) {
+	acked = new(atomic.Int64)
+	var over atomic.Bool
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		for ; !over.Load(); acked.Add(1) {
+			ctx, cancel := context.WithTimeout(t.Context(), testWait)
+			_, err := cl.Schedule(ctx, client.Timer{ID: fmt.Sprintf("chain/%07d", acked.Load()), After: time.Hour, Queue: "later"})
+			if cancel(); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	stop = func() int64 { over.Store(true); writing.Wait(); return acked.Load() }
+	t.Cleanup(func() { stop() })
+	eventually(t, func() error {
+		if acked.Load() < 30 {
+			return errors.New("the chain does not grow")
+		}
+		return nil
+	})
+	return acked, stop
+}
+
+// links counts the timers of a chain, in which none may be missing.
+func links(t *testing.T, cl *client.Client) (n int64) {
+	t.Helper()
+	for s, err := range cl.List(t.Context(), client.ListQuery{Prefix: "chain/", Limit: 1000}) {
+		if err != nil || s.ID != fmt.Sprintf("chain/%07d", n) {
+			t.Fatalf("link %d is %q, %v", n, s.ID, err)
+		}
+		n++
+	}
+	return n
+}
+
+// A backup that is taken under writes is one instant. In a cluster of another shape nothing stays of one that is cut short or aborted; what is held stays so
+// over a restart, and then fires under higher tokens.
+func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
+	ctx, from, to := t.Context(), newTestCluster(t, 4), newTestCluster(t, 3)
+	config := to.config("n1", 1)
+	to.start(config)
+	from.startTrio()
+	cl := from.client()
+	for i := range 8 { // more than one Import for a shard
+		if _, err := cl.Schedule(ctx, client.Timer{ID: fmt.Sprint("due/", i), Queue: "q", AtMostOnce: i == 0, Payload: make([]byte, 60<<10)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	acked, stop := chain(t, cl)
+	var file bytes.Buffer
+	before := acked.Load()
+	eventually(t, func() error { file.Reset(); return cl.Backup(ctx, &file, nil) })
+	stop()
+	if _, err := cl.Restore(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{}); !strings.Contains(fmt.Sprint(err), "it has timers") {
+		t.Errorf("over timers: %v", err)
+	}
+	from.stopAll()
+
+	to.waitReady()
+	cl = to.client()
+	if _, err := cl.Restore(ctx, bytes.NewReader(file.Bytes()[:file.Len()-1]), client.RestoreOptions{}); !strings.Contains(fmt.Sprint(err), "cut short") {
+		t.Fatalf("without its last byte: %v", err)
+	}
+	to.await(client.ClusterChange{}, nil)
+	hold := func() client.Restored {
+		to.whole(0)
+		done, err := cl.Restore(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{Hold: true})
+		if err != nil || done.Paused != 1 {
+			t.Fatalf("%+v, %v", done, err)
+		}
+		return done
+	}
+	hold()
+	to.await(cl.AbortRestore(ctx))
+	done := hold()
+	to.stop("n1")
+	to.restart(config)
+	to.waitReady()
+	cl = to.client()
+	worker := work(t, cl, "q")
+	if n := links(t, cl); n < before || n != done.Timers-8 {
+		t.Errorf("%d links of %d timers; %d were acknowledged before", n, done.Timers, before)
+	}
+	released := time.Now().Add(-time.Millisecond)
+	to.await(cl.ReleaseRestore(ctx))
+	for _, d := range worker.wait(t, "due/", 7) {
+		if d.ID == "due/0" || d.Epoch < termLeap || d.HandedOut.Before(released) || len(d.Payload) != 60<<10 {
+			t.Errorf("%s came under epoch %d, %v after the release", d.ID, d.Epoch, d.HandedOut.Sub(released))
+		}
+	}
+	to.schedule("after", 5)
+}
+
+// No byte of a backup can be changed, taken away or added unnoticed.
+func TestDamagedBackups(t *testing.T) {
+	t.Parallel()
+	var whole []byte
+	var sum backupSum
+	record := &logv1.Record{Timer: &logv1.Schedule{Namespace: "default", Id: "a", Queue: "q"}, Accepted: 1, Revision: 1}
+	for _, f := range []*logv1.BackupFrame{{Header: &logv1.BackupHeader{Timers: 1, Revision: 1}}, {Records: []*logv1.Record{record}}, {End: true}} {
+		b, err := sum.frame(f)
+		if whole = append(whole, b...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if info, err := CheckBackup(iotest.OneByteReader(bytes.NewReader(whole))); err != nil || info.Timers != 1 {
+		t.Fatalf("%+v, %v", info, err)
+	}
+	for i := range whole {
+		changed := bytes.Clone(whole)
+		changed[i] ^= 4
+		for _, b := range [][]byte{changed, whole[:i], slices.Insert(bytes.Clone(whole), i+1, 0)} {
+			if _, err := CheckBackup(bytes.NewReader(b)); !strings.Contains(fmt.Sprint(err), "at byte") {
+				t.Errorf("%q: %v", b, err)
+			}
+		}
+	}
+}

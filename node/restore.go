@@ -1,0 +1,249 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
+)
+
+// restore is how far a backup has been brought in; the zero value is none.
+type restore struct {
+	// Copy numbers the attempt: it is the version of the directory that began it.
+	Copy  uint64
+	Phase restorePhase
+}
+
+// restorePhase is in the directory's log.
+type restorePhase uint32
+
+const (
+	loading restorePhase = iota + 1
+	held
+	opening // no way back
+	discarding
+)
+
+func (p restorePhase) String() string {
+	return map[restorePhase]string{
+		loading: "a backup is being restored; if that was cut off, restore it again, or: carillon restore --abort",
+		held:    "a restored backup is held: carillon restore --release, or --abort", opening: "a restored backup is being opened",
+		discarding: "a restore is being undone",
+	}[p]
+}
+
+// idle refuses what cannot be done while timers are on their way into shards.
+func (s *clusterState) idle() error {
+	if s.Restore.Phase != 0 {
+		return refuse("cluster", s.ClusterID, "%v", s.Restore.Phase)
+	}
+	return nil
+}
+
+// termLeap is more elections than a group ever has.
+const termLeap = 1 << 20
+
+// termAbove is a term above all that a group can have had which was last seen in an epoch, also if that is long ago.
+func termAbove(epoch uint64, now time.Time) uint64 {
+	return max(epoch+termLeap, uint64(max(0, now.Unix()))*termLeap)
+}
+
+// command has the leader of a shard apply what does no harm twice.
+func (n *Node) command(ctx context.Context, s int, c *raftfsm.Command) (result raftfsm.Result, err error) {
+	err = n.persist(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, n.patience())
+		defer cancel()
+		o := n.router.ApplyShard(ctx, s, c)
+		result = o.Result
+		return o.Err
+	})
+	return result, err
+}
+
+func gateOf(g *logv1.Gate) *raftfsm.Command {
+	return &raftfsm.Command{Kind: &logv1.Command_Gate{Gate: g}}
+}
+
+func importOf(m *logv1.Import) *raftfsm.Command {
+	return &raftfsm.Command{Kind: &logv1.Command_Import{Import: m}}
+}
+
+func notEmpty(s *clusterState) error {
+	return refuse("cluster", s.ClusterID, "it has timers or dead letters; a backup is restored into one that has none")
+}
+
+func (b *backend) Restore(ctx context.Context, from io.Reader, hold bool) (*carillonv1.RestoreResponse, error) {
+	n := b.n
+	file, err := openBackup(from)
+	if err != nil {
+		return nil, err
+	}
+	l := &loader{n: n, file: file}
+	state, err := n.amend(ctx, func(s *clusterState) error { return l.begin(ctx, s) })
+	if err != nil {
+		return nil, err
+	}
+	end := opening
+	if err = l.load(ctx, state); err != nil {
+		end = discarding
+	} else if hold {
+		end = held
+	}
+	state, endErr := n.amend(context.WithoutCancel(ctx), func(s *clusterState) error { return l.end(s, end) })
+	if err = cmp.Or(err, endErr); err != nil {
+		return nil, err
+	}
+	n.log.Info("a backup was restored", "of", file.header.ClusterId, "timers", file.header.Timers, "paused", l.paused, "held", hold)
+	return &carillonv1.RestoreResponse{MapVersion: int64(state.Version), Timers: int64(file.header.Timers), Paused: l.paused}, nil
+}
+
+// loader brings the timers of a backup to their shards.
+type loader struct {
+	n          *Node
+	file       *backupReader
+	copy, term uint64
+	shards     []loaded
+	paused     int64
+}
+
+type loaded struct {
+	waiting  []*logv1.Record
+	bytes    int
+	sequence uint64
+	timers   int64
+}
+
+func (l *loader) begin(ctx context.Context, s *clusterState) error {
+	if p := s.Restore.Phase; p != loading && p != discarding {
+		if err := s.idle(); err != nil {
+			return err
+		}
+		// The shards decide; this spares a cluster that is in use the moment for which its empty ones would be closed.
+		if slices.ContainsFunc(shardViews(len(s.Placement), l.n.gather(ctx, s)), func(v shardView) bool { return v.lead.GetPending() > 0 }) {
+			return notEmpty(s)
+		}
+	}
+	l.copy, l.term = s.Version, termAbove(max(l.file.header.Epoch, s.FirstTerms[0]), l.n.now())
+	s.Restore = restore{l.copy, loading}
+	return nil
+}
+
+func (l *loader) end(s *clusterState, phase restorePhase) error {
+	switch {
+	case s.Restore == restore{l.copy, loading}:
+		s.Restore.Phase = phase
+		for shard := 0; shard < len(s.Placement) && phase != discarding; shard++ {
+			s.FirstTerms[shard] = l.term + l.copy // no other restore has it
+		}
+	case s.FirstTerms[0] != l.term+l.copy: // else the answer was lost
+		return refuse("restore", l.copy, "it was aborted, or another has begun")
+	}
+	return nil
+}
+
+func (l *loader) load(ctx context.Context, state *clusterState) error {
+	l.shards = make([]loaded, len(state.Placement))
+	err := sideBySide(len(l.shards), func(s int) error {
+		_, err := l.n.command(ctx, s, gateOf(&logv1.Gate{Step: raftfsm.GateClose, Copy: l.copy}))
+		return err
+	})
+	if errors.Is(err, shard.ErrAlreadyExists) {
+		return notEmpty(state)
+	} else if err != nil {
+		return err
+	}
+	now := l.n.now().Add(2 * l.n.config.ClockGuard).UnixMilli()
+	err = l.file.each(func(r *logv1.Record) error {
+		if x := r.Timer.Extra; x.GetAtMostOnce() && !x.Paused && x.Dead == nil && r.NextDueMs <= now { // it may have fired since
+			x.Paused, x.PausedMs = true, l.file.header.TakenMs
+			l.paused++
+		}
+		namespace, id := raftfsm.TimerOf(r)
+		to := &l.shards[carillonv1.ShardOf(namespace, id, len(l.shards))]
+		if to.waiting, to.bytes = append(to.waiting, r), to.bytes+r.SizeVT(); to.bytes < raftfsm.ImportBytes {
+			return nil
+		}
+		return l.flush(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return l.flush(ctx)
+}
+
+func (l *loader) flush(ctx context.Context) error {
+	return sideBySide(len(l.shards), func(s int) error {
+		to := &l.shards[s]
+		if len(to.waiting) == 0 {
+			return nil
+		}
+		m := &logv1.Import{Copy: l.copy, Sequence: to.sequence + 1, Revision: l.file.header.Revision, Records: to.waiting, Restored: true}
+		*to = loaded{sequence: m.Sequence, timers: to.timers + int64(len(m.Records))}
+		result, err := l.n.command(ctx, s, importOf(m))
+		if err == nil && result.Due != to.timers {
+			err = l.file.damaged("a timer is there twice")
+		}
+		return err
+	})
+}
+
+func (b *backend) EndRestore(ctx context.Context, r *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error) {
+	tried := false
+	return b.amend(ctx, func(s *clusterState) error {
+		switch p := s.Restore.Phase; {
+		case r.Abort && p != 0 && p != opening:
+			s.Restore.Phase = discarding
+		case !r.Abort && (p == held || p == opening):
+			s.Restore.Phase = opening
+		case p != 0 || !tried:
+			return refuse("cluster", s.ClusterID, "%s", cmp.Or(p.String(), "no restore is held or under way"))
+		}
+		tried = true
+		return nil
+	})
+}
+
+// endRestore opens the shards once the directory has decided about a restore: a duty of its leader.
+func (n *Node) endRestore(ctx context.Context, d *directory, state *clusterState) error {
+	step := map[restorePhase]uint32{opening: raftfsm.GateOpen, discarding: raftfsm.GateDiscard}[state.Restore.Phase]
+	if step == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	defer cancel()
+	err := sideBySide(len(state.Placement), func(s int) error {
+		// Revisions leap as epochs do: none that was given after the backup fits by chance.
+		term := state.FirstTerms[s]
+		return n.router.ApplyShard(ctx, s, gateOf(&logv1.Gate{Step: step, Copy: state.Restore.Copy, Epoch: term - 1, Revision: term})).Err
+	})
+	if err != nil {
+		return err
+	}
+	next := state.change()
+	next.Restore = restore{}
+	return d.amend(ctx, next)
+}
+
+// errFirstTerm has a replica opened again.
+var errFirstTerm = errors.New("its group goes on in a later term")
+
+// tend does what the map asks of the shards that this node leads.
+func (n *Node) tend(ctx context.Context) error {
+	for ctx.Err() == nil {
+		state, changed := n.fsm.look()
+		for s, term := range state.FirstTerms {
+			if open := n.replicas.opened(s); open != nil && cmp.Or(open.Epoch(), term) < term {
+				open.Fail(errFirstTerm)
+			}
+		}
+		sleepUntil(ctx, dutiesEvery, changed)
+	}
+	return nil
+}

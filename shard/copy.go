@@ -1,0 +1,34 @@
+package shard
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+// Snapshot is the state of this replica as it is. The caller releases it.
+func (s *Shard) Snapshot() (*raftfsm.Snapshot, error) { return s.fsm.Snapshot() }
+
+// Hold is Snapshot at the leader, which then applies nothing, and so answers no write, until goOn is called or the limit has passed. Timers still fire. goOn
+// returns nil if the snapshot had all that was acknowledged when it was called: so shards that are held together are seen at one instant.
+func (s *Shard) Hold(limit time.Duration) (_ *raftfsm.Snapshot, goOn func(context.Context) error, err error) {
+	epoch := s.Epoch()
+	if epoch == 0 {
+		return nil, nil, s.NotLeader()
+	}
+	s.applying.Lock()
+	over := time.AfterFunc(limit, s.applying.Unlock)
+	snapshot, err := s.Snapshot()
+	return snapshot, func(ctx context.Context) error {
+		if !over.Stop() {
+			return fmt.Errorf("%w: shard %d has gone on after %v", ErrUnavailable, s.c.ID, limit)
+		}
+		s.applying.Unlock()
+		if err := s.Read(ctx); err != nil || s.Epoch() == epoch {
+			return err
+		}
+		return s.NotLeader()
+	}, err
+}
