@@ -55,6 +55,18 @@ func (c *Client) SetCopies(ctx context.Context, copies int) (ClusterChange, erro
 	return changeOf(write(ctx, c, "set copies", "", (*endpoint).SetCopies, &carillonv1.SetCopiesRequest{Copies: int32Of(copies)}))
 }
 
+// Split doubles the shards, one after the other, while timers fire. shards is how many there are to be, so to call it again does no harm; 0 is twice as
+// many as there are, or were before a split that is under way.
+func (c *Client) Split(ctx context.Context, shards int) (ClusterChange, error) {
+	if shards == 0 {
+		pb, err := read(ctx, c, "split", "", (*endpoint).Members, &carillonv1.MembersRequest{})
+		if shards = 2 * int(pb.GetShards()); err != nil {
+			return ClusterChange{}, err
+		}
+	}
+	return changeOf(write(ctx, c, "split", "", (*endpoint).Split, &carillonv1.SplitRequest{Shards: int32Of(shards)}))
+}
+
 // awaitEvery is how often Await asks.
 const awaitEvery = 200 * time.Millisecond
 

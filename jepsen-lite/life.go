@@ -18,7 +18,7 @@ import (
 // middle, and with that of the leader of a shard.
 type drill func(o *operator)
 
-var drills = map[string]drill{"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp}
+var drills = map[string]drill{"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards}
 
 // operator is one round of a drill. After its first error it does nothing.
 type operator struct {

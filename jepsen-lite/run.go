@@ -101,6 +101,9 @@ func (r *run) setUp(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if r.Scenario == "split" {
+		r.Shards = max(1, r.Shards>>(r.Rounds-1)) // it ends with twice as many as other runs have
+	}
 	var extra []string
 	if r.Scenario == "rot" || drills[r.Scenario] != nil {
 		extra = []string{"--snapshot-entries", "100"} // so that there are some

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -27,9 +28,9 @@ type here func(local localShard, ctx context.Context, commands []*raftfsm.Comman
 
 func (r *router) apply(ctx context.Context, commands []*raftfsm.Command, do here) []transport.Outcome {
 	out := make([]transport.Outcome, len(commands))
-	shards, level := r.shards(), r.level()
+	l, level := r.layout(), r.level()
 	for i, c := range commands {
-		if shards == 0 {
+		if l.count == 0 {
 			out[i].Err = errNotFormed
 		} else if level < raftfsm.NewestLevel {
 			if field, value := raftfsm.Above(level, c); field != "" {
@@ -37,9 +38,40 @@ func (r *router) apply(ctx context.Context, commands []*raftfsm.Command, do here
 			}
 		}
 	}
-	r.applyShares(ctx, sharesOf(commands, shards, out), out, do)
+	r.applyShares(ctx, sharesOf(commands, l, out), out, do)
+	if firstMoved(out) != nil {
+		r.applyMoved(ctx, commands, out, do)
+	}
 	return out
 }
+
+func firstMoved(out []transport.Outcome) error {
+	for i := range out {
+		if out[i].Code == raftfsm.Moved {
+			return out[i].Err
+		}
+	}
+	return nil
+}
+
+// applyMoved sends the commands again whose timers a split has moved.
+func (r *router) applyMoved(ctx context.Context, commands []*raftfsm.Command, out []transport.Outcome, do here) {
+	_ = r.located(ctx, func(l layout) error { // the outcomes say what has failed
+		settled := make([]transport.Outcome, len(out))
+		for i := range out {
+			if out[i].Code == raftfsm.Moved {
+				out[i] = transport.Outcome{}
+			} else {
+				settled[i].Err = errSettled
+			}
+		}
+		r.applyShares(ctx, sharesOf(commands, l, settled), out, do)
+		return firstMoved(out)
+	})
+}
+
+// errSettled keeps a command out of the shares.
+var errSettled = errors.New("it has its outcome")
 
 func invalidSetting(field, value string) error {
 	return &shard.InvalidError{Field: field, Value: value, Limit: `only once all nodes run a version that knows it ("carillon cluster status" names the others)`}
@@ -47,7 +79,7 @@ func invalidSetting(field, value string) error {
 
 // ApplyShard brings a command to the leader of a shard, whatever timers it names.
 func (r *router) ApplyShard(ctx context.Context, s int, command *raftfsm.Command) transport.Outcome {
-	if r.shards() == 0 {
+	if r.Shards() == 0 {
 		return transport.Outcome{Err: errNotFormed}
 	}
 	out := make([]transport.Outcome, 1)
@@ -63,14 +95,14 @@ type share struct {
 }
 
 // sharesOf groups by shard the commands that have no outcome yet. Each share has them in their order.
-func sharesOf(commands []*raftfsm.Command, shards int, out []transport.Outcome) []share {
+func sharesOf(commands []*raftfsm.Command, l layout, out []transport.Outcome) []share {
 	var shares []share
 	var at [MaxShards]int // by shard: the place of its share, from 1 on
 	for i, c := range commands {
 		if out[i].Err != nil {
 			continue
 		}
-		s := shardOf(c, shards)
+		s := shardOf(c, l)
 		if at[s] == 0 {
 			shares = append(shares, share{shard: s})
 			at[s] = len(shares)

@@ -176,14 +176,14 @@ func TestSharesOf(t *testing.T) {
 				commands = append(commands, cancelCommand(fmt.Sprint("t", i)))
 			}
 			seen := make([]bool, n)
-			shares := sharesOf(commands, shards, make([]transport.Outcome, n))
+			shares := sharesOf(commands, layout{shards, shards}, make([]transport.Outcome, n))
 			for i := range shares {
 				p := &shares[i]
 				if len(p.commands) != len(p.places) || len(p.commands) == 0 || !slices.IsSorted(p.places) {
 					t.Fatalf("%d commands at %v", len(p.commands), p.places)
 				}
 				for k, i := range p.places {
-					if seen[i] || p.commands[k] != commands[i] || shardOf(commands[i], shards) != p.shard {
+					if seen[i] || p.commands[k] != commands[i] || shardOf(commands[i], layout{shards, shards}) != p.shard {
 						t.Fatalf("%d of %d for %d shards is in the wrong share", i, n, shards)
 					}
 					seen[i] = true

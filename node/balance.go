@@ -47,7 +47,7 @@ func (n *Node) balanceOne(ctx context.Context, state *clusterState, r *replica) 
 		r.since = now
 	}
 	nodes, patience := state.replicas(r.id), n.config.BalanceAfter
-	if len(nodes) == 0 || state.Moves[r.id].underWay() || now.Sub(r.since) < patience || now.Before(r.avoid) || !n.right(nodes[0]) {
+	if len(nodes) == 0 || state.Moves[r.id].underWay() || state.count() < state.SplitTo || now.Sub(r.since) < patience || now.Before(r.avoid) || !n.right(nodes[0]) {
 		return false
 	}
 	preferred, seen := n.gossip.find(nodes[0])

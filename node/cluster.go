@@ -25,8 +25,6 @@ type backend struct {
 
 var _ transport.Backend = (*backend)(nil)
 
-func (b *backend) Shards() int { return b.n.shards() }
-
 func (n *Node) report() *logv1.NodeReport {
 	state := n.state()
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
@@ -146,7 +144,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 	n := b.n
 	state := n.state()
 	status := &carillonv1.StatusResponse{
-		ClusterId: state.ClusterID, ClusterName: n.identity.get().ClusterName, NodeId: n.config.ID, Version: n.config.Version, Shards: int32(state.Shards),
+		ClusterId: state.ClusterID, ClusterName: n.identity.get().ClusterName, NodeId: n.config.ID, Version: n.config.Version, Shards: int32(state.count()),
 		Members: int32(len(state.Members)), MapVersion: int64(state.Version), Now: timestamppb.New(n.now()), Level: int32(state.Level),
 	}
 	if !state.formed() {
@@ -161,7 +159,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 		}
 	}
 	firing, reports := 0, n.gather(ctx, state)
-	for _, v := range shardViews(state.Shards, reports) {
+	for _, v := range shardViews(state.count(), reports) {
 		if v.lead != nil {
 			status.ShardsWithLeader++
 		}
@@ -171,7 +169,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 			firing++
 		}
 	}
-	status.Ready, status.Troubles = firing == state.Shards && state.Restore.Phase == 0, troubles(state, reports)
+	status.Ready, status.Troubles = firing == state.count() && state.Restore.Phase == 0, troubles(state, reports)
 	status.Moves = n.moves(state, reports)
 	if d := n.dir.Load(); d != nil {
 		status.DirectoryLeader = d.Leader()
@@ -182,7 +180,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 
 // countCopies says how many replicas the shards are to have, how many are whole, and about how long the others take that were lost.
 func countCopies(status *carillonv1.StatusResponse, state *clusterState, reports map[string]*logv1.NodeReport) {
-	for shard := range state.Shards {
+	for shard := range state.Placement {
 		status.Copies += int32(len(state.Placement[shard]))
 	}
 	status.CopiesWhole = status.Copies
@@ -209,14 +207,14 @@ func (b *backend) Members(ctx context.Context) (*carillonv1.MembersResponse, err
 		return nil, errNotFormed
 	}
 	leads, reports := map[string]int32{}, n.gather(ctx, state)
-	for _, v := range shardViews(state.Shards, reports) {
+	for _, v := range shardViews(state.count(), reports) {
 		leads[v.leader]++
 	}
 	byNode := map[string][]*carillonv1.ReplicaTrouble{}
 	for _, t := range troubles(state, reports) {
 		byNode[t.Node] = append(byNode[t.Node], t)
 	}
-	resp := &carillonv1.MembersResponse{MapVersion: int64(state.Version), Shards: int32(state.Shards)}
+	resp := &carillonv1.MembersResponse{MapVersion: int64(state.Version), Shards: int32(state.layout().whole())}
 	for _, id := range state.memberIDs() {
 		m, voter := state.Members[id], state.Members[id].Voter
 		live, alive := n.gossip.find(id)
@@ -243,7 +241,7 @@ func (b *backend) ShardList(ctx context.Context) (*carillonv1.ShardsResponse, er
 	for _, t := range troubles(state, reports) {
 		byShard[int(t.Shard)] = append(byShard[int(t.Shard)], t)
 	}
-	for id, v := range shardViews(state.Shards, reports) {
+	for id, v := range shardViews(state.count(), reports) {
 		resp.Shards = append(resp.Shards, &carillonv1.Shard{
 			Id: int32(id), Leader: v.leader, Replicas: state.replicas(id), Troubles: byShard[id], Epoch: int64(v.lead.GetEpoch()),
 			Pending: v.lead.GetPending(), Overdue: v.lead.GetOverdue(), AppliedIndex: int64(v.lead.GetApplied()), Firing: v.lead.GetFiring(),

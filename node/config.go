@@ -55,7 +55,7 @@ type Config struct {
 	// BootstrapExpect is with how many nodes (itself included) this node creates a cluster if there is none yet; 0 never
 	// creates one. All of them must say the same. A node with data ignores it. 0 to 64; default 0.
 	BootstrapExpect int
-	// Shards is the shard count of the cluster, 1 to 256, fixed when it is created; a start that says another number is refused. 0, the
+	// Shards is the shard count with which the cluster is created, 1 to 256; a start that says another number is refused. 0, the
 	// default, takes the cluster's, and DefaultShards to create one.
 	Shards int
 	// Copies is on how many nodes a cluster that is created keeps each timer, once it has as many: 1, 3 or 5. 0, the default, is ReplicasPerShard.

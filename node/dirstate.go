@@ -15,7 +15,8 @@ import (
 // clusterState is the directory's replicated state. It is never changed once it is made, so whoever has the pointer may keep it.
 type clusterState struct {
 	ClusterID string
-	Shards    int
+	// Shards is how many there were at the creation, Splits how many have come since, SplitTo how many there are to be.
+	Shards, Splits, SplitTo int
 	// Replicas is how many replicas a shard is meant to have.
 	Replicas int
 	// Version grows with each change of members or placement.
@@ -163,7 +164,7 @@ func (s *clusterState) check() error {
 	if s.Level > raftfsm.NewestLevel {
 		return fmt.Errorf("the feature level of the cluster is %d, this version knows up to %d: start a newer one", s.Level, raftfsm.NewestLevel)
 	}
-	if s.Shards < 1 || s.Shards > MaxShards || len(s.Placement) != s.Shards || s.Replicas < 1 {
+	if s.Shards < 1 || len(s.Placement) > MaxShards || len(s.Placement) < s.count() || len(s.Placement) > max(s.count(), s.SplitTo) || s.Replicas < 1 {
 		return fmt.Errorf("directory: %d shards, %d placed, %d replicas", s.Shards, len(s.Placement), s.Replicas)
 	}
 	for shard, nodes := range s.Placement {
@@ -184,7 +185,7 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 		ClusterID: p.ClusterId, Shards: int(p.Shards), Replicas: int(p.Replicas), Version: p.Version, Level: p.Level,
 		Members: make(map[string]member, len(p.Members)),
 		Moves:   map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
-		FirstTerms: map[int]uint64{}, Restore: restore{p.RestoreCopy, restorePhase(p.RestorePhase)},
+		FirstTerms: map[int]uint64{}, Restore: restore{p.RestoreCopy, restorePhase(p.RestorePhase)}, Splits: int(p.Splits), SplitTo: int(p.SplitTo),
 	}
 	for _, m := range p.Members {
 		s.Members[m.NodeId] = memberFromProto(m)
@@ -193,8 +194,8 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 		if r.FirstTerm > 0 {
 			s.FirstTerms[shard] = r.FirstTerm
 		}
-		if r.Founded {
-			s.Moves[shard] = move{r.Joining, r.Leaving, true}
+		if r.Founded || r.Founding {
+			s.Moves[shard] = move{r.Joining, r.Leaving, r.Founded, r.Founding}
 		}
 		s.Placement = append(s.Placement, r.Nodes)
 	}
@@ -209,9 +210,10 @@ func (s *clusterState) proto() *logv1.DirectoryState {
 	}
 	for shard, nodes := range s.Placement {
 		m := s.Moves[shard]
-		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded, FirstTerm: s.FirstTerms[shard]})
+		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded, Founding: m.Founding, FirstTerm: s.FirstTerms[shard]})
 	}
 	p.RestoreCopy, p.RestorePhase = s.Restore.Copy, uint32(s.Restore.Phase)
+	p.Splits, p.SplitTo = uint32(s.Splits), uint32(s.SplitTo)
 	p.Farewells, p.Removed = numbersToProto(s.Farewells), numbersToProto(s.Removed)
 	return p
 }

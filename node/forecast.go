@@ -15,11 +15,14 @@ func (r *router) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raft
 	ask := &logv1.ForecastRead{
 		Namespace: q.Namespace, Queue: q.Queue, FromMs: q.From, StepMs: q.Step, Steps: uint32(q.Steps), Rows: uint32(q.Rows),
 	}
-	shards := make([][]*raftfsm.ForecastRow, r.shards())
-	err := r.each(ctx, raftfsm.ListQuery{}, func(ctx context.Context, s int) (err error) {
-		here := func(local localShard) ([]*raftfsm.ForecastRow, error) { return local.Forecast(ctx, q) }
-		shards[s], err = read(ctx, r, s, here, methodForecast, ask, (*logv1.ForecastCounts).GetRows)
-		return err
+	var shards [][]*raftfsm.ForecastRow
+	err := r.located(ctx, func(l layout) error {
+		shards, q.Shards, ask.Shards = make([][]*raftfsm.ForecastRow, l.count), l.count, uint32(l.count)
+		return l.each(ctx, raftfsm.ListQuery{}, func(ctx context.Context, s int) (err error) {
+			here := func(local localShard) ([]*raftfsm.ForecastRow, error) { return local.Forecast(ctx, q) }
+			shards[s], err = read(ctx, r, s, here, methodForecast, ask, (*logv1.ForecastCounts).GetRows)
+			return err
+		})
 	})
 	if err != nil {
 		return nil, err

@@ -15,7 +15,11 @@ func (r *router) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases
 		tokens []raftfsm.Token
 		leases []int64
 	}
-	parts := make([]part, r.shards())
+	l := r.layout()
+	if r.splits() { // the new shard may fire before this node hears of it
+		l.count = max(l.count, r.recorded().count+1)
+	}
+	parts := make([]part, l.count)
 	for i, t := range tokens {
 		if int(t.Shard) < len(parts) {
 			p := &parts[t.Shard]
@@ -23,7 +27,7 @@ func (r *router) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases
 		}
 	}
 	ends := make([]int64, len(tokens))
-	err := r.each(ctx, raftfsm.ListQuery{}, func(ctx context.Context, s int) error {
+	err := l.each(ctx, raftfsm.ListQuery{}, func(ctx context.Context, s int) error {
 		p := &parts[s]
 		if len(p.places) == 0 {
 			return nil

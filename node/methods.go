@@ -63,6 +63,7 @@ const (
 	// kindRefused: the answer will stay the same; the asking node must not go on.
 	kindRefused uint8 = 7
 	kindInvalid uint8 = 8 // detail: field, zero byte, value, zero byte, limit
+	kindMoved   uint8 = 9 // detail: shards (uvarint)
 )
 
 // errRefused: another node has refused this one for good.
@@ -72,6 +73,7 @@ func toRemote(err error) error {
 	var notLeader *shard.NotLeaderError
 	var overloaded *shard.OverloadedError
 	var bad *shard.InvalidError
+	var moved *shard.MovedError
 	remote := &peer.RemoteError{Kind: kindOther, Message: err.Error()}
 	switch {
 	case errors.As(err, &notLeader):
@@ -79,6 +81,8 @@ func toRemote(err error) error {
 	case errors.As(err, &overloaded):
 		remote.Kind = kindOverloaded
 		remote.Detail = append(binary.AppendUvarint(nil, uint64(overloaded.RetryAfter.Milliseconds())), overloaded.Limit...)
+	case errors.As(err, &moved):
+		remote.Kind, remote.Detail = kindMoved, binary.AppendUvarint(nil, uint64(moved.Shards))
 	case errors.As(err, &bad):
 		remote.Kind, remote.Detail = kindInvalid, []byte(strings.Join([]string{bad.Field, bad.Value, bad.Limit}, "\x00"))
 	case errors.Is(err, shard.ErrUnknown):
@@ -114,6 +118,9 @@ func fromRemote(err error) error {
 		if parts := strings.SplitN(string(remote.Detail), "\x00", 3); len(parts) == 3 {
 			return &shard.InvalidError{Field: parts[0], Value: parts[1], Limit: parts[2]}
 		}
+	case kindMoved:
+		shards, _ := binary.Uvarint(remote.Detail)
+		return &shard.MovedError{Shards: int(shards)}
 	case kindUnknown:
 		return shard.ErrUnknown
 	case kindUnavailable:
@@ -138,7 +145,7 @@ func writeError(err error) error {
 	var remote *peer.RemoteError
 	if errors.As(err, &remote) {
 		switch remote.Kind {
-		case kindNotLeader, kindOverloaded, kindUnknown, kindUnavailable, kindNotFound, kindInvalid:
+		case kindNotLeader, kindOverloaded, kindUnknown, kindUnavailable, kindNotFound, kindInvalid, kindMoved:
 			return fromRemote(err)
 		case peer.KindBusy:
 			return &shard.OverloadedError{Limit: remote.Message, RetryAfter: busyRetry}
@@ -288,7 +295,7 @@ func onList(ctx context.Context, local localShard, r *logv1.PageRead) (message, 
 
 func onForecast(ctx context.Context, local localShard, r *logv1.ForecastRead) (message, error) {
 	rows, err := local.Forecast(ctx, raftfsm.ForecastQuery{
-		Namespace: r.Namespace, Queue: r.Queue, From: r.FromMs, Step: r.StepMs, Steps: int(r.Steps), Rows: int(r.Rows),
+		Namespace: r.Namespace, Queue: r.Queue, From: r.FromMs, Step: r.StepMs, Steps: int(r.Steps), Rows: int(r.Rows), Shards: int(r.Shards),
 	})
 	return &logv1.ForecastCounts{Rows: rows}, err
 }

@@ -76,7 +76,9 @@ func (n *Node) steerOnce(ctx context.Context, d *directory, state *clusterState)
 		}
 	}
 	all.Wait()
-	next, ended := state.change(), false
+	next := state.change()
+	ended := next.found(views, n.alive)
+	busy = state.count() < state.SplitTo
 	for i, v := range views {
 		switch {
 		case steps[i] != step{} || errs[i] != nil:
@@ -138,6 +140,9 @@ func (n *Node) moves(state *clusterState, reports map[string]*logv1.NodeReport) 
 	if state.Level < movesLevel {
 		return nil
 	}
+	if state.count() < state.SplitTo {
+		list = append(list, state.splitting())
+	}
 	state = cmp.Or(n.plan(state, nil), state)
 	views := groupViews(state, reports)
 	for i, s := range nextSteps(views) {
@@ -176,7 +181,8 @@ func (n *Node) moves(state *clusterState, reports map[string]*logv1.NodeReport) 
 // passed over: after a start the directory tells its whole story again.
 func (n *Node) follow(ctx context.Context, state *clusterState) error {
 	id, mine := n.identity.get(), state.shardsOf(n.config.ID)
-	if state.Version < id.MapVersion {
+	founds := func(s int) bool { return id.Replicas[s] == "" && state.Moves[s].Founding }
+	if state.Version < id.MapVersion || slices.ContainsFunc(mine, founds) && !n.isLatest(ctx, state) {
 		return nil
 	}
 	for _, s := range slices.Sorted(maps.Keys(id.Replicas)) {
@@ -189,8 +195,11 @@ func (n *Node) follow(ctx context.Context, state *clusterState) error {
 	var groups []uint32
 	err := n.identity.update(func(d *identityData) {
 		for _, s := range mine {
-			if groups = append(groups, uint32(s)); d.Replicas[s] == "" && state.Moves[s].Founded {
-				d.lose(uint32(s))
+			groups = append(groups, uint32(s))
+			if m := state.Moves[s]; d.Replicas[s] == "" && (m.Founded || m.Founding) {
+				if m.Founded {
+					d.lose(uint32(s))
+				}
 				d.Replicas[s], d.MapVersion = storeOpening, state.Version
 			}
 		}
@@ -205,6 +214,16 @@ func (n *Node) follow(ctx context.Context, state *clusterState) error {
 		n.replicas.ensure(s, state.founders(s))
 	}
 	return nil
+}
+
+// isLatest waits until it knows whether a state is: an older copy of a folder, which is told of the founding of a group again, must not take part in it again.
+func (n *Node) isLatest(ctx context.Context, state *clusterState) bool {
+	for ; ctx.Err() == nil && n.state().Version == state.Version; sleep(ctx, steerEvery) {
+		if latest, err := n.askDirectory(ctx, &logv1.DirectoryState{}); err == nil {
+			return latest.Version == state.Version
+		}
+	}
+	return false
 }
 
 // founders are the first voters of a shard; none once it is founded.

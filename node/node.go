@@ -211,7 +211,7 @@ func (n *Node) startParts() running {
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
-			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("led shards", n.tend),
+			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("first terms", n.raiseTerms), n.start("splits", n.splitShards),
 		},
 	}
 	if n.segments != nil {
@@ -235,7 +235,7 @@ func (n *Node) wantShards() int {
 
 func (n *Node) checkShards(stored int) error {
 	if n.config.Shards != 0 && n.config.Shards != stored {
-		return fmt.Errorf("the cluster has %d shards, which never changes; this start says %d: say %d or nothing", stored, n.config.Shards, stored)
+		return fmt.Errorf("the cluster has %d shards, not counting splits; this start says %d: say %d or nothing", stored, n.config.Shards, stored)
 	}
 	return nil
 }
@@ -244,16 +244,16 @@ func (n *Node) self() member {
 	return member{ID: n.config.ID, Disk: n.identity.get().DiskUUID, Boot: n.boot, Version: n.config.Version, Addrs: n.advertise, Level: n.knows}
 }
 
-// shards is the cluster's shard count; 0 before the cluster is formed.
-func (n *Node) shards() int {
+// layout is that of the cluster's shards; there are none before it is formed.
+func (n *Node) layout() layout {
 	if state := n.state(); state.formed() {
-		return state.Shards
+		return state.layout()
 	}
 	// After a restart the shards are open before the directory has told its state again.
 	if id := n.identity.get(); len(id.Replicas) > 0 {
-		return id.Shards
+		return layout{id.Shards, id.Shards}
 	}
-	return 0
+	return layout{}
 }
 
 // seeds are the gossip addresses to try: what the config lists, and where members were last.

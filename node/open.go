@@ -73,9 +73,10 @@ func (n *Node) build() error {
 	})
 	n.beats = newBeats(n)
 	n.router = &router{
-		self: n.config.ID, limit: n.config.RouteTimeout, shards: n.shards, level: n.level, alive: n.alive, call: n.mux.Call, now: n.mono,
+		self: n.config.ID, limit: n.config.RouteTimeout, recorded: n.layout, level: n.level, alive: n.alive, call: n.mux.Call, now: n.mono,
 		replicas: func(s int) []string { return n.state().replicas(s) },
 		local:    n.replicas.local,
+		splits:   func() bool { s := n.state(); return len(s.Placement) > s.count() },
 	}
 	err := n.readZones()
 	if err != nil {

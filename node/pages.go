@@ -31,16 +31,19 @@ func (r *router) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPag
 	if q.Limit <= 0 || q.Limit > raftfsm.MaxPageItems {
 		q.Limit = raftfsm.MaxPageItems
 	}
-	if shards := r.shards(); q.Filter != nil && shards > 0 {
-		q.Look = min(raftfsm.MaxLook, lookBudget/shards)
-	}
-	merged := &pageMerge{limit: q.Limit, bytes: raftfsm.MaxPageBytes}
-	err := r.each(ctx, q, func(ctx context.Context, s int) error {
-		page, err := r.ListShard(ctx, s, q)
-		if err == nil {
-			merged.add(page)
+	var merged *pageMerge
+	err := r.located(ctx, func(l layout) error {
+		if q.Shards = l.count; q.Filter != nil {
+			q.Look = min(raftfsm.MaxLook, lookBudget/l.count)
 		}
-		return err
+		merged = &pageMerge{limit: q.Limit, bytes: raftfsm.MaxPageBytes}
+		return l.each(ctx, q, func(ctx context.Context, s int) error {
+			page, err := r.page(ctx, s, q)
+			if err == nil {
+				merged.add(page)
+			}
+			return err
+		})
 	})
 	if err != nil {
 		return raftfsm.ListPage{}, err
@@ -52,10 +55,10 @@ func (r *router) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPag
 // it has seen all.
 func (r *router) Count(ctx context.Context, q raftfsm.ListQuery) (int64, error) {
 	var count atomic.Int64
-	err := r.each(ctx, q, func(ctx context.Context, s int) error {
+	one := func(ctx context.Context, s int) error {
 		q := q
 		for more := true; more; {
-			page, err := r.ListShard(ctx, s, q)
+			page, err := r.page(ctx, s, q)
 			if err != nil {
 				return err
 			}
@@ -66,6 +69,11 @@ func (r *router) Count(ctx context.Context, q raftfsm.ListQuery) (int64, error) 
 			more, q.After = page.More, page.Last
 		}
 		return nil
+	}
+	err := r.located(ctx, func(l layout) error {
+		count.Store(0)
+		q.Shards = l.count
+		return l.each(ctx, q, one)
 	})
 	return count.Load(), err
 }
@@ -73,13 +81,13 @@ func (r *router) Count(ctx context.Context, q raftfsm.ListQuery) (int64, error) 
 // each calls do for each shard that the query is about, a few at a time. The first error ends it: one shard that cannot be read
 // makes the answer wrong. To ask a shard costs it a round of Raft, which its timers wait for, so one that can have nothing is left alone: of
 // IDs that begin with a whole part in braces, all are on one.
-func (r *router) each(ctx context.Context, q raftfsm.ListQuery, do func(ctx context.Context, s int) error) error {
-	shards := r.shards()
+func (l layout) each(ctx context.Context, q raftfsm.ListQuery, do func(ctx context.Context, s int) error) error {
+	shards := l.count
 	switch {
 	case shards == 0:
 		return errNotFormed
 	case !q.Dead && carillonv1.HashTag(q.Prefix) != q.Prefix:
-		return do(ctx, carillonv1.ShardOf(q.Namespace, q.Prefix, shards))
+		return do(ctx, l.shardOf(q.Namespace, q.Prefix))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -103,12 +111,19 @@ func (r *router) each(ctx context.Context, q raftfsm.ListQuery, do func(ctx cont
 	return context.Cause(ctx)
 }
 
-// ListShard reads a page of one shard at its leader. A page that goes on with a list is followed by a rest: lists in a loop leave most of
+// ListShard reads a page of one shard at its leader.
+func (r *router) ListShard(ctx context.Context, s int, q raftfsm.ListQuery) (page raftfsm.ListPage, err error) {
+	err = r.located(ctx, func(l layout) error {
+		q.Shards = l.count
+		page, err = r.page(ctx, s, q)
+		return err
+	})
+	return page, err
+}
+
+// page is ListShard for a reader who knows of q.Shards. A page that goes on with a list is followed by a rest: lists in a loop leave most of
 // the time of the processors to what is due.
-func (r *router) ListShard(ctx context.Context, s int, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
-	if r.shards() == 0 {
-		return raftfsm.ListPage{}, errNotFormed
-	}
+func (r *router) page(ctx context.Context, s int, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	if q.After != "" {
 		began := r.now()
 		defer func() { sleep(ctx, min(listRest*r.now().Sub(began), listRestMax)) }()

@@ -159,7 +159,7 @@ func (n *Node) readiness() error {
 	}
 	for _, s := range state.shardsOf(n.config.ID) {
 		switch reason, failed := n.replicas.get(s).trouble(); {
-		case state.Moves[s].has(n.config.ID): // it is not counted on
+		case state.Moves[s].has(n.config.ID) || s >= state.count(): // it is not counted on
 		case failed:
 			return fmt.Errorf("shard %d has failed: %s", s, reason)
 		case reason != "":
@@ -197,7 +197,7 @@ func (n *Node) watchReadiness(ctx context.Context) error {
 			}
 			n.log.Info("readiness", "ready", is, "reason", err)
 		}
-		if slices.ContainsFunc(n.replicas.all(), (*replica).joins) {
+		if s := n.state(); s.count() < s.SplitTo || slices.ContainsFunc(n.replicas.all(), (*replica).joins) {
 			sleep(ctx, min(wait, steerEvery))
 		} else {
 			sleep(ctx, wait)

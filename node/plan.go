@@ -33,6 +33,8 @@ type move struct {
 	// Founded says that the group has had a leader: a replica that is opened from then on takes itself for one that has lost all it had, as it may have. It is
 	// set by the first move.
 	Founded bool
+	// Founding says that the group is new in a cluster that is not. It gets no timers before it is founded.
+	Founding bool
 }
 
 func (m move) underWay() bool { return len(m.Joining)+len(m.Leaving) > 0 }
@@ -100,6 +102,7 @@ type groupView struct {
 	id                uint32
 	voters, nonvoters []string // that it is to have
 	leader            string
+	epoch             uint64
 	has               *logv1.Servers // as the leader says
 	// closed says by node why a replica takes no entries, unfit why it cannot be counted on for a majority.
 	closed, unfit map[string]string
@@ -128,7 +131,7 @@ func (v *groupView) read(members []string, reports map[string]*logv1.NodeReport)
 	var lead *logv1.ReplicaReport
 	for _, node := range members {
 		if r := of(node); r.GetLeading() && r.Servers != nil && r.Epoch > lead.GetEpoch() {
-			lead, v.leader, v.has = r, node, r.Servers
+			lead, v.leader, v.has, v.epoch = r, node, r.Servers, r.Epoch
 		}
 	}
 	v.closed, v.unfit = map[string]string{}, map[string]string{}

@@ -153,10 +153,10 @@ func (s *replicaSet) run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// runOnce opens the replica and runs it until it stops. The preferred node gives a shard its first configuration.
+// runOnce opens the replica and runs it until it stops. The preferred node gives a shard its first configuration; one that comes later gets the same from all.
 func (s *replicaSet) runOnce(ctx context.Context, r *replica) error {
 	var first []raft.Server
-	if len(r.nodes) > 0 && r.nodes[0] == s.n.config.ID && !s.n.state().Moves[r.id].Founded {
+	if m := s.n.state().Moves[r.id]; len(r.nodes) > 0 && !m.Founded && (m.Founding || r.nodes[0] == s.n.config.ID) {
 		first = servers(r.nodes, len(r.nodes))
 	}
 	var open *shard.Shard

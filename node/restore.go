@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -41,6 +42,9 @@ func (p restorePhase) String() string {
 
 // idle refuses what cannot be done while timers are on their way into shards.
 func (s *clusterState) idle() error {
+	if s.count() < s.SplitTo {
+		return refuse("cluster", s.ClusterID, "shards are being split: wait until %d have become %d", s.count(), s.SplitTo)
+	}
 	if s.Restore.Phase != 0 {
 		return refuse("cluster", s.ClusterID, "%v", s.Restore.Phase)
 	}
@@ -130,7 +134,7 @@ func (l *loader) begin(ctx context.Context, s *clusterState) error {
 			return notEmpty(s)
 		}
 	}
-	l.copy, l.term = s.Version, termAbove(max(l.file.header.Epoch, s.FirstTerms[0]), l.n.now())
+	l.copy, l.term = s.Version, termAbove(slices.Max(append(slices.Collect(maps.Values(s.FirstTerms)), l.file.header.Epoch)), l.n.now())
 	s.Restore = restore{l.copy, loading}
 	return nil
 }
@@ -234,8 +238,8 @@ func (n *Node) endRestore(ctx context.Context, d *directory, state *clusterState
 // errFirstTerm has a replica opened again.
 var errFirstTerm = errors.New("its group goes on in a later term")
 
-// tend does what the map asks of the shards that this node leads.
-func (n *Node) tend(ctx context.Context) error {
+// raiseTerms has the replicas opened again that lead below their first term.
+func (n *Node) raiseTerms(ctx context.Context) error {
 	for ctx.Err() == nil {
 		state, changed := n.fsm.look()
 		for s, term := range state.FirstTerms {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -41,17 +40,20 @@ type localShard interface {
 // router brings each call to the leader of its shard: here, or with one hop to the node that leads. What was not applied
 // it tries again for a bounded time; what may have been applied it never sends twice.
 type router struct {
-	self   string
-	limit  time.Duration // for how long a call that was not applied is tried again
-	shards func() int
-	level  func() uint32 // the feature level of the cluster
+	self  string
+	limit time.Duration // for how long a call that was not applied is tried again
+	// recorded is the layout that the directory has, told the most shards that one of them has spoken of.
+	recorded func() layout
+	told     atomic.Int32
+	level    func() uint32 // the feature level of the cluster
 	// replicas are the nodes of a shard, preferred leader first; nil while the map is not known.
 	replicas func(shard int) []string
 	// local is the shard's replica on this node; nil if there is none that is open.
-	local func(shard int) localShard
-	alive func(node string) bool
-	call  func(ctx context.Context, node string, method peer.Method, group uint32, body []byte) ([]byte, error)
-	now   func() time.Time
+	local  func(shard int) localShard
+	splits func() bool // a new shard has its place
+	alive  func(node string) bool
+	call   func(ctx context.Context, node string, method peer.Method, group uint32, body []byte) ([]byte, error)
+	now    func() time.Time
 	// waits says why a timer of a shard that this node leads is not posted to its webhook; empty if nothing holds it up.
 	waits func(raftfsm.Status) string
 
@@ -98,12 +100,16 @@ func read[T, A any, P pointer[A]](ctx context.Context, r *router, s int, here fu
 	return got, err
 }
 
-func (r *router) Get(ctx context.Context, namespace, id string) (raftfsm.Status, error) {
-	shards := r.shards()
-	if shards == 0 {
-		return raftfsm.Status{}, errNotFormed
-	}
-	return read(ctx, r, carillonv1.ShardOf(namespace, id, shards), func(local localShard) (raftfsm.Status, error) {
+func (r *router) Get(ctx context.Context, namespace, id string) (status raftfsm.Status, err error) {
+	err = r.located(ctx, func(l layout) error {
+		status, err = r.get(ctx, l.shardOf(namespace, id), namespace, id)
+		return err
+	})
+	return status, err
+}
+
+func (r *router) get(ctx context.Context, s int, namespace, id string) (raftfsm.Status, error) {
+	return read(ctx, r, s, func(local localShard) (raftfsm.Status, error) {
 		status, err := local.Get(ctx, namespace, id)
 		if err == nil {
 			status.Waits = r.waits(status)
@@ -147,7 +153,7 @@ func (r *router) route(ctx context.Context, s int, do func(node string) error) e
 
 // final says whether the answer of a node ends the search for the leader of a shard, and notes what it tells of it.
 func (r *router) final(ctx context.Context, s int, node string, err error) bool {
-	if err == nil {
+	if err == nil || hasMoved(err) {
 		r.learn(s, node)
 		return true
 	}
@@ -224,7 +230,7 @@ type named interface {
 }
 
 // shardOf finds the shard of a command's timer; those of an atomic batch share it.
-func shardOf(c *raftfsm.Command, shards int) int {
+func shardOf(c *raftfsm.Command, l layout) int {
 	var timer named
 	switch k := c.Kind.(type) {
 	case *logv1.Command_Schedule:
@@ -243,11 +249,11 @@ func shardOf(c *raftfsm.Command, shards int) int {
 		timer = k.Resume
 	case *logv1.Command_Atomic:
 		if len(k.Atomic.Commands) > 0 {
-			return shardOf(k.Atomic.Commands[0], shards)
+			return shardOf(k.Atomic.Commands[0], l)
 		}
 		return 0
 	default: // what names no timer goes to a shard by its number
 		return 0
 	}
-	return carillonv1.ShardOf(timer.GetNamespace(), timer.GetId(), shards)
+	return l.shardOf(timer.GetNamespace(), timer.GetId())
 }

@@ -108,10 +108,11 @@ func (f *fakeNet) called() []string {
 func (f *fakeNet) router(self string, shards int, replicas ...string) *router {
 	return &router{
 		waits: func(raftfsm.Status) string { return "" },
-		self:  self, limit: time.Second, now: time.Now, shards: func() int { return shards }, level: func() uint32 { return raftfsm.NewestLevel },
+		self:  self, limit: time.Second, now: time.Now, recorded: func() layout { return layout{shards, shards} }, level: func() uint32 { return raftfsm.NewestLevel },
 		replicas: func(int) []string { return replicas },
 		local:    func(s int) localShard { return f.get(self, s) },
 		alive:    func(string) bool { return true },
+		splits:   func() bool { return false },
 		call:     f.call,
 	}
 }

@@ -296,6 +296,8 @@ type ListQuery struct {
 	Count bool
 	// Dead asks for dead letters; of prefix and filter only the queue counts.
 	Dead bool
+	// Shards is how many the reader knows of: it would miss what has gone to a later one.
+	Shards int
 }
 
 // ListPage is a page; More says that there is another one, and Last is the ID (or key) after which it begins. A page may be
@@ -318,6 +320,8 @@ type ForecastQuery struct {
 	Steps int
 	// Rows bounds the rows; 0, or more than MaxForecastRows, means MaxForecastRows.
 	Rows int
+	// Shards is how many the reader knows of: it would miss what has gone to a later one.
+	Shards int
 }
 
 // ForecastRow counts the timers of one queue: those before the first step, in each, and behind the last. Paused ones are in no other count.

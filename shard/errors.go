@@ -40,6 +40,16 @@ func (e *RevisionError) Error() string {
 	return fmt.Sprintf("expected_revision %d does not match the timer's revision %d", e.Expected, e.Actual)
 }
 
+// MovedError says that a split gives what was asked for to another shard, or to this one in a moment; nothing was changed. The cluster has at least so many
+// shards. To a client it is ErrUnavailable.
+type MovedError struct{ Shards int }
+
+func (e *MovedError) Error() string {
+	return fmt.Sprintf("%v: shard %d is being split off", ErrUnavailable, e.Shards-1)
+}
+
+func (e *MovedError) Unwrap() error { return ErrUnavailable }
+
 // NotPendingError says that the timer is finished, and how; nothing was changed.
 type NotPendingError struct{ State raftfsm.State }
 
@@ -72,6 +82,8 @@ func ErrOf(r raftfsm.Result) error {
 		return nil
 	case raftfsm.RevisionMismatch:
 		return &RevisionError{Actual: r.Revision}
+	case raftfsm.Moved:
+		return &MovedError{int(r.Due)}
 	case raftfsm.NotPending:
 		return &NotPendingError{State: raftfsm.State(r.Answer)}
 	case raftfsm.Invalid:

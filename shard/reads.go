@@ -8,13 +8,35 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
+// read waits until the table may be read. What the shard owns is asked afterwards: it only shrinks.
+func (s *Shard) read(ctx context.Context) error {
+	if err := s.Read(ctx); err != nil {
+		return err
+	}
+	if o := s.fsm.Ownership(); o.Adopting {
+		return &MovedError{int(o.Shards)}
+	}
+	return nil
+}
+
+// known refuses a reader of all shards who knows of too few.
+func (s *Shard) known(shards int) error {
+	if o := s.fsm.Ownership(); int(o.Shards) > shards {
+		return &MovedError{int(o.Shards)}
+	}
+	return nil
+}
+
 // Get is a linearizable read of one timer, ErrNotFound if it is not known. It ends with ctx. Only the leader answers
 // (*NotLeaderError).
 func (s *Shard) Get(ctx context.Context, namespace, id string) (raftfsm.Status, error) {
-	if err := s.Read(ctx); err != nil {
+	if err := s.read(ctx); err != nil {
 		return raftfsm.Status{}, err
 	}
 	status, found := s.fsm.Get(namespace, id)
+	if o := s.fsm.Ownership(); !(raftfsm.Part{Shard: s.c.ID, Modulus: o.Modulus}).Has(namespace, id) {
+		return raftfsm.Status{}, &MovedError{int(o.Shards)}
+	}
 	if !found {
 		return raftfsm.Status{}, ErrNotFound
 	}
@@ -24,15 +46,15 @@ func (s *Shard) Get(ctx context.Context, namespace, id string) (raftfsm.Status, 
 // List is a linearizable read: a page of timers that are not finished, their number, or a page of dead letters. It ends with ctx.
 // Only the leader answers (*NotLeaderError).
 func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
-	if err := s.Read(ctx); err != nil {
+	if err := s.read(ctx); err != nil {
 		return raftfsm.ListPage{}, err
 	}
-	return s.fsm.List(q), nil
+	return s.fsm.List(q), s.known(q.Shards)
 }
 
 // Forecast is a linearizable read: what falls due when, by queue. It ends with ctx. Only the leader answers (*NotLeaderError).
 func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error) {
-	if err := s.Read(ctx); err != nil {
+	if err := s.read(ctx); err != nil {
 		return nil, err
 	}
 	rows, err := s.fsm.Forecast(q)
@@ -40,7 +62,7 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 		field, limit, _ := strings.Cut(err.Error(), ": ")
 		return nil, &InvalidError{Field: field, Value: "the value", Limit: limit}
 	}
-	return rows, nil
+	return rows, s.known(q.Shards)
 }
 
 // ExtendLease moves the ends of leases to so many milliseconds from now; 0 means the timer's own lease. It returns the new ends,

@@ -37,6 +37,8 @@ type Backend interface {
 	ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases []int64) ([]int64, error)
 	// Shards is the number of shards of the cluster; 0 before the cluster is formed.
 	Shards() int
+	// ShardOf is the shard that keeps a timer.
+	ShardOf(namespace, id string) int
 	Status(ctx context.Context) (*carillonv1.StatusResponse, error)
 	Members(ctx context.Context) (*carillonv1.MembersResponse, error)
 	ShardList(ctx context.Context) (*carillonv1.ShardsResponse, error)

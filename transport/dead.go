@@ -60,7 +60,7 @@ func (d *deliveries) ListDeadLetters(ctx context.Context, r *carillonv1.ListDead
 	}
 	resp, size := &carillonv1.ListDeadLettersResponse{}, 0
 	query := lettersQuery(r.Namespace, r.Queue, cmp.Or(int(r.Limit), defaultPageItems))
-	for ; last.shard < shards; last = (letterKey{last.shard + 1, ""}) {
+	for ; last.shard < max(shards, d.server.backend.Shards()); last = (letterKey{last.shard + 1, ""}) { // one may tell of a split
 		query.After = last.key
 		page, err := d.server.backend.ListShard(ctx, last.shard, query)
 		if err != nil {

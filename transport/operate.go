@@ -16,6 +16,7 @@ type Operator interface {
 	Backup(ctx context.Context, send func(*carillonv1.BackupChunk) error) error
 	Restore(ctx context.Context, from io.Reader, hold bool) (*carillonv1.RestoreResponse, error)
 	EndRestore(context.Context, *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error)
+	Split(context.Context, *carillonv1.SplitRequest) (*carillonv1.ChangeResponse, error)
 }
 
 func (c *cluster) Drain(ctx context.Context, r *carillonv1.DrainRequest) (*carillonv1.ChangeResponse, error) {
@@ -28,6 +29,10 @@ func (c *cluster) Remove(ctx context.Context, r *carillonv1.RemoveRequest) (*car
 
 func (c *cluster) SetCopies(ctx context.Context, r *carillonv1.SetCopiesRequest) (*carillonv1.ChangeResponse, error) {
 	return c.server.backend.SetCopies(ctx, r)
+}
+
+func (c *cluster) Split(ctx context.Context, r *carillonv1.SplitRequest) (*carillonv1.ChangeResponse, error) {
+	return c.server.backend.Split(ctx, r)
 }
 
 func (c *cluster) EndRestore(ctx context.Context, r *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error) {

@@ -33,3 +33,11 @@ func (*fakeBackend) Backup(context.Context, func(*carillonv1.BackupChunk) error)
 func (*fakeBackend) Restore(context.Context, io.Reader, bool) (*carillonv1.RestoreResponse, error) {
 	return nil, shard.ErrUnavailable
 }
+
+func (*fakeBackend) Split(context.Context, *carillonv1.SplitRequest) (*carillonv1.ChangeResponse, error) {
+	return &carillonv1.ChangeResponse{}, nil
+}
+
+func (b *fakeBackend) ShardOf(namespace, id string) int {
+	return carillonv1.ShardOf(namespace, id, max(b.Shards(), 1))
+}

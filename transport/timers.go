@@ -17,7 +17,7 @@ type timers struct {
 func (s *Server) limits() limits { return limits{&s.config, s.config.Now()} }
 
 func (t *timers) shardOf(namespace, id string) int {
-	return carillonv1.ShardOf(namespace, id, max(t.server.backend.Shards(), 1))
+	return t.server.backend.ShardOf(namespace, id)
 }
 
 func (t *timers) Schedule(ctx context.Context, r *carillonv1.ScheduleRequest) (*carillonv1.ScheduleResponse, error) {

@@ -275,7 +275,7 @@ var wrongUsage = map[string]string{
 	"work q --count -1":                                             "--count -1 is not valid",
 	"work q --concurrency 0":                                        "--concurrency 0 is not valid: 1 to 10,000",
 	"work q --concurrency 10001":                                    "--concurrency 10001 is not valid: 1 to 10,000",
-	"cluster":                                                       "one of status, members, shards, drain, remove, replace, copies is needed",
+	"cluster":                                                       "one of status, members, shards, drain, remove, replace, copies, split is needed",
 	"cluster frob":                                                  `"frob" is not one of status, members, shards`,
 }
 

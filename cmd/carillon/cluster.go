@@ -35,7 +35,7 @@ func newClusterCommand() *cobra.Command {
 		Example: `  carillon cluster shards
   carillon cluster shards -o json | jq '.[].troubles[]'    # replicas that have failed, lag, or cannot be asked`,
 		Args: arguments(),
-	}, show((*client.Client).Shards, (*session).printShards)), newDrainCommand(), newRemoveCommand(), newReplaceCommand(), newCopiesCommand())
+	}, show((*client.Client).Shards, (*session).printShards)), newDrainCommand(), newRemoveCommand(), newReplaceCommand(), newCopiesCommand(), newSplitCommand())
 }
 
 // show answers with what one call returns.

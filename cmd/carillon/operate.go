@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/node"
 	"github.com/spf13/cobra"
 )
 
@@ -135,5 +136,17 @@ func newCopiesCommand() *cobra.Command {
 			return client.ClusterChange{}, usagef("copies %q is not valid: 1, 3 or 5", args[0])
 		}
 		return s.SetCopies(ctx, copies)
+	})
+}
+
+func newSplitCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "split", Short: "Double the shards while timers fire; they cannot be joined again", Args: arguments(),
+		Example: "  carillon cluster split\n  carillon cluster split --to 32",
+	}
+	var shards int
+	numberVar(cmd.Flags(), &shards, "to", 1, node.MaxShards, "the `count` afterwards, so that to run it again changes nothing (default twice the present one)")
+	return changeCluster(cmd, func(ctx context.Context, s *session, _ []string) (client.ClusterChange, error) {
+		return s.Split(ctx, shards)
 	})
 }

@@ -258,7 +258,7 @@ func TestReadmeProgram(t *testing.T) {
 	}
 }
 
-var commandPath = regexp.MustCompile(`carillon [a-z-]+( (list|redrive|purge|status|members|shards|drain|remove|replace|copies)\b)?`)
+var commandPath = regexp.MustCompile(`carillon [a-z-]+( (list|redrive|purge|status|members|shards|drain|remove|replace|copies|split)\b)?`)
 
 // The examples of each help are command lines that are understood: that nobody answers is all that is wrong.
 func TestHelpExamples(t *testing.T) {

@@ -98,7 +98,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.Cluster, "cluster", "", "the cluster's `name`, the same on all nodes; nodes with another are ignored (default the one that the folder keeps, else none)")
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
-	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` of the cluster, fixed when it is created (default %d)", node.DefaultShards))
+	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` with which the cluster is created (default %d)", node.DefaultShards))
 	numberVar(f, &c.Copies, "copies", 1, 5, "a cluster that is created keeps each timer on this `number` of nodes: 1, 3 or 5 (default 3); carillon cluster copies changes it")
 	f.StringVar(&c.AdvertiseHost, "advertise", "", "the `host` by which others reach this node (default that of the listeners, or this machine's first address)")
 	f.StringVar(&c.AdvertiseClientAddr, "advertise-client", "", "the `host:port` by which clients reach this node")

@@ -385,10 +385,11 @@ func (*MembersRequest) Descriptor() ([]byte, []int) {
 }
 
 type MembersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Members       []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
-	MapVersion    int64                  `protobuf:"varint,2,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
-	Shards        int32                  `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Members    []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	MapVersion int64                  `protobuf:"varint,2,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
+	// Shards is the count to place timers by; during a split the one before it.
+	Shards        int32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1302,6 +1303,51 @@ func (x *SetCopiesRequest) GetCopies() int32 {
 	return 0
 }
 
+type SplitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Shards is how many there are to be: twice as many as there are, at most 256.
+	Shards        int32 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitRequest) Reset() {
+	*x = SplitRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitRequest) ProtoMessage() {}
+
+func (x *SplitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
+func (*SplitRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SplitRequest) GetShards() int32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
 type BackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1310,7 +1356,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1368,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1381,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 // BackupChunk has the next bytes of a backup, with which so many of its timers are done.
@@ -1350,7 +1396,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1362,7 +1408,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1375,7 +1421,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupChunk) GetData() []byte {
@@ -1411,7 +1457,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1469,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1482,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreRequest) GetData() []byte {
@@ -1466,7 +1512,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1524,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1537,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreResponse) GetMapVersion() int64 {
@@ -1524,7 +1570,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1582,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1595,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EndRestoreRequest) GetAbort() bool {
@@ -1667,7 +1713,9 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\ffewer_copies\x18\x02 \x01(\bR\vfewerCopies\x12\x18\n" +
 	"\areplace\x18\x03 \x01(\bR\areplace\"*\n" +
 	"\x10SetCopiesRequest\x12\x16\n" +
-	"\x06copies\x18\x01 \x01(\x05R\x06copies\"\x0f\n" +
+	"\x06copies\x18\x01 \x01(\x05R\x06copies\"&\n" +
+	"\fSplitRequest\x12\x16\n" +
+	"\x06shards\x18\x01 \x01(\x05R\x06shards\"\x0f\n" +
 	"\rBackupRequest\"M\n" +
 	"\vBackupChunk\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
@@ -1682,7 +1730,7 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x16\n" +
 	"\x06paused\x18\x03 \x01(\x03R\x06paused\")\n" +
 	"\x11EndRestoreRequest\x12\x14\n" +
-	"\x05abort\x18\x01 \x01(\bR\x05abort2\xc0\x05\n" +
+	"\x05abort\x18\x01 \x01(\bR\x05abort2\x81\x06\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
@@ -1690,7 +1738,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12?\n" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
-	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12@\n" +
+	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12?\n" +
+	"\x05Split\x12\x19.carillon.v1.SplitRequest\x1a\x1b.carillon.v1.ChangeResponse\x12@\n" +
 	"\x06Backup\x12\x1a.carillon.v1.BackupRequest\x1a\x18.carillon.v1.BackupChunk0\x01\x12F\n" +
 	"\aRestore\x12\x1b.carillon.v1.RestoreRequest\x1a\x1c.carillon.v1.RestoreResponse(\x01\x12I\n" +
 	"\n" +
@@ -1708,7 +1757,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -1727,27 +1776,28 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*DrainRequest)(nil),          // 14: carillon.v1.DrainRequest
 	(*RemoveRequest)(nil),         // 15: carillon.v1.RemoveRequest
 	(*SetCopiesRequest)(nil),      // 16: carillon.v1.SetCopiesRequest
-	(*BackupRequest)(nil),         // 17: carillon.v1.BackupRequest
-	(*BackupChunk)(nil),           // 18: carillon.v1.BackupChunk
-	(*RestoreRequest)(nil),        // 19: carillon.v1.RestoreRequest
-	(*RestoreResponse)(nil),       // 20: carillon.v1.RestoreResponse
-	(*EndRestoreRequest)(nil),     // 21: carillon.v1.EndRestoreRequest
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
+	(*SplitRequest)(nil),          // 17: carillon.v1.SplitRequest
+	(*BackupRequest)(nil),         // 18: carillon.v1.BackupRequest
+	(*BackupChunk)(nil),           // 19: carillon.v1.BackupChunk
+	(*RestoreRequest)(nil),        // 20: carillon.v1.RestoreRequest
+	(*RestoreResponse)(nil),       // 21: carillon.v1.RestoreResponse
+	(*EndRestoreRequest)(nil),     // 22: carillon.v1.EndRestoreRequest
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	22, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	23, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	23, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	24, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	12, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
 	5,  // 4: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
 	2,  // 5: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
 	8,  // 6: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
 	2,  // 7: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	22, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	23, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	22, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	23, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	23, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	24, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	23, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	24, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
 	11, // 12: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
 	0,  // 13: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
 	3,  // 14: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
@@ -1756,21 +1806,23 @@ var file_carillon_v1_cluster_proto_depIdxs = []int32{
 	14, // 17: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
 	15, // 18: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
 	16, // 19: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	17, // 20: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	19, // 21: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	21, // 22: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 23: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	4,  // 24: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	7,  // 25: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	10, // 26: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	13, // 27: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	13, // 28: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	13, // 29: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	18, // 30: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	20, // 31: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	13, // 32: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	23, // [23:33] is the sub-list for method output_type
-	13, // [13:23] is the sub-list for method input_type
+	17, // 20: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	18, // 21: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	20, // 22: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	22, // 23: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 24: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	4,  // 25: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	7,  // 26: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	10, // 27: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	13, // 28: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	13, // 29: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	13, // 30: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	13, // 31: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	19, // 32: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	21, // 33: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	13, // 34: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	24, // [24:35] is the sub-list for method output_type
+	13, // [13:24] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -1787,7 +1839,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

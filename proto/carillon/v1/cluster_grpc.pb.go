@@ -28,6 +28,7 @@ const (
 	Cluster_Drain_FullMethodName      = "/carillon.v1.Cluster/Drain"
 	Cluster_Remove_FullMethodName     = "/carillon.v1.Cluster/Remove"
 	Cluster_SetCopies_FullMethodName  = "/carillon.v1.Cluster/SetCopies"
+	Cluster_Split_FullMethodName      = "/carillon.v1.Cluster/Split"
 	Cluster_Backup_FullMethodName     = "/carillon.v1.Cluster/Backup"
 	Cluster_Restore_FullMethodName    = "/carillon.v1.Cluster/Restore"
 	Cluster_EndRestore_FullMethodName = "/carillon.v1.Cluster/EndRestore"
@@ -53,6 +54,8 @@ type ClusterClient interface {
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// SetCopies says on how many nodes each timer is kept.
 	SetCopies(ctx context.Context, in *SetCopiesRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// Split doubles the shards, one after the other, while timers fire.
+	Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Backup sends all timers and dead letters as they were at one instant.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error)
 	// Restore brings a backup into a cluster without timers: all of it, or nothing.
@@ -139,6 +142,16 @@ func (c *clusterClient) SetCopies(ctx context.Context, in *SetCopiesRequest, opt
 	return out, nil
 }
 
+func (c *clusterClient) Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Split_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[0], Cluster_Backup_FullMethodName, cOpts...)
@@ -201,6 +214,8 @@ type ClusterServer interface {
 	Remove(context.Context, *RemoveRequest) (*ChangeResponse, error)
 	// SetCopies says on how many nodes each timer is kept.
 	SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error)
+	// Split doubles the shards, one after the other, while timers fire.
+	Split(context.Context, *SplitRequest) (*ChangeResponse, error)
 	// Backup sends all timers and dead letters as they were at one instant.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error
 	// Restore brings a backup into a cluster without timers: all of it, or nothing.
@@ -237,6 +252,9 @@ func (UnimplementedClusterServer) Remove(context.Context, *RemoveRequest) (*Chan
 }
 func (UnimplementedClusterServer) SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCopies not implemented")
+}
+func (UnimplementedClusterServer) Split(context.Context, *SplitRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Split not implemented")
 }
 func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -394,6 +412,24 @@ func _Cluster_SetCopies_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Split_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SplitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Split(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Split_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Split(ctx, req.(*SplitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -464,6 +500,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetCopies",
 			Handler:    _Cluster_SetCopies_Handler,
+		},
+		{
+			MethodName: "Split",
+			Handler:    _Cluster_Split_Handler,
 		},
 		{
 			MethodName: "EndRestore",

@@ -9,7 +9,7 @@ import (
 )
 
 // ShardOf returns the shard, 0 to shards-1, that keeps the timer. It is part of the contract and never changes: clients
-// use it to send a call to the right node, and the shard count of a cluster is fixed when it is created.
+// use it to send a call to the right node. While shards are split it may cost a hop.
 //
 // The hash is XXH64 (seed 0) of the namespace, a zero byte and the hash tag of the ID; the shard is the hash modulo
 // the count. An empty namespace is "default".

@@ -416,7 +416,9 @@ type ShardReplicas struct {
 	Leaving []string `protobuf:"bytes,3,rep,name=leaving,proto3" json:"leaving,omitempty"`
 	Founded bool     `protobuf:"varint,4,opt,name=founded,proto3" json:"founded,omitempty"`
 	// First_term is the lowest term under which the group is to fire: its timers had tokens elsewhere.
-	FirstTerm     uint64 `protobuf:"varint,5,opt,name=first_term,json=firstTerm,proto3" json:"first_term,omitempty"`
+	FirstTerm uint64 `protobuf:"varint,5,opt,name=first_term,json=firstTerm,proto3" json:"first_term,omitempty"`
+	// Founding says that the group is new in a cluster that is not: each of its nodes gives it its first configuration.
+	Founding      bool `protobuf:"varint,6,opt,name=founding,proto3" json:"founding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -486,6 +488,13 @@ func (x *ShardReplicas) GetFirstTerm() uint64 {
 	return 0
 }
 
+func (x *ShardReplicas) GetFounding() bool {
+	if x != nil {
+		return x.Founding
+	}
+	return false
+}
+
 // DirectoryState is a snapshot of the directory.
 type DirectoryState struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -502,8 +511,11 @@ type DirectoryState struct {
 	Farewells []*NodeNumber `protobuf:"bytes,8,rep,name=farewells,proto3" json:"farewells,omitempty"`
 	Removed   []*NodeNumber `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
 	// Restore_copy numbers the restore that is under way; restore_phase: 1 loading, 2 held, 3 opening, 4 discarding.
-	RestoreCopy   uint64 `protobuf:"varint,10,opt,name=restore_copy,json=restoreCopy,proto3" json:"restore_copy,omitempty"`
-	RestorePhase  uint32 `protobuf:"varint,11,opt,name=restore_phase,json=restorePhase,proto3" json:"restore_phase,omitempty"`
+	RestoreCopy  uint64 `protobuf:"varint,10,opt,name=restore_copy,json=restoreCopy,proto3" json:"restore_copy,omitempty"`
+	RestorePhase uint32 `protobuf:"varint,11,opt,name=restore_phase,json=restorePhase,proto3" json:"restore_phase,omitempty"`
+	// Splits is how many shards there are beside those at the creation, split_to how many there are to be in all.
+	Splits        uint32 `protobuf:"varint,12,opt,name=splits,proto3" json:"splits,omitempty"`
+	SplitTo       uint32 `protobuf:"varint,13,opt,name=split_to,json=splitTo,proto3" json:"split_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,6 +627,20 @@ func (x *DirectoryState) GetRestorePhase() uint32 {
 	return 0
 }
 
+func (x *DirectoryState) GetSplits() uint32 {
+	if x != nil {
+		return x.Splits
+	}
+	return 0
+}
+
+func (x *DirectoryState) GetSplitTo() uint32 {
+	if x != nil {
+		return x.SplitTo
+	}
+	return 0
+}
+
 // NodeNumber is an item of a list that is sorted by node.
 type NodeNumber struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -706,14 +732,15 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x05level\x18\n" +
 	" \x01(\rR\x05level\x12\x1f\n" +
 	"\vdisk_number\x18\v \x01(\x04R\n" +
-	"diskNumber\"\x92\x01\n" +
+	"diskNumber\"\xae\x01\n" +
 	"\rShardReplicas\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\ajoining\x18\x02 \x03(\tR\ajoining\x12\x18\n" +
 	"\aleaving\x18\x03 \x03(\tR\aleaving\x12\x18\n" +
 	"\afounded\x18\x04 \x01(\bR\afounded\x12\x1d\n" +
 	"\n" +
-	"first_term\x18\x05 \x01(\x04R\tfirstTerm\"\xc3\x03\n" +
+	"first_term\x18\x05 \x01(\x04R\tfirstTerm\x12\x1a\n" +
+	"\bfounding\x18\x06 \x01(\bR\bfounding\"\xf6\x03\n" +
 	"\x0eDirectoryState\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -727,7 +754,9 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\aremoved\x18\t \x03(\v2\x1a.carillonlog.v1.NodeNumberR\aremoved\x12!\n" +
 	"\frestore_copy\x18\n" +
 	" \x01(\x04R\vrestoreCopy\x12#\n" +
-	"\rrestore_phase\x18\v \x01(\rR\frestorePhase\"8\n" +
+	"\rrestore_phase\x18\v \x01(\rR\frestorePhase\x12\x16\n" +
+	"\x06splits\x18\f \x01(\rR\x06splits\x12\x19\n" +
+	"\bsplit_to\x18\r \x01(\rR\asplitTo\"8\n" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +

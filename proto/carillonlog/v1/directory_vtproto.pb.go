@@ -413,6 +413,16 @@ func (m *ShardReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Founding {
+		i--
+		if m.Founding {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.FirstTerm != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FirstTerm))
 		i--
@@ -487,6 +497,16 @@ func (m *DirectoryState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.SplitTo != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SplitTo))
+		i--
+		dAtA[i] = 0x68
+	}
+	if m.Splits != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Splits))
+		i--
+		dAtA[i] = 0x60
 	}
 	if m.RestorePhase != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RestorePhase))
@@ -822,6 +842,9 @@ func (m *ShardReplicas) SizeVT() (n int) {
 	if m.FirstTerm != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.FirstTerm))
 	}
+	if m.Founding {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -877,6 +900,12 @@ func (m *DirectoryState) SizeVT() (n int) {
 	}
 	if m.RestorePhase != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.RestorePhase))
+	}
+	if m.Splits != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Splits))
+	}
+	if m.SplitTo != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SplitTo))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1940,6 +1969,26 @@ func (m *ShardReplicas) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Founding", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Founding = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2269,6 +2318,44 @@ func (m *DirectoryState) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RestorePhase |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Splits", wireType)
+			}
+			m.Splits = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Splits |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SplitTo", wireType)
+			}
+			m.SplitTo = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SplitTo |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

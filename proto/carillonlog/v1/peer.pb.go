@@ -490,7 +490,9 @@ type PageRead struct {
 	// Dead asks for dead letters; prefix and filter but for the queue are not used.
 	Dead bool `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
 	// Look is how many timers are looked at, at most; 0 means 20,000.
-	Look          uint32 `protobuf:"varint,8,opt,name=look,proto3" json:"look,omitempty"`
+	Look uint32 `protobuf:"varint,8,opt,name=look,proto3" json:"look,omitempty"`
+	// Shards is how many the reader knows of.
+	Shards        uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +579,13 @@ func (x *PageRead) GetDead() bool {
 func (x *PageRead) GetLook() uint32 {
 	if x != nil {
 		return x.Look
+	}
+	return 0
+}
+
+func (x *PageRead) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
 	}
 	return 0
 }
@@ -917,7 +926,9 @@ type ForecastRead struct {
 	Steps     uint32                 `protobuf:"varint,5,opt,name=steps,proto3" json:"steps,omitempty"`
 	// Rows bounds the rows with names, the first in the order of (namespace, queue); 0 means 1,000. The others are in the last row,
 	// without names.
-	Rows          uint32 `protobuf:"varint,6,opt,name=rows,proto3" json:"rows,omitempty"`
+	Rows uint32 `protobuf:"varint,6,opt,name=rows,proto3" json:"rows,omitempty"`
+	// Shards is how many the reader knows of.
+	Shards        uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -990,6 +1001,13 @@ func (x *ForecastRead) GetSteps() uint32 {
 func (x *ForecastRead) GetRows() uint32 {
 	if x != nil {
 		return x.Rows
+	}
+	return 0
+}
+
+func (x *ForecastRead) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
 	}
 	return 0
 }
@@ -1801,7 +1819,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\rR\x05count\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\xda\x01\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\xf2\x01\n" +
 	"\bPageRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -1810,7 +1828,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06filter\x18\x05 \x01(\v2\x16.carillonlog.v1.FilterR\x06filter\x12\x14\n" +
 	"\x05count\x18\x06 \x01(\bR\x05count\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x12\n" +
-	"\x04look\x18\b \x01(\rR\x04look\"\xd4\x01\n" +
+	"\x04look\x18\b \x01(\rR\x04look\x12\x16\n" +
+	"\x06shards\x18\x14 \x01(\rR\x06shards\"\xd4\x01\n" +
 	"\x06Filter\x12,\n" +
 	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
 	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +
@@ -1834,14 +1853,15 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"HandedOver\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06tokens\x18\x02 \x03(\fR\x06tokens\x12\x17\n" +
-	"\aleft_ms\x18\x03 \x03(\x03R\x06leftMs\"\x9e\x01\n" +
+	"\aleft_ms\x18\x03 \x03(\x03R\x06leftMs\"\xb6\x01\n" +
 	"\fForecastRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
 	"\afrom_ms\x18\x03 \x01(\x03R\x06fromMs\x12\x17\n" +
 	"\astep_ms\x18\x04 \x01(\x03R\x06stepMs\x12\x14\n" +
 	"\x05steps\x18\x05 \x01(\rR\x05steps\x12\x12\n" +
-	"\x04rows\x18\x06 \x01(\rR\x04rows\"A\n" +
+	"\x04rows\x18\x06 \x01(\rR\x04rows\x12\x16\n" +
+	"\x06shards\x18\x14 \x01(\rR\x06shards\"A\n" +
 	"\x0eForecastCounts\x12/\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1b.carillonlog.v1.ForecastRowR\x04rows\"\x9f\x01\n" +
 	"\vForecastRow\x12\x1c\n" +

@@ -1,0 +1,263 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/ring"
+)
+
+// count is how many shards there are. While one is split the placement has one more.
+func (s *clusterState) count() int { return s.Shards + s.Splits }
+
+// layout says which shard has a timer in a cluster that was created with base shards and has count.
+type layout struct{ base, count int }
+
+// whole is the count after the last doubling that is complete. The next shard that is split is count - whole.
+func (l layout) whole() int {
+	whole := l.base
+	for whole > 0 && 2*whole <= l.count {
+		whole *= 2
+	}
+	return whole
+}
+
+func (l layout) shardOf(namespace, id string) int {
+	whole := l.whole()
+	s := carillonv1.ShardOf(namespace, id, 2*whole)
+	if s >= l.count {
+		s -= whole
+	}
+	return s
+}
+
+func (s *clusterState) layout() layout { return layout{s.Shards, s.count()} }
+
+// layout is the directory's, unless a shard has told of a later one. Its count is 0 before the cluster is formed.
+func (r *router) layout() layout {
+	l := r.recorded()
+	l.count = max(l.count, int(r.told.Load()))
+	return l
+}
+
+func (r *router) Shards() int { return r.layout().count }
+
+func (r *router) ShardOf(namespace, id string) int {
+	if l := r.layout(); l.count > 0 {
+		return l.shardOf(namespace, id)
+	}
+	return 0
+}
+
+func hasMoved(err error) bool {
+	_, moved := errors.AsType[*shard.MovedError](err)
+	return moved
+}
+
+// located calls do with the layout, and again while shards answer that a split has moved what it asks for.
+func (r *router) located(ctx context.Context, do func(layout) error) error {
+	var end time.Time
+	for {
+		l := r.layout()
+		if l.count == 0 {
+			return errNotFormed
+		}
+		err := do(l)
+		moved, ok := errors.AsType[*shard.MovedError](err)
+		if !ok {
+			return err
+		}
+		if shards := min(moved.Shards, MaxShards); shards > l.count {
+			r.told.Store(max(r.told.Load(), int32(shards))) // if a lower one wins, the higher is told again
+			continue
+		}
+		if end.IsZero() {
+			end = r.now().Add(r.limit)
+		}
+		if sleep(ctx, routeWaitMin); ctx.Err() != nil || !r.now().Before(end) {
+			return err
+		}
+	}
+}
+
+func (b *backend) Split(ctx context.Context, r *carillonv1.SplitRequest) (*carillonv1.ChangeResponse, error) {
+	return b.amend(ctx, func(s *clusterState) error {
+		switch want, whole := int(r.Shards), s.layout().whole(); {
+		case want == max(s.SplitTo, whole):
+			return nil
+		case want != 2*whole || want > MaxShards:
+			return refuse("shards", want, "twice the %d that there are, and at most %d", whole, MaxShards)
+		}
+		err := s.idle()
+		s.SplitTo = int(r.Shards)
+		return err
+	})
+}
+
+// found places the next new shard of a split, and notes which new groups have a leader. It says whether it has changed anything.
+func (s *clusterState) found(views []groupView, alive func(node string) bool) (changed bool) {
+	for shard, m := range s.Moves {
+		if m.Founding && views[shard].leader != "" {
+			s.Moves[shard], changed = move{Founded: true}, true
+		}
+	}
+	child, hosts := s.count(), s.hosts(func(string) bool { return false })
+	parent := views[child-s.layout().whole()]
+	if child >= s.SplitTo || child < len(s.Placement) || parent.leader == "" {
+		return changed
+	}
+	nodes := ring.Replan(append(slices.Clone(s.Placement), nil), hosts, s.Replicas)[child]
+	if down := slices.DeleteFunc(slices.Clone(nodes), alive); 2*len(down) >= len(nodes) {
+		return changed
+	}
+	s.Placement, s.Moves[child], s.FirstTerms[child] = append(s.Placement, nodes), move{Founding: true}, parent.epoch+termLeap
+	return true
+}
+
+// splitting says how far a split is.
+func (s *clusterState) splitting() *carillonv1.Move {
+	how := "half of it goes to shard %d"
+	if !s.Moves[s.count()].Founded {
+		how = "waits for a leader of the new shard %d"
+	}
+	reason := fmt.Sprintf(how+"; %d of %d shards are there", s.count(), s.count(), s.SplitTo)
+	return &carillonv1.Move{Shard: int32(s.count() - s.layout().whole()), Reason: reason}
+}
+
+// splitShards splits the shard whose turn it is, whenever this node leads it.
+func (n *Node) splitShards(ctx context.Context) error {
+	for ctx.Err() == nil {
+		state, changed := n.fsm.look()
+		child, whole := state.count(), state.layout().whole()
+		if !state.Moves[child].Founded {
+			sleepUntil(ctx, time.Hour, changed)
+			continue
+		}
+		if open := n.replicas.opened(child - whole); open != nil && open.Holds() {
+			s := &split{n: n, parent: open, epoch: open.Epoch(), half: raftfsm.Part{Shard: uint32(child), Modulus: uint32(2 * whole)}}
+			if err := s.run(ctx); err != nil && ctx.Err() == nil {
+				n.log.Warn("a split was cut off; the shard's leader takes it up", "shard", child-whole, "error", err)
+			}
+			sleepUntil(ctx, dutiesEvery, changed)
+		}
+		sleepUntil(ctx, steerEvery, changed)
+	}
+	return nil
+}
+
+// split is one attempt to give half of a shard to a new one. Another may have come to any point before.
+type split struct {
+	n      *Node
+	parent *shard.Shard
+	epoch  uint64
+	half   raftfsm.Part
+
+	copy, sequence uint64
+	copied         *raftfsm.Snapshot // what the new shard has
+}
+
+// maxCatchUps bounds how often what has changed is sent before the half stands still for the rest.
+const maxCatchUps = 8
+
+func (s *split) run(ctx context.Context) error {
+	defer s.keep(nil)
+	adopted, err := s.toChild(ctx, s.gate(raftfsm.GateAdopt))
+	if s.copy = adopted.Revision; err == nil && s.copy != 0 {
+		err = s.move(ctx)
+	} else if err == nil {
+		err = s.toParent(ctx, s.gate(raftfsm.GateCut)) // it proves that this replica has all that is to be deleted
+	}
+	if err != nil {
+		return err
+	}
+	rest, err := s.parent.Snapshot()
+	if err != nil {
+		return err
+	}
+	s.keep(rest)
+	for m := range rest.Leftovers(s.half) {
+		if err := s.toParent(ctx, importOf(m)); err != nil {
+			return err
+		}
+	}
+	_, err = s.n.amend(ctx, func(next *clusterState) error {
+		next.Splits = max(next.Splits, int(s.half.Shard)+1-next.Shards)
+		return nil
+	})
+	return err
+}
+
+// move copies the half while it fires, cuts it off, copies the rest, and opens the new shard.
+func (s *split) move(ctx context.Context) error {
+	for range maxCatchUps {
+		before := s.sequence
+		if err := s.catchUp(ctx); err != nil {
+			return err
+		}
+		if s.sequence <= before+1 {
+			break
+		}
+	}
+	began := s.n.mono()
+	if err := s.toParent(ctx, s.gate(raftfsm.GateCut)); err != nil {
+		return err
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return err
+	}
+	_, err := s.toChild(ctx, gateOf(&logv1.Gate{Step: raftfsm.GateOpen, Copy: s.copy, Epoch: s.copied.Epoch(), Revision: s.copied.Revision()}))
+	if err == nil {
+		s.n.log.Info("a shard was split", "new", s.half.Shard, "half_stood_still", s.n.mono().Sub(began))
+	}
+	return err
+}
+
+func (s *split) catchUp(ctx context.Context) error {
+	now, err := s.parent.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer s.keep(now)
+	for m := range now.Changes(s.copied, s.half) {
+		s.sequence++
+		m.Copy, m.Sequence = s.copy, s.sequence
+		if _, err := s.toChild(ctx, importOf(m)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *split) keep(snapshot *raftfsm.Snapshot) {
+	if s.copied != nil {
+		s.copied.Release()
+	}
+	s.copied = snapshot
+}
+
+func (s *split) gate(step uint32) *raftfsm.Command {
+	return gateOf(&logv1.Gate{Step: step, Modulus: s.half.Modulus, Shards: s.half.Shard + 1})
+}
+
+func (s *split) toChild(ctx context.Context, c *raftfsm.Command) (raftfsm.Result, error) {
+	if s.parent.Epoch() != s.epoch { // it would only disturb the next leader
+		return raftfsm.Result{}, s.parent.NotLeader()
+	}
+	return s.n.command(ctx, int(s.half.Shard), c)
+}
+
+// toParent returns when the command is applied on this node, so the next snapshot has it.
+func (s *split) toParent(ctx context.Context, c *raftfsm.Command) error {
+	results, err := s.parent.Propose(ctx, []*raftfsm.Command{c})
+	if err != nil {
+		return err
+	}
+	return shard.ErrOf(results[0])
+}

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/carillon-timers/carillon/client"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+// Each further shard takes timers of one other alone, router and shard agree on which, and after a doubling the contract's formula holds again.
+func TestLayout(t *testing.T) {
+	t.Parallel()
+	for _, base := range []int{1, 3, 16} {
+		for count := base; count <= 4*base; count++ {
+			l, next := layout{base, count}, layout{base, count + 1}
+			for i := range 300 {
+				namespace, id := []string{"", "shop"}[i%2], fmt.Sprintf([]string{"t%d", "{%d}/a", "{}%d"}[i%3], i)
+				from, to := l.shardOf(namespace, id), next.shardOf(namespace, id)
+				goes := raftfsm.Part{Shard: uint32(count), Modulus: uint32(2 * l.whole())}.Has(namespace, id)
+				if goes != (from != to) || goes && (from != count-l.whole() || to != count) || l.whole() == count && from != carillonv1.ShardOf(namespace, id, count) {
+					t.Fatalf("%+v: %s goes from %d to %d; the shard says %v", l, id, from, to, goes)
+				}
+			}
+		}
+	}
+}
+
+// Shards are doubled twice under writes, the second time while a node is away. No list on the way misses a timer or has it twice.
+func TestSplit(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), newTestCluster(t, 1)
+	configs := c.startTrio()
+	cl := c.client("n1", "n2")
+	if _, err := cl.Split(ctx, 3); !strings.Contains(fmt.Sprint(err), "shards 3 is not valid: twice the 1") {
+		t.Errorf("to 3: %v", err)
+	}
+	acked, stop := chain(t, cl)
+	for _, shards := range []int{2, 4} {
+		if shards == 4 {
+			c.stop("n3")
+		}
+		if _, err := cl.Split(ctx, shards); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, func() error {
+			least := acked.Load()
+			if n, err := cl.Count(ctx, client.CountQuery{}); err == nil && (n < least || n > acked.Load()+1) {
+				t.Fatalf("%d timers, want %d to %d", n, least, acked.Load()+1)
+			}
+			if s, err := cl.Status(ctx); s.Shards != shards {
+				return fmt.Errorf("%+v, %v", s, err)
+			}
+			return nil
+		})
+	}
+	timers := stop()
+	c.restart(configs[2])
+	c.whole(timers)
+	if n := links(t, cl); n != timers {
+		t.Errorf("%d of %d timers are listed", n, timers)
+	}
+	worker := work(t, cl, "later")
+	for i := range 20 {
+		if _, err := cl.FireNow(ctx, fmt.Sprintf("chain/%07d", i), client.Change{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, d := range worker.wait(t, "chain/", 20) {
+		if d.Shard != carillonv1.ShardOf("", d.ID, 4) || d.Shard > 0 && d.Epoch < termLeap {
+			t.Errorf("%s came from shard %d under epoch %d", d.ID, d.Shard, d.Epoch)
+		}
+	}
+}
