@@ -10,7 +10,7 @@ FUZZTIME   ?= 20000x
 KILLS      ?= 20
 SCENARIO   ?= kills
 SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs)
-DRILLS     ?= grow replace copies wipe backup split
+DRILLS     ?= grow replace copies wipe backup split majority besieged
 BENCHFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
 

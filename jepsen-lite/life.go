@@ -18,7 +18,9 @@ import (
 // middle, and with that of the leader of a shard.
 type drill func(o *operator)
 
-var drills = map[string]drill{"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards}
+var drills = map[string]drill{
+	"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority, "besieged": besiege,
+}
 
 // operator is one round of a drill. After its first error it does nothing.
 type operator struct {
@@ -88,6 +90,38 @@ func wipe(o *operator) {
 	o.do(wiped.Start)
 	o.pause(4 * time.Second) // then it is admitted
 	o.disturb()
+}
+
+// loseMajority: two of three nodes are lost, and new ones join the third. One dies a moment before the other, so that the last has all that was acknowledged: only
+// then is nothing to be missing.
+func loseMajority(o *operator) {
+	nodes := o.cluster.Nodes
+	id, left := o.until("it is ready", func(s client.ClusterStatus) bool { return s.Ready }).ClusterID, nodes[0]
+	o.kill(nodes[1])
+	o.pause(3 * time.Second)
+	o.kill(nodes[2])
+	o.kill(left)
+	o.cluster.Forget(nodes[1])
+	o.cluster.Forget(nodes[2])
+	o.carillon("recover", "--dir", left.Dir, "--keep", left.Name, "--accept-loss", id)
+	o.do(left.Start)
+	o.disturb()
+	o.do(nodes[2].Start)
+	o.ends(nodes[2])
+	o.add()
+	o.add()
+	o.until("there are three copies", func(s client.ClusterStatus) bool { return s.CopiesWhole == 3*s.Shards && len(s.Moves) == 0 })
+}
+
+// besiege: a leader dies while the clients are cut off from a node.
+func besiege(o *operator) {
+	p := o.cluster.Nodes[o.nemesis.Random.IntN(len(o.cluster.Nodes))]
+	o.nemesis.fault("reject the clients of %s", p.Name)
+	o.wall.Reject(p.Client)
+	defer o.wall.Lift()
+	o.pause(outsideFor / 2)
+	o.disturb()
+	o.pause(outsideFor / 2)
 }
 
 func (o *operator) do(f func() error) {

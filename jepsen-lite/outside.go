@@ -102,7 +102,7 @@ func command(words ...string) error {
 
 // judgeLateness fails a run of these blows in which timers that were accepted have waited for the end of one.
 func (r *run) judgeLateness(report *Report) {
-	if r.Scenario != "walls" && r.Scenario != "full" && r.Scenario != "hangs" {
+	if r.Scenario != "walls" && r.Scenario != "besieged" && r.Scenario != "full" && r.Scenario != "hangs" {
 		return
 	}
 	for _, a := range report.Arrivals {

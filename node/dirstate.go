@@ -34,6 +34,8 @@ type clusterState struct {
 	// FirstTerms has the lowest term under which a shard is to fire, if its timers had tokens elsewhere.
 	FirstTerms map[int]uint64
 	Restore    restore
+	// Recovered names the last recovery from the loss of a majority.
+	Recovered string
 }
 
 // member is a node as the directory knows it, and as it tells of itself in gossip: there its keys are short.
@@ -186,6 +188,7 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 		Members: make(map[string]member, len(p.Members)),
 		Moves:   map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
 		FirstTerms: map[int]uint64{}, Restore: restore{p.RestoreCopy, restorePhase(p.RestorePhase)}, Splits: int(p.Splits), SplitTo: int(p.SplitTo),
+		Recovered: p.Recovered,
 	}
 	for _, m := range p.Members {
 		s.Members[m.NodeId] = memberFromProto(m)
@@ -213,7 +216,7 @@ func (s *clusterState) proto() *logv1.DirectoryState {
 		p.Placement = append(p.Placement, &logv1.ShardReplicas{Nodes: nodes, Joining: m.Joining, Leaving: m.Leaving, Founded: m.Founded, Founding: m.Founding, FirstTerm: s.FirstTerms[shard]})
 	}
 	p.RestoreCopy, p.RestorePhase = s.Restore.Copy, uint32(s.Restore.Phase)
-	p.Splits, p.SplitTo = uint32(s.Splits), uint32(s.SplitTo)
+	p.Splits, p.SplitTo, p.Recovered = uint32(s.Splits), uint32(s.SplitTo), s.Recovered
 	p.Farewells, p.Removed = numbersToProto(s.Farewells), numbersToProto(s.Removed)
 	return p
 }

@@ -307,6 +307,9 @@ func (n *Node) register(ctx context.Context, m member) (*logv1.Registered, error
 	if !state.formed() {
 		return nil, errUnformed
 	}
+	if n.unrecovered(state) != nil || state.Farewells[m.ID] == removing {
+		return nil, errors.New("nodes that are lost are being removed first")
+	}
 	if m.DiskNumber > old.DiskNumber {
 		if err := n.mayReplace(old); err != nil {
 			return nil, err

@@ -64,6 +64,7 @@ type identityData struct {
 	// DiskNumber says how many disks this node has had before, Disks the same of other nodes that have lost one: their former ones do not count any more.
 	DiskNumber uint64            `json:"disk_number,omitempty"`
 	Disks      map[string]uint64 `json:"disks,omitempty"`
+	Recovery   *recovery         `json:"recovery,omitempty"`
 	// Seen is how far the replicas of other nodes had come at least, by node ID and group.
 	Seen map[string]map[uint32]uint64 `json:"seen,omitempty"`
 	// Checksum is the CRC32C of the file with zeros in its place.

@@ -50,6 +50,8 @@ const (
 	methodDirectory peer.Method = 21
 	// methodBackup: logv1.BackupStep -> logv1.BackupFrame.
 	methodBackup peer.Method = 22
+	// methodRecovery: nothing -> the recovery of node.json, as it stands there.
+	methodRecovery peer.Method = 23
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.
@@ -185,7 +187,7 @@ func (n *Node) handle() {
 		methodReport: n.onReport, methodApply: n.onApply, methodGet: ofShard(n, n.onGet), methodList: ofShard(n, onList),
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
-		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup),
+		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup), methodRecovery: n.onRecovery,
 	}
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))

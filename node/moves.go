@@ -64,6 +64,9 @@ func (n *Node) steerOnce(ctx context.Context, d *directory, state *clusterState)
 	if err := d.Read(ctx); err != nil || n.state() != state {
 		return true, err
 	}
+	if rec := n.unrecovered(state); rec != nil {
+		return true, d.amend(ctx, state.afterLoss(rec, n.identity.get().Disks))
+	}
 	if next := n.plan(state, views); next != nil {
 		n.log.Info("replicas are placed anew", "placement", next.Placement, "voters", next.voters())
 		return true, d.amend(ctx, next)

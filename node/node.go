@@ -212,6 +212,7 @@ func (n *Node) startParts() running {
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
 			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("first terms", n.raiseTerms), n.start("splits", n.splitShards),
+			n.start("recovery", n.decideRecovery),
 		},
 	}
 	if n.segments != nil {

@@ -77,7 +77,7 @@ func (n *Node) accept(ctx context.Context, state *clusterState) error {
 		return err
 	}
 	n.gossip.tell(tellWait, func(m *nodeMeta) { m.Cluster, m.Expect, m.Shards = state.ClusterID, 0, 0 })
-	return nil
+	return n.endRecovery(state)
 }
 
 // duties does what the leader of the directory owes the cluster: it creates it, and keeps the members' addresses.

@@ -118,6 +118,9 @@ func (p *proofs) prove(ctx context.Context, id uint32, stores *group.Stores, t r
 	return false, p.bound(id, stores, t, own, at.Join(own))
 }
 
+// floored is a transport that keeps its replica from voting for a log that ends before an entry.
+type floored interface{ Floor(term, index uint64) }
+
 // bound has a replica promise nothing of what it may have forgotten.
 func (p *proofs) bound(id uint32, stores *group.Stores, t raft.Transport, own, at group.Standing) error {
 	if err := stores.Renounce(at.Term, p.n.config.ID); err != nil {
@@ -126,7 +129,7 @@ func (p *proofs) bound(id uint32, stores *group.Stores, t raft.Transport, own, a
 	if own.Reaches(at) {
 		return p.n.identity.prove(id)
 	}
-	t.(interface{ Floor(term, index uint64) }).Floor(at.LastTerm, at.LastIndex)
+	t.(floored).Floor(at.LastTerm, at.LastIndex)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.floors[id] = floor{stores, at}

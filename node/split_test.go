@@ -7,6 +7,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -73,4 +74,25 @@ func TestSplit(t *testing.T) {
 			t.Errorf("%s came from shard %d under epoch %d", d.ID, d.Shard, d.Epoch)
 		}
 	}
+}
+
+// The leader died after the cut, when the new shard had nothing: the half is unavailable, and the next attempt brings all of it over.
+func TestSplitGoesOnAfterTheCut(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), newTestCluster(t, 1)
+	config := c.config("n1", 1)
+	n := c.start(config)
+	c.waitReady()
+	c.schedule("t", 20)
+	if _, err := n.command(ctx, 0, gateOf(&logv1.Gate{Step: raftfsm.GateCut, Modulus: 2, Shards: 2})); err != nil {
+		t.Fatal(err)
+	}
+	if count, err := n.router.Count(ctx, raftfsm.ListQuery{Count: true}); err == nil {
+		t.Errorf("%d timers are counted without the half", count)
+	}
+	c.stop("n1")
+	c.restart(config)
+	c.waitReady()
+	c.await(c.client().Split(ctx, 0))
+	c.whole(20)
 }

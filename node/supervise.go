@@ -182,6 +182,11 @@ func (r *supervised) run(ctx context.Context, first []raft.Server, open func(gro
 
 // admit returns when the replica may take part: one that has never been open, or whose group never was, may get its first servers, another one has to be proven.
 func (r *supervised) admit(ctx context.Context, replica openGroup, t raft.Transport, first []raft.Server) error {
+	if inherits, err := r.recovered(ctx, replica.Files(), t); err != nil {
+		return err
+	} else if inherits {
+		return r.n.identity.end(r.id)
+	}
 	if !r.n.identity.firstTime(r.id) || r.n.identity.lost(r.id) {
 		unborn, err := r.n.proofs.prove(ctx, r.id, replica.Files(), t, func(reason string) { r.waits.Store(&reason) })
 		if err != nil {

@@ -82,7 +82,7 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Run a cluster:", []*cobra.Command{newDevCommand(), newServerCommand(), newInspectCommand()}},
+		{"Run a cluster:", []*cobra.Command{newDevCommand(), newServerCommand(), newInspectCommand(), newRecoverCommand()}},
 		{"Use timers:", []*cobra.Command{
 			newScheduleCommand(), newPreviewCommand(), newGetCommand(), newExplainCommand(), newRescheduleCommand(), newCancelCommand(),
 			newPauseCommand(), newResumeCommand(), newFireCommand(), newListCommand(), newCountCommand(), newWorkCommand(), newDeadCommand(),

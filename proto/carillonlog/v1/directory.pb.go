@@ -514,8 +514,10 @@ type DirectoryState struct {
 	RestoreCopy  uint64 `protobuf:"varint,10,opt,name=restore_copy,json=restoreCopy,proto3" json:"restore_copy,omitempty"`
 	RestorePhase uint32 `protobuf:"varint,11,opt,name=restore_phase,json=restorePhase,proto3" json:"restore_phase,omitempty"`
 	// Splits is how many shards there are beside those at the creation, split_to how many there are to be in all.
-	Splits        uint32 `protobuf:"varint,12,opt,name=splits,proto3" json:"splits,omitempty"`
-	SplitTo       uint32 `protobuf:"varint,13,opt,name=split_to,json=splitTo,proto3" json:"split_to,omitempty"`
+	Splits  uint32 `protobuf:"varint,12,opt,name=splits,proto3" json:"splits,omitempty"`
+	SplitTo uint32 `protobuf:"varint,13,opt,name=split_to,json=splitTo,proto3" json:"split_to,omitempty"`
+	// Recovered names the last recovery from the loss of a majority.
+	Recovered     string `protobuf:"bytes,14,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -641,6 +643,13 @@ func (x *DirectoryState) GetSplitTo() uint32 {
 	return 0
 }
 
+func (x *DirectoryState) GetRecovered() string {
+	if x != nil {
+		return x.Recovered
+	}
+	return ""
+}
+
 // NodeNumber is an item of a list that is sorted by node.
 type NodeNumber struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -740,7 +749,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\afounded\x18\x04 \x01(\bR\afounded\x12\x1d\n" +
 	"\n" +
 	"first_term\x18\x05 \x01(\x04R\tfirstTerm\x12\x1a\n" +
-	"\bfounding\x18\x06 \x01(\bR\bfounding\"\xf6\x03\n" +
+	"\bfounding\x18\x06 \x01(\bR\bfounding\"\x94\x04\n" +
 	"\x0eDirectoryState\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -756,7 +765,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	" \x01(\x04R\vrestoreCopy\x12#\n" +
 	"\rrestore_phase\x18\v \x01(\rR\frestorePhase\x12\x16\n" +
 	"\x06splits\x18\f \x01(\rR\x06splits\x12\x19\n" +
-	"\bsplit_to\x18\r \x01(\rR\asplitTo\"8\n" +
+	"\bsplit_to\x18\r \x01(\rR\asplitTo\x12\x1c\n" +
+	"\trecovered\x18\x0e \x01(\tR\trecovered\"8\n" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +

@@ -498,6 +498,13 @@ func (m *DirectoryState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Recovered) > 0 {
+		i -= len(m.Recovered)
+		copy(dAtA[i:], m.Recovered)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Recovered)))
+		i--
+		dAtA[i] = 0x72
+	}
 	if m.SplitTo != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SplitTo))
 		i--
@@ -906,6 +913,10 @@ func (m *DirectoryState) SizeVT() (n int) {
 	}
 	if m.SplitTo != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SplitTo))
+	}
+	l = len(m.Recovered)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2360,6 +2371,38 @@ func (m *DirectoryState) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 14:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Recovered", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Recovered = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

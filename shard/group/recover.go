@@ -1,0 +1,33 @@
+package group
+
+import (
+	"errors"
+	"log/slog"
+
+	"github.com/hashicorp/raft"
+)
+
+// Look calls see with the stores of a replica that is not open: those that are given, else the files in its folder.
+func Look(dir string, given *Stores, logger *slog.Logger, see func(*Stores) error) error {
+	c := DefaultConfig()
+	c.Dir = dir
+	stores, err := openStores(c, given, newRaftLogger(logger))
+	if err != nil {
+		return err
+	}
+	return errors.Join(see(stores), stores.close())
+}
+
+// Usurp makes a replica the only voter of its group, in a term that is above all which the group has had. What it lacks is lost, and if a majority of the others
+// lives there are two groups. Raft must not run.
+func (s *Stores) Usurp(self string, term uint64) error {
+	own, err := s.Standing()
+	if err == nil {
+		err = s.RaiseTerm(term)
+	}
+	if err != nil {
+		return err
+	}
+	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(self), Address: raft.ServerAddress(self)}}}
+	return s.Log.StoreLog(&raft.Log{Index: own.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone)})
+}
