@@ -236,7 +236,7 @@ func (n *Node) wantShards() int {
 
 func (n *Node) checkShards(stored int) error {
 	if n.config.Shards != 0 && n.config.Shards != stored {
-		return fmt.Errorf("the cluster has %d shards, not counting splits; this start says %d: say %d or nothing", stored, n.config.Shards, stored)
+		return fmt.Errorf("the cluster has %d shards, which never changes; this start says %d: say %d or nothing (shards that splits add do not count)", stored, n.config.Shards, stored)
 	}
 	return nil
 }

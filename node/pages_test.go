@@ -218,8 +218,8 @@ func TestTimersTravel(t *testing.T) {
 		fields int
 	}{
 		{reflect.TypeFor[raftfsm.Record](), 16}, {reflect.TypeFor[raftfsm.Status](), 9}, {reflect.TypeFor[raftfsm.RetryPolicy](), 5},
-		{reflect.TypeFor[raftfsm.Reign](), 3}, {reflect.TypeFor[raftfsm.Result](), 7}, {reflect.TypeFor[raftfsm.ListQuery](), 8},
-		{reflect.TypeFor[raftfsm.ListPage](), 4}, {reflect.TypeFor[raftfsm.ForecastQuery](), 6},
+		{reflect.TypeFor[raftfsm.Reign](), 3}, {reflect.TypeFor[raftfsm.Result](), 7}, {reflect.TypeFor[raftfsm.ListQuery](), 9},
+		{reflect.TypeFor[raftfsm.ListPage](), 4}, {reflect.TypeFor[raftfsm.ForecastQuery](), 7},
 	} {
 		n := 0
 		for _, f := range reflect.VisibleFields(known.is) {
