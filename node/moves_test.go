@@ -97,3 +97,37 @@ func TestReplicasGoAndComeBack(t *testing.T) {
 	c.restart(first)
 	c.whole(30)
 }
+
+// A folder was copied while it had the only copy of a shard. It must not lead alone when the shard has three.
+func TestAnOlderOnlyCopyDoesNotLead(t *testing.T) {
+	t.Parallel()
+	c, configs := newTestCluster(t, 1), map[string]Config{}
+	for _, id := range []string{"n1", "n2", "n3"} {
+		config := c.config(id, 3)
+		config.Copies = 1
+		configs[id] = config
+		c.start(config)
+	}
+	c.waitReady()
+	only, kept := configs[c.nodes["n1"].state().Placement[0][0]], filepath.Join(t.TempDir(), "kept")
+	c.stop(only.ID)
+	c.copyFolder(only.Dir, kept)
+	c.restart(only)
+	c.await(c.client().SetCopies(t.Context(), 3))
+	c.schedule("three", 10)
+	c.stop(only.ID)
+	c.copyFolder(kept, only.Dir)
+	n := c.restart(only)
+	eventually(t, func() error {
+		open := n.replicas.opened(0)
+		if open == nil || len(open.Voters()) == 0 {
+			return errors.New("it is not open")
+		}
+		if s := open.Status(); s.Leading && len(s.Servers) == 1 {
+			t.Fatal("it leads alone")
+		} else if s.Pending != 10 {
+			return fmt.Errorf("it has %d timers", s.Pending)
+		}
+		return nil
+	})
+}

@@ -100,7 +100,7 @@ func (p *proofs) prove(ctx context.Context, id uint32, stores *group.Stores, t r
 	}
 	// Before replicas move one without a vote has never had one. Of the only voter nobody else can know.
 	votes := slices.Contains(voters, p.n.config.ID)
-	if !lost && (!votes && p.n.identity.get().Level < movesLevel || votes && len(voters) == 1) {
+	if !lost && (!votes && p.n.identity.get().Level < movesLevel || votes && len(voters) == 1 && p.stillAlone(ctx, id, say)) {
 		return false, p.n.identity.prove(id)
 	}
 	if r := p.n.replicas.get(int(id)); lost && r != nil && r.joins() {
@@ -118,8 +118,25 @@ func (p *proofs) prove(ctx context.Context, id uint32, stores *group.Stores, t r
 	return false, p.bound(id, stores, t, own, at.Join(own))
 }
 
-// floored is a transport that keeps its replica from voting for a log that ends before an entry.
-type floored interface{ Floor(term, index uint64) }
+// stillAlone says that a replica which was the only voter of a shard has got no company since its folder was copied, as the directory's leader tells.
+func (p *proofs) stillAlone(ctx context.Context, id uint32, say func(reason string)) bool {
+	if d := p.n.identity.get(); id == directoryGroup || d.Level < movesLevel || len(d.Members) < 2 {
+		return true
+	}
+	say("its data folder may be an older copy; it waits for the directory")
+	for ; ctx.Err() == nil; sleep(ctx, proofEvery) {
+		if latest, err := p.n.askDirectory(ctx, &logv1.DirectoryState{}); err == nil {
+			return slices.Equal(latest.replicas(int(id)), []string{p.n.config.ID})
+		}
+	}
+	return false
+}
+
+// setFloor keeps a replica from voting for a log that ends before an entry, its own included.
+func (n *Node) setFloor(stores *group.Stores, t raft.Transport, at group.Standing) {
+	t.(interface{ Floor(term, index uint64) }).Floor(at.LastTerm, at.LastIndex)
+	stores.Abstain(n.config.ID, at)
+}
 
 // bound has a replica promise nothing of what it may have forgotten.
 func (p *proofs) bound(id uint32, stores *group.Stores, t raft.Transport, own, at group.Standing) error {
@@ -129,7 +146,7 @@ func (p *proofs) bound(id uint32, stores *group.Stores, t raft.Transport, own, a
 	if own.Reaches(at) {
 		return p.n.identity.prove(id)
 	}
-	t.(floored).Floor(at.LastTerm, at.LastIndex)
+	p.n.setFloor(stores, t, at)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.floors[id] = floor{stores, at}

@@ -213,7 +213,7 @@ func (r *supervised) recovered(ctx context.Context, stores *group.Stores, t raft
 	case err != nil || heir == "" || at.LastIndex == 0 && len(except(rec.Lost, r.holders())) == len(rec.Lost): // the last: it has come since
 		return false, err
 	case heir != n.config.ID:
-		t.(floored).Floor(at.Term+termLeap, 0)
+		n.setFloor(stores, t, group.Standing{LastTerm: at.Term + termLeap})
 		return false, nil
 	case own.LastTerm != at.LastTerm || own.LastIndex != at.LastIndex:
 		return false, nil // it is done

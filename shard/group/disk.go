@@ -52,6 +52,8 @@ type disk struct {
 	broken atomic.Pointer[DiskError]
 	// running says that Raft is started.
 	running atomic.Bool
+	// barred refuses the vote for a candidate; nil refuses none. Set before Raft is started.
+	barred func(candidate string) error
 
 	mu sync.Mutex
 	// writes are under way, or early ones that have failed, in the order in which they began. Guarded by mu.
@@ -267,6 +269,11 @@ func (d *disk) deleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (d *disk) Set(key, value []byte) error {
+	if d.barred != nil && d.running.Load() && string(key) == candidateKey {
+		if err := d.barred(string(value)); err != nil {
+			return err
+		}
+	}
 	return d.write("vote", &d.votes, func() error { return d.StableStore.Set(key, value) })
 }
 

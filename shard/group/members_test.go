@@ -35,3 +35,26 @@ func TestReconfigure(t *testing.T) {
 		}
 	})
 }
+
+// A replica that catches up has an old configuration in which it votes alone, and hears of no leader. It elected itself, and would have replaced the others' logs.
+func TestTheOnlyVoterAbstainsBelowItsFloor(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.leader()
+		for _, lacks := range []uint64{1, 0} {
+			n.cancel()
+			n.wg.Wait()
+			n.open()
+			floor, err := n.group.Files().Standing()
+			if err != nil {
+				t.Fatal(err)
+			}
+			floor.LastIndex += lacks
+			n.group.Files().Abstain(n.id, floor)
+			n.run()
+			if time.Sleep(time.Minute); n.group.Holds() != (lacks == 0) {
+				t.Errorf("it lacks %d entries; it leads: %v", lacks, n.group.Holds())
+			}
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -117,6 +118,21 @@ func (s *Stores) Renounce(term uint64, self string) error {
 		return fmt.Errorf("write the term: %w", err)
 	}
 	return nil
+}
+
+// Abstain keeps a replica from voting for itself while its log ends before a floor. Its transport cannot: as it catches up it may pass a configuration in
+// which it was the only voter, and asks nobody. The stores are those of Files, and Raft must not run.
+func (s *Stores) Abstain(self string, floor Standing) {
+	s.Stable.(*disk).barred = func(candidate string) error {
+		if candidate != self {
+			return nil
+		}
+		own, err := s.Standing()
+		if err == nil && !own.Reaches(floor) {
+			err = errors.New("the replica has not got back what it had")
+		}
+		return err
+	}
 }
 
 // RaiseTerm makes the term at least so high, as the message of a candidate might. Raft must not run.
