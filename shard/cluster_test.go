@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -267,68 +265,6 @@ func (c *cluster) try(limit time.Duration, cmds ...*raftfsm.Command) (results []
 		}
 	}
 	return nil, failed, err
-}
-
-// inStep waits until all replicas have applied the same and compares their states.
-func (c *cluster) inStep() {
-	c.t.Helper()
-	type state struct{ index, hash uint64 }
-	var states []state
-	for range 30000 {
-		states = states[:0]
-		for _, n := range c.nodes {
-			index, hash := n.shard.fsm.HashAt()
-			states = append(states, state{index, hash})
-		}
-		if !slices.ContainsFunc(states, func(s state) bool { return s.index != states[0].index }) {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if slices.ContainsFunc(states, func(s state) bool { return s != states[0] }) {
-		c.t.Errorf("the replicas differ: %+v", states)
-		for _, n := range c.nodes {
-			var state strings.Builder
-			if snapshot, err := n.shard.fsm.Snapshot(); err == nil {
-				_, _ = snapshot.WriteTo(&state)
-				snapshot.Release()
-			}
-			c.t.Logf("%s: %+v\n%q\n%s", n.id, n.shard.fsm.Stats(), state.String(), n.logLines())
-		}
-	}
-	for _, n := range c.nodes {
-		if err := reread(n.shard.fsm); err != nil {
-			c.t.Errorf("%s: %v", n.id, err)
-		}
-	}
-}
-
-// reread restores a snapshot of a replica, which says whether the content is what its hash says.
-func reread(f *raftfsm.FSM) error {
-	snapshot, err := f.Snapshot()
-	if err != nil {
-		return err
-	}
-	defer snapshot.Release()
-	var b bytes.Buffer
-	if _, err := snapshot.WriteTo(&b); err != nil {
-		return err
-	}
-	return raftfsm.New(raftfsm.Options{}).Restore(&b)
-}
-
-// logLines shows a replica's log, an entry a line.
-func (n *node) logLines() string {
-	var b strings.Builder
-	first, _ := n.log.FirstIndex()
-	last, _ := n.log.LastIndex()
-	for i := first; i <= last; i++ {
-		var entry raft.Log
-		err := n.log.GetLog(i, &entry)
-		decoded, _ := raftfsm.DecodeEntry(entry.Data)
-		fmt.Fprintf(&b, "%d term %d type %d %v: %v\n", i, entry.Term, entry.Type, err, decoded)
-	}
-	return b.String()
 }
 
 // sink is the consumer: it takes whatever is ready, at once, and keeps it. With an ack it answers.
