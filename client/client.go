@@ -147,7 +147,7 @@ func (c *Client) refresh(ctx context.Context) error {
 				wrong = other
 				continue
 			}
-			if ctx.Err() != nil {
+			if _, denied := err.(*DeniedError); denied || ctx.Err() != nil {
 				return err
 			}
 			last = atAddress(e.addr, err)

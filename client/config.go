@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -37,7 +38,13 @@ type Config struct {
 	AttemptTimeout time.Duration
 	// RefreshInterval is how often the members and leaders are read when nothing hints at a change; 30 s if 0.
 	RefreshInterval time.Duration
-	// Credentials secure the connections; nil means none.
+	// Token is the secret of a token, or a JWT. TokenSource, if it is not nil, is asked for one at each call instead, and should answer from memory.
+	Token       string
+	TokenSource func(context.Context) (string, error)
+	// TLS is a folder with the cluster's ca.crt and, for nodes that ask for them, this client's tls.crt and tls.key, as carillon cert makes it.
+	// It is read for each connection. Empty means no TLS.
+	TLS string
+	// Credentials secure the connections in another way than TLS does; may be nil.
 	Credentials credentials.TransportCredentials
 	// DialOptions are added to those of each connection: interceptors, a dialer. What an interceptor sees of ScheduleBatch and CancelBatch
 	// has its items encoded already, as unknown fields.
@@ -59,6 +66,9 @@ func (c Config) withDefaults() Config {
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, DefaultAttemptTimeout)
 	c.RefreshInterval = cmp.Or(c.RefreshInterval, DefaultRefreshInterval)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
+	if c.TokenSource == nil && c.Token != "" {
+		c.TokenSource = func(context.Context) (string, error) { return c.Token, nil }
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -96,5 +106,5 @@ func (c Config) Validate() error {
 			return &InvalidError{Field: d.field, Value: d.value.String(), Limit: "must not be negative"}
 		}
 	}
-	return nil
+	return c.checkCredentials()
 }

@@ -33,6 +33,7 @@ type endpoint struct {
 	carillonv1.TimersClient
 	carillonv1.DeliveriesClient
 	carillonv1.ClusterClient
+	carillonv1.AdminClient
 	addr string
 	conn *grpc.ClientConn
 	// usual takes what is for shards that answer. What may have to wait for a leader does so in patient, and holds up none of those.
@@ -45,7 +46,9 @@ type endpoint struct {
 
 func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
 	creds := c.Credentials
-	if creds == nil {
+	if c.TLS != "" {
+		creds = tlsFolder(c.TLS).credentials()
+	} else if creds == nil {
 		creds = insecure.NewCredentials()
 	}
 	options := append([]grpc.DialOption{
@@ -66,6 +69,9 @@ func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithUserAgent("carillon-go/2"), // 1, without the number, dropped what it had not begun when a node stopped
 	}, c.DialOptions...)
+	if c.TokenSource != nil {
+		options = append(options, grpc.WithPerRPCCredentials(bearer(c.TokenSource)))
+	}
 	return grpc.NewClient("passthrough:///"+addr, options...)
 }
 
@@ -77,7 +83,7 @@ func (c *Client) open(addr string) (*endpoint, error) {
 	}
 	e := &endpoint{
 		TimersClient: carillonv1.NewTimersClient(conn), DeliveriesClient: carillonv1.NewDeliveriesClient(conn),
-		ClusterClient: carillonv1.NewClusterClient(conn), addr: addr, conn: conn,
+		ClusterClient: carillonv1.NewClusterClient(conn), AdminClient: carillonv1.NewAdminClient(conn), addr: addr, conn: conn,
 	}
 	e.usual, e.patient = c.newLanes(metadata.AppendToOutgoingContext(c.base, carillonv1.HeaderNoWait, "1"), e), c.newLanes(c.base, e)
 	if !c.spawn(func() { e.watch(c.base, c.connected) }) {

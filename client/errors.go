@@ -97,6 +97,12 @@ func (e *OverloadedError) Error() string {
 	return "limit reached: " + e.Limit
 }
 
+// DeniedError says that the token does not allow the call; nothing was changed. Reason is TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED,
+// TOKEN_REVOKED, ROLE_MISSING or OTHER_TENANT.
+type DeniedError struct{ Reason, Message string }
+
+func (e *DeniedError) Error() string { return e.Message }
+
 // StatusError is any other answer of a server. If a write was cut short by it (an internal error), it comes with ErrUnknown.
 type StatusError struct {
 	Code    codes.Code
@@ -188,6 +194,9 @@ var words = []word{
 // Reason is the stable word of the contract for an error of this package, as "TIMER_NOT_FOUND": for logs, metrics and exit codes. It is empty for
 // what is no answer to a call (ErrClosed), and for a *StatusError.
 func Reason(err error) string {
+	if denied, ok := errors.AsType[*DeniedError](err); ok {
+		return denied.Reason
+	}
 	for _, w := range words {
 		if w.is(err) {
 			return w.reason
@@ -206,7 +215,9 @@ func errorOf(err error) error {
 		st = status.FromContextError(err)
 	}
 	f := carillonv1.FailureOf(st)
-	f.Message = plain(f.Message)
+	if !f.Denies() {
+		f.Message = plain(f.Message)
+	}
 	err = errorOfFailure(f)
 	// Of an atomic batch it says which item was refused; what can be tried again stays as it is.
 	item, ierr := strconv.Atoi(f.Metadata["item"])
@@ -220,6 +231,9 @@ func errorOf(err error) error {
 func itemErrorOf(e *carillonv1.ItemError) error { return errorOfFailure(carillonv1.FailureOfItem(e)) }
 
 func errorOfFailure(f carillonv1.Failure) error {
+	if f.Denies() {
+		return &DeniedError{f.Reason, f.Message}
+	}
 	for _, w := range words {
 		if w.reason == f.Reason {
 			return w.make(f)

@@ -82,7 +82,11 @@ func (w *worker) attempt(o *op, r route) bool {
 	if good {
 		o.failures = 0
 	}
-	if err = errorOf(err); permanent(err) {
+	err = errorOf(err)
+	if _, denied := err.(*DeniedError); denied && good { // the token has ended; the next stream may get another
+		err = errEnded
+	}
+	if permanent(err) {
 		w.fatal(err)
 		return false
 	} else if !retriable(err) { // it ended, or broke inside the node

@@ -221,7 +221,7 @@ func retriable(err error) bool {
 // permanent says whether an error of a stream will be the same on every other one.
 func permanent(err error) bool {
 	switch e := err.(type) {
-	case *InvalidError, *NotSupportedError:
+	case *InvalidError, *NotSupportedError, *DeniedError:
 		return true
 	case *StatusError:
 		return e.Code == codes.InvalidArgument || e.Code == codes.PermissionDenied || e.Code == codes.Unauthenticated

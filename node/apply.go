@@ -15,19 +15,19 @@ import (
 // Apply groups the commands by shard and runs the shards concurrently. While there are nodes that do not know the newest feature level,
 // what they could not read is refused, and reaches no log.
 func (r *router) Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome {
-	return r.apply(ctx, commands, r.propose)
+	return r.apply(ctx, commands, make([]transport.Outcome, len(commands)), r.propose)
 }
 
 // Settle is Apply for what may wait for company where this node leads.
 func (r *router) Settle(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome {
-	return r.apply(ctx, commands, localShard.Settle)
+	return r.apply(ctx, commands, make([]transport.Outcome, len(commands)), localShard.Settle)
 }
 
 // here brings commands to a replica of this node.
 type here func(local localShard, ctx context.Context, commands []*raftfsm.Command) ([]raftfsm.Result, error)
 
-func (r *router) apply(ctx context.Context, commands []*raftfsm.Command, do here) []transport.Outcome {
-	out := make([]transport.Outcome, len(commands))
+// apply fills in the outcomes of the commands that have no error yet.
+func (r *router) apply(ctx context.Context, commands []*raftfsm.Command, out []transport.Outcome, do here) []transport.Outcome {
 	l, level := r.layout(), r.level()
 	for i, c := range commands {
 		if l.count == 0 {

@@ -29,7 +29,7 @@ func (n *Node) report() *logv1.NodeReport {
 	state := n.state()
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
-	report.Disk = n.space.trouble()
+	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why
 	}
@@ -314,6 +314,7 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 		add(directoryTrouble, true, report.GetDirectoryFailed())
 		add(nodeTrouble, false, report.GetClock())
 		add(nodeTrouble, false, report.GetDisk())
+		add(nodeTrouble, false, report.GetCertificate())
 		for _, shard := range state.shardsOf(node) {
 			switch r := replicaOf(report, shard); {
 			case report == nil:

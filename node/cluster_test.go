@@ -63,7 +63,9 @@ func (c *testCluster) start(config Config) *testNode {
 
 func (c *testCluster) startWith(config Config, deps Deps) *testNode {
 	c.t.Helper()
-	deps.Logger = testLogger(c.t)
+	if deps.Logger == nil {
+		deps.Logger = testLogger(c.t)
+	}
 	n, err := New(config, deps)
 	if err != nil {
 		c.t.Fatal(err)

@@ -47,6 +47,12 @@ type Config struct {
 	// follows from the listener and AdvertiseHost, for nodes behind a translation of addresses.
 	AdvertiseClientAddr, AdvertisePeerAddr, AdvertiseGossipAddr, AdvertiseHTTPAddr string
 
+	TLS  TLSConfig
+	Auth AuthConfig
+	// HTTPHosts are the names by which the HTTP port may be called, beside addresses, localhost and what is advertised. Without any, others
+	// are refused to browsers alone, and only without TLS: a page could have its own name point here.
+	HTTPHosts []string
+
 	// Cluster names the cluster: the node hears no nodes of another name. The folder keeps it, and a start that says another is refused.
 	// Up to 32 bytes of [A-Za-z0-9._-]; default: the folder's, else none.
 	Cluster string
@@ -102,11 +108,12 @@ type Deps struct {
 	Now func() time.Time // the wall clock; default time.Now
 	// Suspended is how long the machine has been suspended since it was started, which tells a wall clock that went on from one that was
 	// set. Default what the system says.
-	Suspended func() time.Duration
-	Logger    *slog.Logger                                     // takes all logs, also those of the libraries; default slog.Default()
-	Listen    func(network, addr string) (net.Listener, error) // opens the client, peer and HTTP listeners; default net.Listen
-	DiskSpace func(dir string) (free, size int64, err error)   // in bytes; default what the system says
-	Dial      func(ctx context.Context, addr string) (net.Conn, error)
+	Suspended  func() time.Duration
+	Logger     *slog.Logger                                     // takes all logs, also those of the libraries; default slog.Default()
+	Listen     func(network, addr string) (net.Listener, error) // opens the client, peer and HTTP listeners; default net.Listen
+	FirstToken func(secret string)                              // is told the secret of the cluster's first token, if this node has made it
+	DiskSpace  func(dir string) (free, size int64, err error)   // in bytes; default what the system says
+	Dial       func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // DefaultConfig returns the defaults; ID and Dir must be set.
@@ -150,7 +157,7 @@ func (c Config) Validate() error {
 		return invalid("Version", c.Version, "at most 64 bytes")
 	}
 	return cmp.Or(
-		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(),
+		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(), c.TLS.validate(), c.Auth.validate(),
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
 		within("MinFreeMiB", c.MinFreeMiB, 0, 1<<30, "0 to 1,073,741,824"),

@@ -25,7 +25,8 @@ type clusterState struct {
 	// Placement holds the nodes of each shard; the first is the preferred leader.
 	Placement [][]string
 	// Level is the feature level: what nodes may write. It never falls.
-	Level uint32
+	Level   uint32
+	Tenancy tenancy
 	// Moves says by shard how its group differs from the placement.
 	Moves map[int]move
 	// Farewells are the members that give their replicas up. Removed are former members, with the number of their next disk.
@@ -185,8 +186,8 @@ func (s *clusterState) check() error {
 func stateFromProto(p *logv1.DirectoryState) *clusterState {
 	s := &clusterState{
 		ClusterID: p.ClusterId, Shards: int(p.Shards), Replicas: int(p.Replicas), Version: p.Version, Level: p.Level,
-		Members: make(map[string]member, len(p.Members)),
-		Moves:   map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
+		Members: make(map[string]member, len(p.Members)), Tenancy: newTenancy(p.Tenancy),
+		Moves: map[int]move{}, Farewells: numbersFromProto[farewell](p.Farewells), Removed: numbersFromProto[uint64](p.Removed),
 		FirstTerms: map[int]uint64{}, Restore: restore{p.RestoreCopy, restorePhase(p.RestorePhase)}, Splits: int(p.Splits), SplitTo: int(p.SplitTo),
 		Recovered: p.Recovered,
 	}
@@ -208,6 +209,7 @@ func stateFromProto(p *logv1.DirectoryState) *clusterState {
 // proto returns the state in one fixed order: equal states give equal bytes.
 func (s *clusterState) proto() *logv1.DirectoryState {
 	p := &logv1.DirectoryState{ClusterId: s.ClusterID, Shards: uint32(s.Shards), Replicas: uint32(s.Replicas), Version: s.Version, Level: s.Level}
+	p.Tenancy = s.Tenancy.kept
 	for _, id := range s.memberIDs() {
 		p.Members = append(p.Members, s.Members[id].proto())
 	}

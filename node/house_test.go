@@ -24,10 +24,12 @@ const module = "github.com/carillon-timers/carillon"
 // mayImport lists, for each of our packages, the packages of ours that it may import. Imports only go down.
 var mayImport = map[string][]string{
 	"cmd/carillon/bench":       {"client"},
-	"cmd/carillon":             {"node", "client", "cmd/carillon/bench", "proto/carillon/v1", "proto/input", "shard/recur"}, // --at with --zone is read by the zones of repeats
-	"client":                   {"proto/carillon/v1", "proto/codec"},
-	"node":                     {"transport", "transport/peer", "transport/webhook", "shard", "shard/group", "shard/ring", "shard/executor", "shard/recur", "shard/segment", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1"},
-	"transport":                {"proto/input", "shard", "shard/executor", "shard/recur", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1", "proto/codec"},
+	"cmd/carillon":             {"node", "client", "cmd/carillon/bench", "proto/carillon/v1", "proto/input", "transport/certs", "shard/recur"}, // --at with --zone is read by the zones of repeats
+	"client":                   {"proto/carillon/v1", "proto/codec", "proto/input"},
+	"node":                     {"proto/input", "transport", "transport/auth", "transport/certs", "transport/peer", "transport/webhook", "shard", "shard/group", "shard/ring", "shard/executor", "shard/recur", "shard/segment", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1"},
+	"transport":                {"transport/auth", "proto/input", "shard", "shard/executor", "shard/recur", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1", "proto/codec"},
+	"transport/auth":           {"proto/carillon/v1", "proto/input"},
+	"transport/certs":          {"proto/carillon/v1", "proto/input"},
 	"transport/peer":           {},
 	"transport/webhook":        {"proto/input", "shard", "shard/executor", "raftfsm", "proto/carillonlog/v1"},
 	"shard":                    {"shard/group", "shard/executor", "shard/recur", "raftfsm", "proto/carillonlog/v1"},

@@ -63,7 +63,7 @@ type gossip struct {
 }
 
 // startGossip opens memberlist on an address and returns that; its goroutines end in stop.
-func startGossip(meta nodeMeta, bind string, now func() time.Time, log *slog.Logger) (g *gossip, addr string, err error) {
+func startGossip(meta nodeMeta, bind string, secure func(*memberlist.Config), now func() time.Time, log *slog.Logger) (g *gossip, addr string, err error) {
 	longest := meta
 	longest.Cluster, longest.Leaving, longest.DiskLow = strings.Repeat("0", uuidBytes), true, true
 	if n := len(longest.encode()); n > memberlist.MetaMaxSize {
@@ -81,6 +81,7 @@ func startGossip(meta nodeMeta, bind string, now func() time.Time, log *slog.Log
 		return nil, "", fmt.Errorf("gossip address to advertise: %w", err)
 	}
 	c.Name = g.self
+	secure(c)
 	patience := time.Duration(100 * max(meta.Timeouts, 1))
 	c.ProbeInterval, c.ProbeTimeout = 2*patience*time.Millisecond, patience*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult, c.AwarenessMaxMultiplier = 3, 3, 2

@@ -44,6 +44,10 @@ const (
 	methodStanding peer.Method = 13
 	// methodBeat: a beat -> its answer, both of group.Beats.
 	methodBeat peer.Method = 32
+	// methodUsage: logv1.Read, of a namespace or none -> logv1.NodeUsage.
+	methodUsage peer.Method = 33
+	// methodDemand: logv1.Demand -> nothing.
+	methodDemand peer.Method = 34
 	// methodStep, of any group: logv1.Step -> nothing.
 	methodStep peer.Method = 20
 	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
@@ -184,6 +188,7 @@ const busyRetry = 50 * time.Millisecond
 // handle registers what this node answers to others. Calls of a shard are served here or refused with a hint, never sent on.
 func (n *Node) handle() {
 	n.handlers = map[peer.Method]peer.Handler{
+		methodUsage: to(n.onUsage), methodDemand: to(n.quotas.onDemand),
 		methodReport: n.onReport, methodApply: n.onApply, methodGet: ofShard(n, n.onGet), methodList: ofShard(n, onList),
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,

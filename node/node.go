@@ -20,7 +20,9 @@ import (
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/shard/segment"
 	"github.com/carillon-timers/carillon/transport"
+	"github.com/carillon-timers/carillon/transport/certs"
 	"github.com/carillon-timers/carillon/transport/peer"
+	"github.com/hashicorp/memberlist"
 )
 
 // Node is one process of a cluster.
@@ -40,6 +42,9 @@ type Node struct {
 	gossip    *gossip
 	mux       *peer.Mux
 	beats     *group.Beats
+	certs     *certs.Store // nil without TLS, as keyring
+	keyring   *memberlist.Keyring
+	auth      *authenticator
 	handlers  map[peer.Method]peer.Handler
 	zones     *recur.Zones // nil is the embedded ones
 	server    *transport.Server
@@ -59,6 +64,8 @@ type Node struct {
 	dir       atomic.Pointer[directory] // nil until the node belongs to a cluster, and while it is opened again
 	abstains  abstention
 	space     space
+	quotas    *quotas
+	refusals  refusals
 	stopping  atomic.Bool
 	skips     raftfsm.Skips
 	lookedAt  atomic.Int64 // when noteCaughtUp looked last, by the wall clock in Unix milliseconds
@@ -93,6 +100,14 @@ func New(c Config, d Deps) (*Node, error) {
 	if d.DiskSpace == nil {
 		d.DiskSpace = diskSpace
 	}
+	if d.Dial == nil {
+		d.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+	}
+	if d.FirstToken == nil && c.Auth.Required && c.Auth.AdminTokenFile == "" {
+		return nil, invalid("Auth.Required", true, "only with Auth.AdminTokenFile or Deps.FirstToken")
+	}
 	c = c.scaled()
 	log := d.Logger.With("self", c.ID)
 	clock := newClock(d, time.Now, c.ClockGuard, log)
@@ -104,6 +119,7 @@ func New(c Config, d Deps) (*Node, error) {
 	n.fsm = newDirectoryFSM(c.ID)
 	n.directory = newDirectoryReplica(n)
 	n.proofs = newProofs(n)
+	n.quotas = &quotas{n: n, accounts: map[string]*account{}}
 	n.formation = &formation{n: n, pledged: make(chan struct{}, 1)}
 	return n, nil
 }
@@ -137,6 +153,7 @@ func (n *Node) Run(ctx context.Context) error {
 	running := n.startParts()
 	close(n.listening)
 	n.log.Info("node started", "addrs", n.Addrs(), "boot", n.boot, "version", n.config.Version)
+	n.warnIfOpen()
 	<-ctx.Done()
 	cause := context.Cause(ctx)
 	n.log.Info("node stops", "reason", cause)
@@ -208,6 +225,8 @@ func (n *Node) startParts() running {
 		directory: n.start("directory", n.keepDirectory),
 		seeds:     n.start("seeds", func(ctx context.Context) error { return n.gossip.join(ctx, n.config.RejoinEvery, n.seeds) }),
 		background: []*part{
+			n.start("certificates", n.watchCerts), n.start("tokens", n.auth.run), n.start("JWT keys", n.auth.watchKeys),
+			n.start("quotas", n.quotas.run), n.start("sweep", n.sweep),
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),

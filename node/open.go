@@ -8,6 +8,7 @@ import (
 
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport"
+	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/peer"
 	"github.com/carillon-timers/carillon/transport/webhook"
 )
@@ -36,6 +37,9 @@ func (n *Node) open() error {
 	if err := n.listen(); err != nil {
 		return err
 	}
+	if err := n.openTLS(); err != nil {
+		return err
+	}
 	if err := n.checkReach(n.seeds()); err != nil {
 		return err
 	}
@@ -50,7 +54,7 @@ func (n *Node) open() error {
 		meta.Cluster = id.ClusterID // its map has been applied here, so it exists
 	}
 	var gossipAddr string
-	if n.gossip, gossipAddr, err = startGossip(meta, n.config.GossipAddr, n.mono, n.log); err != nil {
+	if n.gossip, gossipAddr, err = startGossip(meta, n.config.GossipAddr, n.secureGossip, n.mono, n.log); err != nil {
 		return err
 	}
 	n.advertise.Gossip = n.advertised(gossipAddr, n.config.AdvertiseGossipAddr)
@@ -66,7 +70,7 @@ func (n *Node) build() error {
 	}
 	n.replicas = newReplicaSet(n)
 	n.mux = peer.New(peer.Config{
-		NodeID: n.config.ID, BootID: n.boot, Version: n.config.Version, Resolve: n.resolve, Dial: n.deps.Dial, Logger: n.log,
+		NodeID: n.config.ID, BootID: n.boot, Version: n.config.Version, Resolve: n.resolve, Dial: n.dialPeer, Logger: n.log,
 		OnTunnel:  func(conn net.Conn) { n.server.ServeTunnel(conn) },
 		ClusterID: n.identity.clusterID, Disk: func() uint64 { return n.identity.get().DiskNumber },
 		OldestDisk: func(node string) uint64 { return n.identity.get().Disks[node] }, OnPeerLost: n.peerLost, MayStand: n.mayStand, Stranger: portAnswer("peer", n.config.ID, n.advertise.Client),
@@ -86,10 +90,18 @@ func (n *Node) build() error {
 		return err
 	}
 	n.router.waits = n.webhooks.waits
-	n.server = transport.NewServer(transport.Config{
+	if n.auth, err = newAuthenticator(n); err != nil {
+		return err
+	}
+	c := transport.Config{
 		Now: n.now, Logger: n.log, StopTimeout: n.config.StopTimeout / 4, Zones: n.zones, Node: n.config.ID, Tunnel: n.mux.Tunnel,
 		Webhooks: n.webhooks.policy.CheckURL, WebhookHeaders: webhook.CheckHeaders,
-	}, &backend{router: n.router, n: n})
+		Admin: &admin{n: n}, Signer: func() *auth.Signer { return n.state().Tenancy.signer }, AuditTimers: n.config.Auth.AuditTimers,
+	}
+	if n.config.Auth.Required {
+		c.Authenticate = n.auth.authenticate
+	}
+	n.server = transport.NewServer(c, &backend{router: n.router, n: n})
 	n.handle()
 	n.metrics = newMetrics(n)
 	if n.listeners.http != nil {

@@ -148,6 +148,8 @@ func (n *Node) readiness() error {
 		return errors.New("the directory has no leader")
 	case n.identity.lost(directoryGroup):
 		return errors.New("the directory " + notRestored)
+	case n.config.Auth.Required && !n.auth.current.Load():
+		return errors.Join(errors.New("the tokens of the cluster are not known yet"), n.mayAmend())
 	case n.stoodStill():
 		return errors.New("the process stood still")
 	}

@@ -21,7 +21,10 @@ func portText(port, node, clients string) string {
 
 // portAnswer is all that a port which does not speak HTTP says to whoever does.
 func portAnswer(port, node, clients string) []byte {
-	text := portText(port, node, clients)
+	return plainAnswer(port, portText(port, node, clients))
+}
+
+func plainAnswer(port, text string) []byte {
 	return fmt.Appendf(nil, "HTTP/1.1 %d Misdirected Request\r\n%s: %s\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
 		http.StatusMisdirectedRequest, portHeader, port, len(text), text)
 }

@@ -196,7 +196,7 @@ func (s *replicaSet) openShard(r *replica, common group.Config, deps group.Deps)
 	deps.SnapshotGate, deps.Turns = s.snapshots, s.turns
 	return shard.Open(c, shard.Deps{
 		Deps: deps, Loop: n.loops[r.id%len(n.loops)], Deliverer: n.deliverers(), Zones: n.zones, Level: n.level, Skips: &n.skips,
-		Room: func() error { return n.room(r.id) },
+		Limiter: n.quotas, Room: func() error { return n.room(r.id) },
 		HandOver: func(ctx context.Context, to string, o shard.Outstanding) error {
 			return n.tellOutstanding(ctx, r.id, to, o)
 		},

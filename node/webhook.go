@@ -95,10 +95,13 @@ func (w *webhooks) settle(ctx context.Context, command *raftfsm.Command) error {
 	return w.n.router.Apply(ctx, []*raftfsm.Command{command})[0].Err
 }
 
-// waits says why a timer that is due is not handed out, if this node leads its shard and the webhook's host, or a lack of workers, is the reason.
+// waits says why a timer that is due is not handed out, if this node leads its shard and a quota, the webhook's host or a lack of workers, is the reason.
 func (w *webhooks) waits(s raftfsm.Status) string {
 	if s.State != raftfsm.Pending || s.Record.NextDue > w.n.now().UnixMilli() {
 		return ""
+	}
+	if why := w.n.quotas.waits(s.Record.Namespace); why != "" {
+		return why
 	}
 	q := executor.Queue{Namespace: s.Record.Namespace, Name: s.Record.Queue}
 	if webhook.IsQueue(q) {

@@ -30,6 +30,7 @@ type state struct {
 	sum      uint64
 	// paused and dead count the parked timers.
 	paused, dead int
+	usages       usages
 	// reigns are the last epochs. The slice is replaced, never written: readers share it.
 	reigns []Reign
 	// load counts the armed timers by the second, once that is needed. Not replicated.
@@ -190,6 +191,7 @@ func (s *state) write(slot uint32, r *record, c *body) {
 func (s *state) tally(r *record, c *body) {
 	s.sum += s.recordSum(r, c)
 	s.payloads += int64(len(c.payload))
+	s.usages.add(s.table.namespace(r), 1, int64(len(c.payload)))
 	s.count(r, 1)
 }
 
@@ -219,6 +221,7 @@ func (s *state) give(where place) {
 	s.count(&r, -1)
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))
+	s.usages.add(s.table.namespace(&r), -1, int64(len(c.payload)))
 	s.table.kill(where)
 	s.table.forgo(r.profile)
 }

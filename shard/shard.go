@@ -30,6 +30,8 @@ type Deps struct {
 	// Loop runs the executor. Deliverer learns what is ready.
 	Loop      *executor.Loop
 	Deliverer executor.Deliverer
+	// Limiter bounds the deliveries of namespaces; may be nil.
+	Limiter executor.Limiter
 	// Zones are the time zones of repeats; nil is the embedded ones.
 	Zones *recur.Zones
 	// Skips counts what is dropped by the shards of a process while it leads them; may be nil.
@@ -82,7 +84,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 	if s.Group, err = group.Open(c.Config, d.Deps, machine{s}); err != nil {
 		return nil, err
 	}
-	s.exec = d.Loop.Add(executor.Options{Shard: c.ID, Deliverer: d.Deliverer, LeaseHeld: s.Holds, Settle: s.settleOwn})
+	s.exec = d.Loop.Add(executor.Options{Shard: c.ID, Deliverer: d.Deliverer, Limiter: d.Limiter, LeaseHeld: s.Holds, Settle: s.settleOwn})
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard: c.ID, ClocksApart: c.ClocksApart.Milliseconds(), Retention: c.Retention.Milliseconds(), MaxFinished: c.MaxFinished, MaxRequests: c.MaxRequests,
 		Feed: s.exec.Feed(), Repeats: newRepeats(s.log, d.Zones), Skips: d.Skips,

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/group"
@@ -29,3 +30,6 @@ func (s *Shard) Status() Status {
 	status.Pending, status.Overdue = status.State.Pending, status.Executor.Overdue
 	return status
 }
+
+// Usage is what a namespace keeps in this replica, or each if none is named.
+func (s *Shard) Usage(namespace string) *logv1.ShardUsage { return s.fsm.Usage(namespace) }

@@ -24,9 +24,10 @@ const (
 func (w *work) parse(msg *carillonv1.WorkRequest) (answers []answer, tokens []raftfsm.Token) {
 	n := len(msg.Acks) + len(msg.Nacks) + len(msg.Returns)
 	answers, tokens = make([]answer, 0, n), make([]raftfsm.Token, 0, n)
+	reader := w.server.tokenReader(w.ctx)
 	add := func(b []byte, command func(raftfsm.Token) *raftfsm.Command) {
 		a := answer{token: b}
-		if token, err := checkToken("token", b); err == nil {
+		if token, err := w.readToken(reader, b); err == nil {
 			a.command, a.shard, tokens = command(token), token.Shard, append(tokens, token)
 		} else {
 			w.server.count(&w.server.counts.BadTokens, 1)
@@ -43,6 +44,20 @@ func (w *work) parse(msg *carillonv1.WorkRequest) (answers []answer, tokens []ra
 		add(b, func(t raftfsm.Token) *raftfsm.Command { return returnCommand(t, "its worker gave it back") })
 	}
 	return answers, tokens
+}
+
+// readToken spares checking the signature of a delivery that was sent on this very stream.
+func (w *work) readToken(reader tokenReader, b []byte) (raftfsm.Token, error) {
+	if reader.signer != nil {
+		token, err := tokenReader{}.read("token", b)
+		w.mu.Lock()
+		_, sent := w.unanswered[token]
+		w.mu.Unlock()
+		if sent {
+			return token, err
+		}
+	}
+	return reader.read("token", b)
 }
 
 // perShard has what a stream wants of each shard. It is guarded by work.mu.
@@ -167,7 +182,7 @@ func (w *work) leftOver() []*raftfsm.Command {
 			cmds = append(cmds, returnCommand(d.Token, "it could not be sent"))
 		}
 	}
-	if w.keeps && w.closing == errStopping {
+	if w.kept(w.closing) {
 		clear(w.unanswered)
 	}
 	for token := range w.unanswered {
@@ -213,9 +228,9 @@ func (d *deliveries) ExtendLease(ctx context.Context, r *carillonv1.ExtendLeaseR
 	if err != nil {
 		return nil, err
 	}
-	tokens := make([]raftfsm.Token, len(r.Items))
+	tokens, reader := make([]raftfsm.Token, len(r.Items)), d.server.tokenReader(ctx)
 	for i, item := range r.Items {
-		if tokens[i], err = checkToken(fmt.Sprintf("items[%d].token", i), item.Token); err != nil {
+		if tokens[i], err = reader.read(fmt.Sprintf("items[%d].token", i), item.Token); err != nil {
 			return nil, err
 		}
 	}
@@ -252,7 +267,7 @@ func (w *work) extend(items []*carillonv1.Extend) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i, item := range items {
-		token, err := checkToken("extends", item.Token)
+		token, err := w.server.tokenReader(w.ctx).read("extends", item.Token)
 		if err != nil {
 			w.server.count(&w.server.counts.BadTokens, 1)
 			continue

@@ -49,6 +49,10 @@ func (s *Server) permitted(method string, handler grpc.MethodHandler) grpc.Metho
 		refuse := func(err error) (any, error) {
 			return interceptor(ctx, nil, info, func(context.Context, any) (any, error) { return nil, err })
 		}
+		var err error
+		if ctx, err = s.authorize(ctx, method, nil); err != nil { // a stranger takes no place in the line
+			return refuse(err)
+		}
 		caller := callerOf(ctx, method)
 		if err := s.hold(ctx, caller); err != nil {
 			return refuse(err)

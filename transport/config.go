@@ -6,8 +6,10 @@ import (
 	"net"
 	"time"
 
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 // Limits of the server that are part of the contract.
@@ -52,6 +54,13 @@ type Config struct {
 	// Node is this node's ID. Tunnel connects with the ServeTunnel of another; without it nothing is relayed.
 	Node   string
 	Tunnel func(ctx context.Context, node string) (net.Conn, error)
+	// Authenticate says what the secret of a call allows; nil lets anybody do anything. Signer is that of deliveries; may be nil. Neither may wait.
+	Authenticate func(secret string) (*auth.Grant, error)
+	Signer       func() *auth.Signer
+	// AuditTimers logs who changes each timer.
+	AuditTimers bool
+	// Admin serves that service; may be nil.
+	Admin carillonv1.AdminServer
 	// StopTimeout is how long calls may finish after Run's context has ended. Then they are cut off.
 	StopTimeout time.Duration
 	// Webhooks checks the URL of a webhook when a timer is created, and gives scheme, host and port of it in one form

@@ -37,9 +37,9 @@ func (d *deliveries) Ack(ctx context.Context, r *carillonv1.AckRequest) (*carill
 	if err := checkTokens("tokens", r.Tokens); err != nil {
 		return nil, err
 	}
-	answers := make([]answer, len(r.Tokens))
+	answers, reader := make([]answer, len(r.Tokens)), d.server.tokenReader(ctx)
 	for i, b := range r.Tokens {
-		token, err := checkToken(fmt.Sprintf("tokens[%d]", i), b)
+		token, err := reader.read(fmt.Sprintf("tokens[%d]", i), b)
 		if err != nil {
 			return nil, err
 		}
@@ -52,9 +52,9 @@ func (d *deliveries) Nack(ctx context.Context, r *carillonv1.NackRequest) (*cari
 	if err := checkNacks(r.Nacks); err != nil {
 		return nil, err
 	}
-	answers := make([]answer, len(r.Nacks))
+	answers, reader := make([]answer, len(r.Nacks)), d.server.tokenReader(ctx)
 	for i, n := range r.Nacks {
-		token, err := checkToken(fmt.Sprintf("nacks[%d].token", i), n.Token)
+		token, err := reader.read(fmt.Sprintf("nacks[%d].token", i), n.Token)
 		if err != nil {
 			return nil, err
 		}

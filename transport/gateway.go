@@ -55,6 +55,7 @@ func (s *Server) Gateway() http.Handler {
 	g := &gateway{server: s, calls: make(map[string]func(context.Context, func(any) error) (any, error)), room: make(chan struct{}, maxHTTPCalls)}
 	for desc, service := range map[*grpc.ServiceDesc]any{
 		s.timersDesc(): &timers{server: s}, &carillonv1.Deliveries_ServiceDesc: &deliveries{server: s}, &carillonv1.Cluster_ServiceDesc: &cluster{server: s},
+		&carillonv1.Admin_ServiceDesc: s.config.Admin,
 	} {
 		name := desc.ServiceName[strings.LastIndexByte(desc.ServiceName, '.')+1:]
 		for _, m := range desc.Methods {
@@ -100,6 +101,11 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) (code int, answe
 	case g.server.stopping.Err() != nil:
 		return refuse(w, errStopping)
 	}
+	ctx, err := g.server.authenticateHTTP(r)
+	if err != nil {
+		g.server.auditRefusal(ctx, r.URL.Path, err)
+		return refuse(w, err)
+	}
 	body, code, err := g.readBody(w, r)
 	if err != nil {
 		return code, StatusOf(err).Proto()
@@ -112,7 +118,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) (code int, answe
 		g.server.count(&g.server.counts.RefusedHTTP, 1)
 		return refuse(w, &shard.OverloadedError{Limit: fmt.Sprintf("%d calls over HTTP at one time", maxHTTPCalls), RetryAfter: time.Second})
 	}
-	resp, err := call(r.Context(), func(request any) error { return decodeJSON(body, request, g.server.clock()) })
+	resp, err := call(ctx, func(request any) error { return decodeJSON(body, request, g.server.clock()) })
 	if err != nil {
 		return refuse(w, err)
 	}
@@ -124,6 +130,9 @@ func refuse(w http.ResponseWriter, err error) (code int, answer proto.Message) {
 	s := StatusOf(err)
 	if retry := carillonv1.FailureOf(s).Retry; retry > 0 {
 		w.Header().Set("Retry-After", strconv.FormatInt(int64((retry+time.Second-1)/time.Second), 10))
+	}
+	if s.Code() == codes.Unauthenticated {
+		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	return carillonv1.HTTPStatus(s.Code()), s.Proto()
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -54,6 +55,8 @@ type Server struct {
 	lost      lost
 	tunnels   *tunnels // set before sharing
 	named     sync.Map // the *work of each stream that has a name
+	// deniedIn is the second of the last call that was denied, deniedBefore how many were before that second.
+	deniedIn, deniedBefore atomic.Int64
 
 	// stopping ends when Run begins to stop: streams end then.
 	stopping context.Context
@@ -89,6 +92,10 @@ func NewServer(c Config, b Backend) *Server {
 	s.grpc.RegisterService(s.timersDesc(), &timers{server: s})
 	carillonv1.RegisterDeliveriesServer(s.grpc, &deliveries{server: s})
 	carillonv1.RegisterClusterServer(s.grpc, &cluster{server: s})
+	if c.Admin == nil {
+		s.config.Admin = carillonv1.UnimplementedAdminServer{}
+	}
+	carillonv1.RegisterAdminServer(s.grpc, s.config.Admin)
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.methods = make(map[string]*method)
@@ -237,6 +244,8 @@ type Stats struct {
 	RefusedBatches, HeldCalls int64
 	// Relayed are those of the Workers that are passed on to another node.
 	Relayed int64
+	// Denied counts the calls that were refused for their token.
+	Denied int64
 	// Sent counts the deliveries written to streams.
 	Sent int64
 	// Done, Stale and Failed count the answers of workers by their outcome; BadTokens are Stale and no delivery's.
@@ -289,6 +298,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	start := s.config.Now()
 	var resp any
 	err := s.guarded(info.FullMethod, func() (err error) {
+		if ctx, err = s.authorize(ctx, m.Method, req); err != nil {
+			return err
+		}
 		if r, ok := req.(proto.Message); ok && strings.HasPrefix(m.Method, "/carillon.") {
 			if err := checkFields(r); err != nil {
 				return err
@@ -298,6 +310,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 		return err
 	})
 	m.took.Observe(s.config.Now().Sub(start).Microseconds())
+	s.audit(ctx, m.Method, req, err)
 	if err = s.ended(m, err); err != nil {
 		return nil, err
 	}
@@ -308,16 +321,21 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	m := s.methods[info.FullMethod]
 	m.begin()
+	ctx, err := s.authorize(ss.Context(), m.Method, nil)
 	if _, ours := srv.(*deliveries); !ours {
-		ctx, cancel := context.WithCancel(ss.Context())
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(s.stopping, cancel)()
-		ss = &endingStream{ss, ctx}
 	}
-	return s.ended(m, s.guarded(info.FullMethod, func() error { return handler(srv, ss) }))
+	if err == nil {
+		err = s.guarded(info.FullMethod, func() error { return handler(srv, &endingStream{ss, ctx}) })
+	}
+	s.audit(ctx, m.Method, nil, err)
+	return s.ended(m, err)
 }
 
-// endingStream is a stream whose context ends with the server.
+// endingStream is a stream whose context has its grant, and may end with the server.
 type endingStream struct {
 	grpc.ServerStream
 	ctx context.Context

@@ -13,6 +13,7 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 // This file alone maps the errors that a caller can act on to those of the contract (carillonv1.ErrorKinds), and back.
@@ -52,6 +53,9 @@ func failureOf(err error) carillonv1.Failure {
 		}
 		f.Metadata["item"] = strconv.Itoa(item.Item)
 	}
+	if denied, ok := errors.AsType[*auth.Error](err); ok {
+		err = denied // who is kept out learns no more than why
+	}
 	f.Message = cutText(err.Error(), maxStatusBytes)
 	for k, v := range f.Metadata {
 		f.Metadata[k] = cutText(v, maxStatusBytes)
@@ -66,6 +70,9 @@ func classify(err error) carillonv1.Failure {
 			f.Metadata[told[i]] = told[i+1]
 		}
 		return f
+	}
+	if e, ok := errors.AsType[*auth.Error](err); ok {
+		return failure(e.Reason)
 	}
 	if e, ok := errors.AsType[*shard.RevisionError](err); ok {
 		return failure(carillonv1.ReasonRevision, "expected", strconv.FormatUint(e.Expected, 10), "actual", strconv.FormatUint(e.Actual, 10))
@@ -140,6 +147,8 @@ func errorOf(f carillonv1.Failure) error {
 		err = context.DeadlineExceeded
 	case f.Code == codes.Canceled:
 		err = context.Canceled
+	case f.Denies():
+		err = &auth.Error{Reason: f.Reason, Text: f.Message}
 	case f.Reason == carillonv1.ReasonRevision:
 		err = &shard.RevisionError{Expected: f.Number("expected"), Actual: f.Number("actual")}
 	case f.Reason == carillonv1.ReasonNotPending:

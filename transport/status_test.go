@@ -22,6 +22,7 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 // errorCases has an error for each row of the contract's table that has a reason, and all that it becomes.
@@ -49,6 +50,14 @@ var errorCases = []struct {
 	{&shard.NotLeaderError{Leader: "n2", Addr: "10.0.0.2:7400"}, "NOT_LEADER", codes.Unavailable, 503, client.ErrUnavailable, 4},
 	{&shard.NotLeaderError{}, "NOT_LEADER", codes.Unavailable, 503, client.ErrUnavailable, 4},
 	{shard.ErrUnavailable, "SHARD_UNAVAILABLE", codes.Unavailable, 503, client.ErrUnavailable, 4},
+	{&auth.Error{Reason: "TOKEN_MISSING", Text: "no"}, "TOKEN_MISSING", codes.Unauthenticated, 401, &client.DeniedError{Reason: "TOKEN_MISSING", Message: "no"}, 1},
+	{&auth.Error{Reason: "TOKEN_INVALID", Text: "no"}, "TOKEN_INVALID", codes.Unauthenticated, 401, &client.DeniedError{Reason: "TOKEN_INVALID", Message: "no"}, 1},
+	{&auth.Error{Reason: "TOKEN_EXPIRED", Text: "no"}, "TOKEN_EXPIRED", codes.Unauthenticated, 401, &client.DeniedError{Reason: "TOKEN_EXPIRED", Message: "no"}, 1},
+	{&auth.Error{Reason: "TOKEN_REVOKED", Text: "no"}, "TOKEN_REVOKED", codes.Unauthenticated, 401, &client.DeniedError{Reason: "TOKEN_REVOKED", Message: "no"}, 1},
+	{&auth.Error{Reason: "CERTIFICATE_MISSING", Text: "no"}, "CERTIFICATE_MISSING", codes.Unauthenticated, 401, &client.DeniedError{Reason: "CERTIFICATE_MISSING", Message: "no"}, 1},
+	{&auth.Error{Reason: "ROLE_MISSING", Text: "no"}, "ROLE_MISSING", codes.PermissionDenied, 403, &client.DeniedError{Reason: "ROLE_MISSING", Message: "no"}, 1},
+	{&auth.Error{Reason: "OTHER_TENANT", Text: "no"}, "OTHER_TENANT", codes.PermissionDenied, 403, &client.DeniedError{Reason: "OTHER_TENANT", Message: "no"}, 1},
+	{&auth.Error{Reason: "OTHER_SITE", Text: "no"}, "OTHER_SITE", codes.PermissionDenied, 403, &client.DeniedError{Reason: "OTHER_SITE", Message: "no"}, 1},
 }
 
 // same says whether got stands for the same error as want: the same sentinel, or the same type with the same fields.

@@ -50,7 +50,10 @@ func (t *timers) ScheduleBatch(ctx context.Context, r *carillonv1.ScheduleBatchR
 		return nil, err
 	}
 	l := t.server.limits()
-	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), func(i int) (*raftfsm.Command, error) { return scheduleCommand(r.Items[i], l) })
+	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), covered(ctx, r.Items, func(item *carillonv1.ScheduleRequest) (*raftfsm.Command, error) {
+		return scheduleCommand(item, l)
+	}))
+	auditItems(ctx, t.server, carillonv1.Timers_Schedule_FullMethodName, r.Items, outcomes, err)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +149,8 @@ func (t *timers) CancelBatch(ctx context.Context, r *carillonv1.CancelBatchReque
 	if err := checkBatch(len(r.Items), encodedSize(ctx, r)); err != nil {
 		return nil, err
 	}
-	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), func(i int) (*raftfsm.Command, error) { return cancelCommand(r.Items[i]) })
+	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), covered(ctx, r.Items, cancelCommand))
+	auditItems(ctx, t.server, carillonv1.Timers_Cancel_FullMethodName, r.Items, outcomes, err)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 var (
@@ -41,6 +42,7 @@ type work struct {
 	finish context.CancelCauseFunc // ends the stream: the first error counts
 	room   chan struct{}           // holds a signal when answers were sent
 	keeps  bool                    // the worker keeps what it has when this node stops
+	secret string
 	worker string
 	sub    *subscriber
 
@@ -66,7 +68,7 @@ type work struct {
 
 func newWork(s *Server, stream workStream) *work {
 	w := &work{
-		server: s, stream: stream, room: make(chan struct{}, 1), keeps: !forgetful(stream.Context()),
+		server: s, stream: stream, room: make(chan struct{}, 1), secret: secretOf(stream.Context()), keeps: !forgetful(stream.Context()),
 		unanswered: make(map[raftfsm.Token]int64), answers: make(perShard[answer]), extensions: make(perShard[extension]),
 	}
 	w.ctx, w.finish = context.WithCancelCause(stream.Context())
@@ -99,14 +101,14 @@ func (w *work) run() error {
 		select {
 		case <-w.ctx.Done():
 			if err := context.Cause(w.ctx); err != errDone {
+				if w.kept(err) {
+					w.stream.SetTrailer(metadata.Pairs(leasesKey, leasesKept))
+				}
 				return err
 			}
 			return nil
 		case <-stopping:
 			stopping = nil
-			if w.keeps {
-				w.stream.SetTrailer(metadata.Pairs(leasesKey, leasesKept))
-			}
 			w.close(errStopping)
 			timer := time.NewTimer(w.server.config.StopTimeout / 2)
 			defer timer.Stop()
@@ -121,6 +123,24 @@ func (w *work) run() error {
 			}
 			last = now
 		}
+	}
+}
+
+// kept says that a stream which ends so leaves its worker what that has: it can answer at another node, or with a fresh token.
+func (w *work) kept(end error) bool {
+	denied, ok := errors.AsType[*auth.Error](end)
+	return w.keeps && (end == errStopping || ok && denied.Reason == carillonv1.ReasonTokenExpired)
+}
+
+// checkGrant ends the stream if its token allows it no more.
+func (w *work) checkGrant() {
+	if w.server.config.Authenticate == nil {
+		return
+	}
+	grant, err := w.server.config.Authenticate(w.secret)
+	if err = cmp.Or(err, grant.Covers(w.sub.queue.name.Namespace, "")); err != nil {
+		w.close(err)
+		w.finish(err)
 	}
 }
 
@@ -175,6 +195,9 @@ func (w *work) read() error {
 // open subscribes and starts the sender.
 func (w *work) open(start *carillonv1.WorkStart) error {
 	if err := checkWorkStart(start); err != nil {
+		return err
+	}
+	if err := grantOf(w.ctx).Covers(subjectOf(start)); err != nil {
 		return err
 	}
 	if err := w.stream.SetHeader(metadata.Pairs(leavingKey, "1")); err != nil {
@@ -242,6 +265,7 @@ func (w *work) send() error {
 	batch := make([]executor.Delivery, 0, takeMax)
 	due := true // the first heartbeat says that the subscription stands
 	for {
+		w.checkGrant()
 		batch = w.server.hub.take(w.sub, batch[:0])
 		w.register(batch)
 		settled, end := w.takeSettled()
@@ -291,10 +315,11 @@ func (w *work) sendAll(batch []executor.Delivery, settled []*carillonv1.Settled,
 	if beat {
 		msg.Heartbeat = &carillonv1.Heartbeat{Now: moment(w.server.config.Now().UnixMilli())}
 	}
-	size := 0
+	size, signer := 0, w.server.signer()
 	for i, d := range batch {
 		one := &w.slots[i]
 		deliveryOf(one, d)
+		one.Token = signer.Sign(one.Token)
 		n := one.SizeVT()
 		if i > sent && size+n > maxMessageBytes {
 			msg.Deliveries = w.list[sent:i]

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,17 +15,19 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
 )
 
 const defaultAddr = "127.0.0.1:7400"
 
 // connection holds the flags of every command that talks to a cluster.
 type connection struct {
-	addr      string
-	namespace string
-	timeout   time.Duration
-	eachCall  bool         // the timeout is that of each call
-	logger    *slog.Logger // of the SDK; nil is the default one
+	addr           string
+	namespace      string
+	tls, tokenFile string
+	timeout        time.Duration
+	eachCall       bool         // the timeout is that of each call
+	logger         *slog.Logger // of the SDK; nil is the default one
 }
 
 func (c *connection) flags(f *pflag.FlagSet) {
@@ -34,6 +38,8 @@ func (c *connection) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.addr, "addr", addr, "client `address` of one or more nodes, separated by commas ($CARILLON_ADDR)")
 	c.timeout = 10 * time.Second
 	positiveVar(f, &c.timeout, "timeout", "give up after this `time`, retries included")
+	f.StringVar(&c.tls, "tls", "", "use TLS with this `folder`, which has ca.crt and may have a client's certificate (default $CARILLON_TLS)")
+	f.StringVar(&c.tokenFile, "token-file", "", "take the token from this `file`, which may change (default: it is $CARILLON_TOKEN)")
 }
 
 // flagsWithNamespace adds the tenant, for the commands about timers.
@@ -55,8 +61,33 @@ func (c *connection) dial(ctx context.Context, errs io.Writer) (cl *client.Clien
 	if c.eachCall {
 		config.CallTimeout = c.timeout
 	}
+	config.TLS, config.Token = cmp.Or(c.tls, os.Getenv("CARILLON_TLS")), os.Getenv("CARILLON_TOKEN")
+	if c.tokenFile != "" {
+		config.TokenSource = (&tokenFile{path: c.tokenFile}).read
+		if config.Token, err = config.TokenSource(ctx); err != nil {
+			return nil, usagef("--token-file is not valid: %w", err)
+		}
+	}
 	r.during(errs, func() { cl, err = client.Dial(ctx, config) })
 	return cl, err
+}
+
+// tokenFile is read again when what it said is a second old.
+type tokenFile struct {
+	path  string
+	mu    sync.Mutex
+	token string    // guarded by mu
+	at    time.Time // guarded by mu
+}
+
+func (f *tokenFile) read(context.Context) (_ string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.token == "" || time.Since(f.at) > time.Second {
+		f.at = time.Now()
+		f.token, err = input.Secret(os.ReadFile(f.path))
+	}
+	return f.token, err
 }
 
 // do connects, runs f within the timeout and closes.

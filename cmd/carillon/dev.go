@@ -83,6 +83,7 @@ Without --dir the data lies in a temporary folder that is removed at the end.`,
 	f.IntVar(&o.port, "port", devDefaultPort, "the first node's port for clients")
 	logStoreFlag(f, &o.each.LogStore)
 	webhookAccess(f, &o.each.Webhooks)
+	httpHostsFlag(f, &o.each.HTTPHosts)
 	zoneInfoFlag(f, &o.each.ZoneInfo)
 	o.logs.flags(f, defaultDevLevel)
 	return cmd
@@ -214,6 +215,9 @@ func (o *devOptions) config(i int, dir string) node.Config {
 		c.Join = append(c.Join, o.addr(k, devGossip))
 	}
 	c.BootstrapExpect, c.StopTimeout = o.nodes, devStop
+	if net.ParseIP(o.host).IsLoopback() {
+		c.HTTPHosts = slices.Concat(c.HTTPHosts, []string{"localhost"})
+	}
 	c.Webhooks.Allow = slices.Concat(loopback, c.Webhooks.Allow)
 	return c
 }

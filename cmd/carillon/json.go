@@ -18,6 +18,9 @@ import (
 var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.TimerStatus](): `namespace id state? due next_due? time_left? queue? webhook? payload? payload_base64? content_type?
 		headers? labels? repeat? fired? skipped? retry? window? expiry? at_most_once? priority? revision? attempt created? last_error? shard`,
+	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
+	reflect.TypeFor[client.Namespace](): `name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease? initial_backoff?
+		max_backoff?`,
 	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? zone? start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
 	reflect.TypeFor[client.RetryPolicy](): `lease? initial_backoff? max_backoff? multiplier? max_attempts?`,
 	reflect.TypeFor[client.Skipped]():     `overlap? misfire? merged? late?`,
@@ -85,6 +88,8 @@ func jsonOf(v reflect.Value) any {
 		return stamp(x)
 	case time.Duration:
 		return spanText(x)
+	case *time.Duration:
+		return spanText(*x)
 	case fmt.Stringer:
 		return x.String()
 	case []byte:

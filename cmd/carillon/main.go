@@ -88,6 +88,7 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 			newPauseCommand(), newResumeCommand(), newFireCommand(), newListCommand(), newCountCommand(), newWorkCommand(), newDeadCommand(),
 		}},
 		{"Keep timers in files:", []*cobra.Command{newBackupCommand(), newRestoreCommand(), newExportCommand(), newImportCommand()}},
+		{"Lock a cluster, and share it:", []*cobra.Command{newCertCommand(), newTokenCommand(), newNamespaceCommand()}},
 		{"Look at a cluster:", []*cobra.Command{newClusterCommand(), newForecastCommand(), newBenchCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})

@@ -194,7 +194,7 @@ func TestOptionsAreUsed(t *testing.T) {
 			}
 		}
 	}
-	common := []string{"addr", "timeout", "namespace", "output", "help"}
+	common := []string{"addr", "timeout", "namespace", "output", "help", "tls", "token-file"}
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		for _, sub := range c.Commands() {
@@ -258,7 +258,7 @@ func TestReadmeProgram(t *testing.T) {
 	}
 }
 
-var commandPath = regexp.MustCompile(`carillon [a-z-]+( (list|redrive|purge|status|members|shards|drain|remove|replace|copies|split)\b)?`)
+var commandPath = regexp.MustCompile(`carillon [a-z-]+( (create|update|delete|revoke|list|redrive|purge|status|members|shards|drain|remove|replace|copies|split)\b)?`)
 
 // The examples of each help are command lines that are understood: that nobody answers is all that is wrong.
 func TestHelpExamples(t *testing.T) {

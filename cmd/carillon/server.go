@@ -111,10 +111,29 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	logStoreFlag(f, &c.LogStore)
 	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot of a shard after this `number` of log entries, or 64 MiB of log")
 	numberVar(f, &c.MinFreeMiB, "min-free", 1, 1<<30, "refuse new timers while fewer `MiB` of the disk are free (default 1024, or a third of a small disk)")
+	lockFlags(f, c)
 	webhookFlags(f, &c.Webhooks)
 	zoneInfoFlag(f, &c.ZoneInfo)
 	f.IntVar(&c.Loops, "loops", c.Loops, "how many timer loops fire the shards")
 	f.BoolVar(&c.PProf, "pprof", false, "serve /debug/pprof on the HTTP address")
+}
+
+// lockFlags say who gets in.
+func lockFlags(f *pflag.FlagSet, c *node.Config) {
+	f.StringVar(&c.TLS.Dir, "tls", "", "secure all ports with this node's `folder` of carillon cert; it is read again when it changes")
+	f.StringVar(&c.TLS.Mode, "tls-mode", "", "the `step` of a running cluster's way to TLS: allow, prefer or require (default require)")
+	f.BoolVar(&c.TLS.Clients, "tls-clients", false, "ask clients for a certificate, too")
+	f.BoolVar(&c.Auth.Required, "auth", false, "ask each call for a token; one node prints the first")
+	f.StringVar(&c.Auth.AdminTokenFile, "admin-token-file", "", "take the secret in this `file` for an admin's token, and print none")
+	f.StringVar(&c.Auth.JWTKeys, "jwt-keys", "", "also take JWTs that are signed by the key set at this `URL|file`")
+	f.StringVar(&c.Auth.JWTIssuer, "jwt-issuer", "", "the `iss` that they must have")
+	f.StringVar(&c.Auth.JWTAudience, "jwt-audience", "", "the `aud` that they must have")
+	f.BoolVar(&c.Auth.AuditTimers, "audit-timers", false, "log who changes each timer, as is always done for what admins do")
+	httpHostsFlag(f, &c.HTTPHosts)
+}
+
+func httpHostsFlag(f *pflag.FlagSet, hosts *[]string) {
+	f.StringSliceVar(hosts, "http-hosts", nil, "answer HTTP only under these `names`, beside addresses and localhost")
 }
 
 // logStoreFlag and zoneInfoFlag are also options of dev.
@@ -134,6 +153,7 @@ var configFlags = map[string]string{
 	"AdvertisePeerAddr": "advertise-peer", "AdvertiseGossipAddr": "advertise-gossip", "AdvertiseHTTPAddr": "advertise-http",
 	"StopTimeout": "stop-timeout", "ClockGuard": "clock-guard", "Timeouts": "timeouts", "LogStore": "log-store", "SnapshotEntries": "snapshot-entries", "Loops": "loops", "Webhooks.Allow": "webhook-allow",
 	"Webhooks.Concurrency": "webhook-concurrency", "Webhooks.Rate": "webhook-rate", "Webhooks.Timeout": "webhook-timeout",
+	"TLS.Dir": "tls", "TLS.Mode": "tls-mode", "TLS.Clients": "tls-clients", "Auth.AdminTokenFile": "admin-token-file", "Auth.JWTKeys": "jwt-keys",
 	"Webhooks.Redirects": "webhook-redirects", "Webhooks.SecretsFile": "webhook-secrets",
 }
 
@@ -148,6 +168,9 @@ func flagError(err error) error {
 
 // serve runs one node until the context ends, and says on out when it is ready.
 func serve(ctx context.Context, c node.Config, d node.Deps, out io.Writer) error {
+	d.FirstToken = func(secret string) {
+		fmt.Fprintf(out, "The cluster's first token, named admin, is shown this once:\n  export CARILLON_TOKEN=%s\n", secret)
+	}
 	n, err := node.New(c, d)
 	if err != nil {
 		return flagError(err)
@@ -209,7 +232,7 @@ func webhookFlags(f *pflag.FlagSet, c *node.WebhookConfig) {
 // webhookAccess are the flags that carillon dev has as well.
 func webhookAccess(f *pflag.FlagSet, c *node.WebhookConfig) {
 	f.StringSliceVar(&c.Allow, "webhook-allow", nil, "what webhooks may go to beyond public addresses: `CIDR|host`, also *.example.com, parted by commas")
-	f.StringVar(&c.SecretsFile, "webhook-secrets", "", "sign posts with the secrets of this `file`: lines of a namespace and one or two secrets (whsec_...), the newer first")
+	f.StringVar(&c.SecretsFile, "webhook-secrets", "", "sign posts with the secrets of this `file`: lines of a namespace, or namespace@host, and one or two secrets (whsec_...), the newer first")
 }
 
 // loopback is what webhooks of carillon dev may always go to.

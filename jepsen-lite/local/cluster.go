@@ -2,7 +2,10 @@ package local
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -84,6 +87,19 @@ func (c *Cluster) Forget(node *Node) {
 
 // All are the nodes, the former ones too.
 func (c *Cluster) All() []*Node { return slices.Concat(c.Former, c.Nodes) }
+
+// Lock has nodes that are not started yet ask for tokens and speak TLS, and returns what a client needs. They go on answering /readyz without.
+func (c *Cluster) Lock(dir string) (certs, token string, err error) {
+	certs, token = filepath.Join(dir, "certs"), rand.Text()
+	file := filepath.Join(dir, "token")
+	for _, n := range c.Nodes {
+		if out, err := exec.Command(n.Path, "cert", certs, "--nodes", n.Name).CombinedOutput(); err != nil {
+			return "", "", fmt.Errorf("make certificates: %w: %s", err, out)
+		}
+		n.Args = append(n.Args, "--tls", filepath.Join(certs, n.Name), "--tls-mode", "prefer", "--auth", "--admin-token-file", file)
+	}
+	return certs, token, os.WriteFile(file, []byte(token), 0o600)
+}
 
 // Addrs are the client addresses of all nodes.
 func (c *Cluster) Addrs() []string {

@@ -19,6 +19,7 @@ const (
 // carillon is three server processes, at the defaults but for the shards.
 type carillon struct {
 	binary  string
+	locked  bool // by TLS and tokens
 	shards  int
 	cluster *local.Cluster
 	client  *client.Client
@@ -30,13 +31,26 @@ func (c *carillon) Start(ctx context.Context, dir string) (err error) {
 	if c.cluster, err = local.NewCluster(c.binary, dir, 3, c.shards, "--log-level", "warn"); err != nil {
 		return err
 	}
+	config := client.Config{Addrs: c.cluster.Addrs()}
+	if c.locked {
+		if config.TLS, config.Token, err = c.cluster.Lock(dir); err != nil {
+			return err
+		}
+	}
 	if err := c.cluster.Start(); err != nil {
 		return err
 	}
 	if err := c.cluster.WaitReady(ctx); err != nil {
 		return err
 	}
-	c.client, err = client.Dial(ctx, client.Config{Addrs: c.cluster.Addrs()})
+	if c.client, err = client.Dial(ctx, config); err != nil || !c.locked {
+		return err
+	}
+	defer c.client.Close() // the admin's
+	token, err := c.client.CreateToken(ctx, client.Token{Name: "load", Roles: []string{"schedule", "work"}, Namespaces: []string{"default"}})
+	if config.Token = token.Secret; err == nil {
+		c.client, err = client.Dial(ctx, config)
+	}
 	return err
 }
 

@@ -41,7 +41,7 @@ func (o *Options) pair(ctx context.Context, steps []step, first int, all *[2]col
 	var drivers [2]*driver
 	order := []int{first, 1 - first}
 	for _, i := range order {
-		s := o.carillon([]string{o.binary, o.against}[i]).New(o.mainShards)
+		s := []System{o.carillon().New(o.mainShards), &carillon{binary: o.against, shards: o.mainShards}}[i]
 		defer s.Stop()
 		var err error
 		if drivers[i], err = o.start(ctx, s, &all[i]); err != nil {

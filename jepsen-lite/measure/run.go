@@ -37,6 +37,7 @@ type Options struct {
 	pending             int64
 	mainShards, rounds  int
 	sizes               []int
+	locked              bool
 	dir                 string
 	began               time.Time
 }
@@ -52,6 +53,7 @@ func Main(peers ...Subject) {
 	}
 	flag.StringVar(&o.binary, "binary", "bin/carillon", "the `carillon` to run")
 	flag.StringVar(&o.against, "against", "", "compare it with this `carillon`, both at the same time")
+	flag.BoolVar(&o.locked, "locked", false, "run -binary with TLS and tokens")
 	flag.IntVar(&o.rounds, "rounds", 5, "how often they are compared, each time in both orders; the median counts")
 	flag.StringVar(&o.systems, "systems", strings.Join(names, ","), "the `systems` that are measured, parted by commas")
 	flag.StringVar(&o.only, "only", "", "only these `targets`, parted by commas, as T1,T9; -against has some by default")
@@ -91,7 +93,7 @@ func (o *Options) run(ctx context.Context, peers []Subject) (err error) {
 	if o.against != "" {
 		return o.pairs(ctx)
 	}
-	all := append([]Subject{o.carillon(o.binary)}, peers...)
+	all := append([]Subject{o.carillon()}, peers...)
 	var columns []*column
 	for name := range strings.SplitSeq(o.systems, ",") {
 		i := slices.IndexFunc(all, func(s Subject) bool { return s.Name == name })
@@ -109,8 +111,8 @@ func (o *Options) run(ctx context.Context, peers []Subject) (err error) {
 	return errors.Join(err, o.save(map[string]any{"machine": machine, "systems": columns}))
 }
 
-func (o *Options) carillon(binary string) Subject {
-	return Subject{Name: "carillon", Sharded: true, New: func(shards int) System { return &carillon{binary: binary, shards: shards} }}
+func (o *Options) carillon() Subject {
+	return Subject{Name: "carillon", Sharded: true, New: func(shards int) System { return &carillon{binary: o.binary, locked: o.locked, shards: shards} }}
 }
 
 // check finds targets that are none.

@@ -10,6 +10,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"regexp"
 	"slices"
@@ -249,4 +250,43 @@ func Bytes(text string) ([]byte, error) {
 // readable tells whether bytes are a text.
 func readable(b []byte) bool {
 	return utf8.Valid(b) && !strings.ContainsFunc(string(b), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+}
+
+var (
+	amounts     = regexp.MustCompile(`(?i)^(\d+|\d{1,3}(?:[,_]\d{3})+)(\.\d{1,2})? ?(?:([kmgt])(i?))?(?:b|/s)?$`)
+	errNoAmount = errors.New("a whole number is needed, as 5000, 5,000, 5k, 1.5M, 10MB or 2GiB")
+)
+
+// Amount reads a count, a size or a rate. k, M, G and T are powers of 1,000, with an i of 1,024.
+func Amount(text string) (int64, error) {
+	m := amounts.FindStringSubmatch(strings.TrimSpace(text))
+	if m == nil || m[2] != "" && m[3] == "" {
+		return 0, errNoAmount
+	}
+	n, err := strconv.ParseFloat(strings.NewReplacer(",", "", "_", "").Replace(m[1])+m[2], 64)
+	if m[3] != "" {
+		n *= math.Pow(float64(1000+24*len(m[4])), float64(1+strings.Index("kmgt", strings.ToLower(m[3]))))
+	}
+	if err != nil || n > 1<<53 {
+		return 0, errNoAmount
+	}
+	return int64(math.Round(n)), nil
+}
+
+// Secret is the one word of a file, as os.ReadFile returns it. No error names the file: somebody may have given the secret in its place.
+func Secret(file []byte, err error) (string, error) {
+	if unread, ok := errors.AsType[*fs.PathError](err); ok {
+		err = unread.Err
+	}
+	if err == nil {
+		file, err = Text(file)
+	}
+	if err != nil {
+		return "", err
+	}
+	words := strings.Fields(string(file))
+	if len(words) != 1 {
+		return "", fmt.Errorf("it has %d words, not one", len(words))
+	}
+	return words[0], nil
 }

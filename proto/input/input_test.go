@@ -120,3 +120,15 @@ func TestBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestAmount(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]int64{
+		"0": 0, "5000": 5000, "5,000": 5000, "1_000_000": 1e6, "5k": 5000, "1.5M": 1.5e6, "10 MB": 1e7, "2GiB": 2 << 30, "64Ki": 65536, "100/s": 100,
+		"": -1, "-1": -1, "1.5": -1, "1,5M": -1, "5.000": -1, "9999999T": -1, "100/m": -1,
+	} {
+		if got, err := Amount(text); (err != nil) != (want < 0) || err == nil && got != want {
+			t.Errorf("%q: %d, %v", text, got, err)
+		}
+	}
+}

@@ -82,10 +82,19 @@ type Options struct {
 	// LeaseHeld says whether the leader may fire: it heard of a quorum within its lease. It must be quick and is called
 	// without a lock of the executor's. Default: always.
 	LeaseHeld func() bool
+	// Limiter bounds what is handed out; may be nil.
+	Limiter Limiter
 	// Settle takes commands to be proposed: the Retry of leases that lapsed, and what follows from verdicts of the table (Advance,
 	// Expire, Complete ahead). It never blocks, and says whether it took them. If they are lost they come again. done, if it is
 	// not nil, is called under no lock with their results when all of them are applied here, or never. Default: dropped.
 	Settle func(cmds []*raftfsm.Command, done func([]raftfsm.Result)) bool
+}
+
+// Limiter bounds the deliveries of namespaces. It must be quick, and call nothing of the executor.
+type Limiter interface {
+	// Allow says how many there may be now, if the namespace has a limit. Then Spend is told how many there were.
+	Allow(namespace string) (deliveries int, limited bool)
+	Spend(namespace string, deliveries int)
 }
 
 func (o LoopOptions) withDefaults() LoopOptions {

@@ -1,6 +1,10 @@
 package executor
 
-import "github.com/carillon-timers/carillon/raftfsm"
+import (
+	"math/rand/v2"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
 
 // taken is what Take uses again from call to call.
 type taken struct {
@@ -25,7 +29,7 @@ func (e *Exec) Take(q Queue, max int) []Delivery {
 	out := e.pay(q, max, now)
 	rearm, early := len(e.rearm), firing && e.frozen
 	if firing && !early {
-		out, early = e.takeLocked(q, max, now, out)
+		out, early = e.takeAllowed(q, max, now, out)
 	}
 	rearm = len(e.rearm) - rearm
 	asked, term := e.taken.asked, e.term
@@ -41,6 +45,31 @@ func (e *Exec) Take(q Queue, max int) []Delivery {
 		e.propose(q, term, asked)
 	}
 	return out
+}
+
+// takeAllowed is takeLocked within the limit of the queue's namespace. What that holds back is offered again after a random time, so that no shard
+// is always the first to ask.
+func (e *Exec) takeAllowed(q Queue, max int, now reading, out []Delivery) (_ []Delivery, early bool) {
+	allowed, limited := 0, false
+	if e.o.Limiter != nil && e.lists[q] != nil {
+		allowed, limited = e.o.Limiter.Allow(q.Namespace)
+	}
+	if !limited {
+		return e.takeLocked(q, max, now, out)
+	}
+	given := func() int { // what is at most once counts when its completion is asked for
+		if a := e.ahead[q]; a != nil {
+			return len(out) + a.asked
+		}
+		return len(out)
+	}
+	before := given()
+	out, early = e.takeLocked(q, min(max, before+allowed), now, out)
+	e.o.Limiter.Spend(q.Namespace, given()-before)
+	if before+allowed < max && e.lists[q] != nil {
+		e.retryIn(now, leaseRetry/2+rand.N(leaseRetry))
+	}
+	return out, early
 }
 
 // takeLocked appends what it hands out to out. It also says whether it stopped at a timer that is not due by the wall clock,

@@ -76,7 +76,7 @@ func (m *Mux) open(nc net.Conn, br *bufio.Reader, l *link, own, remote identity,
 		pending: map[uint64]*call{}, serving: map[uint64]context.CancelFunc{}, gone: make(chan struct{}),
 		cluster: remote.cluster, disk: remote.disk, announced: own.cluster,
 	}
-	limitUnsent(nc)
+	limitUnsent(socketOf(nc))
 	c.try = tryWriter(nc)
 	c.out.direct = c.try != nil
 	c.in = newReassembler(&deadlineReader{c: c, r: nc, ahead: br}, m.c.MaxMessage)
@@ -100,6 +100,14 @@ func (m *Mux) open(nc net.Conn, br *bufio.Reader, l *link, own, remote identity,
 	}
 	m.spawn(c.read)
 	return c, nil
+}
+
+// socketOf is what lies below TLS and the like.
+func socketOf(nc net.Conn) net.Conn {
+	if outer, ok := nc.(interface{ NetConn() net.Conn }); ok {
+		return socketOf(outer.NetConn())
+	}
+	return nc
 }
 
 // deadlineReader reads what the handshake has read ahead, then the connection, each time within DeadAfter and a sixteenth of it
@@ -164,7 +172,7 @@ func (c *conn) close(err error) {
 	c.mu.Unlock()
 	c.cancel(err)
 	c.out.close()
-	_ = c.nc.Close()
+	_ = socketOf(c.nc).Close() // TLS would wait until it has said so
 	for _, cancel := range serving {
 		cancel()
 	}

@@ -176,7 +176,7 @@ func judge(own identity, h hello) *HandshakeError {
 
 // guard closes nc when ctx ends first; the function that it returns ends the watch.
 func guard(ctx context.Context, nc net.Conn) func() bool {
-	return context.AfterFunc(ctx, func() { _ = nc.Close() })
+	return context.AfterFunc(ctx, func() { _ = socketOf(nc).Close() })
 }
 
 // introduce is the dialler's handshake. It returns the reader, which may have read ahead.

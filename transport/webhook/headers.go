@@ -11,6 +11,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -149,7 +150,7 @@ const (
 // Secrets are the keys with which the posts of each namespace are signed.
 type Secrets map[string][][]byte
 
-// ReadSecrets reads lines of a namespace and one or two secrets, the newer first:
+// ReadSecrets reads lines of a namespace, or namespace@host, and one or two secrets, the newer first:
 //
 //	payments whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD whsec_...
 //
@@ -183,12 +184,31 @@ func ReadSecrets(r io.Reader) (Secrets, error) {
 // secretsForm is how a line is written.
 const secretsForm = "a namespace, a blank and its secret are needed, as in 'default whsec_...'"
 
-func (s Secrets) add(namespace string, texts []string) error {
+// of are the secrets for a namespace's posts to a host: those for that host, if it has some.
+func (s Secrets) of(namespace, host string) [][]byte {
+	if own := s[namespace+"@"+hostKey(host)]; own != nil {
+		return own
+	}
+	return s[namespace]
+}
+
+func hostKey(host string) string {
+	return strings.TrimSuffix(strings.ToLower(strings.Trim(host, "[]")), ".")
+}
+
+func (s Secrets) add(whose string, texts []string) error {
+	namespace, host, hasHost := strings.Cut(whose, "@")
+	if host = hostKey(host); hasHost {
+		if _, err := netip.ParseAddr(host); namespace == "" || host == "" || err != nil && strings.ContainsAny(host, ":/*=") {
+			return errors.New("a namespace, @ and a host without scheme or port are needed, as in 'default@shop.example whsec_...'")
+		}
+		whose = namespace + "@" + host
+	}
 	valid := func(r rune) bool { return r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-' }
 	if len(namespace) > raftfsm.MaxNamespaceBytes || strings.ContainsFunc(namespace, func(r rune) bool { return !valid(r) }) {
 		return fmt.Errorf("it does not begin with a namespace, 1 to %d bytes of [a-z0-9-]: %s", raftfsm.MaxNamespaceBytes, secretsForm)
 	}
-	if _, is := s[namespace]; is {
+	if _, is := s[whose]; is {
 		return errors.New("its namespace is there twice: both secrets belong in one line")
 	}
 	if len(texts) < 1 || len(texts) > maxSecrets {
@@ -199,7 +219,7 @@ func (s Secrets) add(namespace string, texts []string) error {
 		if err != nil {
 			return err
 		}
-		s[namespace] = append(s[namespace], key)
+		s[whose] = append(s[whose], key)
 	}
 	return nil
 }

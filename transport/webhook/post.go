@@ -130,7 +130,7 @@ func (p *Poster) request(ctx context.Context, j *job, t target, first bool) *htt
 		header = ownHeaders(j.Record.Headers)
 	}
 	describe(header, j)
-	sign(header, j.id, p.config.Now(), j.Record.Payload, (*p.secrets.Load())[j.Record.Namespace])
+	sign(header, j.id, p.config.Now(), j.Record.Payload, p.secrets.Load().of(j.Record.Namespace, t.url.Hostname()))
 	if header.Get("User-Agent") == "" {
 		header.Set("User-Agent", p.config.UserAgent)
 	}

@@ -29,6 +29,14 @@ const (
 	ReasonUnknown       = "OUTCOME_UNKNOWN"
 	ReasonNotLeader     = "NOT_LEADER" // leader, address
 	ReasonUnavailable   = "SHARD_UNAVAILABLE"
+	ReasonTokenMissing  = "TOKEN_MISSING"
+	ReasonTokenInvalid  = "TOKEN_INVALID"
+	ReasonTokenExpired  = "TOKEN_EXPIRED"
+	ReasonTokenRevoked  = "TOKEN_REVOKED"
+	ReasonNoCertificate = "CERTIFICATE_MISSING"
+	ReasonRoleMissing   = "ROLE_MISSING"
+	ReasonOtherTenant   = "OTHER_TENANT"
+	ReasonOtherSite     = "OTHER_SITE"
 )
 
 // ErrorKind is one kind of error in each form that it takes.
@@ -61,6 +69,14 @@ var ErrorKinds = []ErrorKind{
 	{ReasonUnknown, codes.Canceled, statusClientGone, 4},
 	{ReasonNotLeader, codes.Unavailable, http.StatusServiceUnavailable, 4},
 	{ReasonUnavailable, codes.Unavailable, http.StatusServiceUnavailable, 4},
+	{ReasonTokenMissing, codes.Unauthenticated, http.StatusUnauthorized, 1},
+	{ReasonTokenInvalid, codes.Unauthenticated, http.StatusUnauthorized, 1},
+	{ReasonTokenExpired, codes.Unauthenticated, http.StatusUnauthorized, 1},
+	{ReasonTokenRevoked, codes.Unauthenticated, http.StatusUnauthorized, 1},
+	{ReasonNoCertificate, codes.Unauthenticated, http.StatusUnauthorized, 1},
+	{ReasonRoleMissing, codes.PermissionDenied, http.StatusForbidden, 1},
+	{ReasonOtherTenant, codes.PermissionDenied, http.StatusForbidden, 1},
+	{ReasonOtherSite, codes.PermissionDenied, http.StatusForbidden, 1},
 	{"", codes.Internal, http.StatusInternalServerError, 1},
 	{"", codes.DataLoss, http.StatusInternalServerError, 1},
 	{"", codes.OutOfRange, http.StatusBadRequest, 1},
@@ -127,6 +143,11 @@ func (f Failure) withRetry() Failure {
 		f.Retry = time.Duration(f.Number("retry_after_ms")) * time.Millisecond
 	}
 	return f
+}
+
+// Denies says that it is a node's refusal of who the caller is.
+func (f Failure) Denies() bool {
+	return f.Reason != "" && (f.Code == codes.Unauthenticated || f.Code == codes.PermissionDenied)
 }
 
 // Number reads a number of the metadata; 0 if it is none: it is another version's, and the reason still says enough.

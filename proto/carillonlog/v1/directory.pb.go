@@ -507,6 +507,7 @@ type DirectoryState struct {
 	Members   []*DirectoryMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	Placement []*ShardReplicas   `protobuf:"bytes,6,rep,name=placement,proto3" json:"placement,omitempty"`
 	Level     uint32             `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	Tenancy   *Tenancy           `protobuf:"bytes,30,opt,name=tenancy,proto3" json:"tenancy,omitempty"`
 	// Farewells are the members that give their replicas up: 1 is drained, 2 removed, 3 replaced. Removed are former members, with the number of their next disk.
 	Farewells []*NodeNumber `protobuf:"bytes,8,rep,name=farewells,proto3" json:"farewells,omitempty"`
 	Removed   []*NodeNumber `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
@@ -599,6 +600,13 @@ func (x *DirectoryState) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *DirectoryState) GetTenancy() *Tenancy {
+	if x != nil {
+		return x.Tenancy
+	}
+	return nil
 }
 
 func (x *DirectoryState) GetFarewells() []*NodeNumber {
@@ -703,6 +711,285 @@ func (x *NodeNumber) GetNumber() uint64 {
 	return 0
 }
 
+// Tenancy is who may do what, and how much. The fields of tokens and namespaces are those of carillon.v1; times are milliseconds, 0 is none.
+type Tenancy struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Tokens     []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Namespaces []*Namespace           `protobuf:"bytes,2,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Delivery_key signs the tokens of deliveries. It comes with the first token.
+	DeliveryKey   []byte `protobuf:"bytes,3,opt,name=delivery_key,json=deliveryKey,proto3" json:"delivery_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tenancy) Reset() {
+	*x = Tenancy{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tenancy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tenancy) ProtoMessage() {}
+
+func (x *Tenancy) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tenancy.ProtoReflect.Descriptor instead.
+func (*Tenancy) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Tenancy) GetTokens() []*Token {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *Tenancy) GetNamespaces() []*Namespace {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *Tenancy) GetDeliveryKey() []byte {
+	if x != nil {
+		return x.DeliveryKey
+	}
+	return nil
+}
+
+type Token struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Hash is the SHA-256 of the secret.
+	Hash          []byte   `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Roles         []string `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`
+	Namespaces    []string `protobuf:"bytes,4,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	Prefix        string   `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	CreatedMs     int64    `protobuf:"varint,6,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	ExpiresMs     int64    `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	Revoked       bool     `protobuf:"varint,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	RequestId     string   `protobuf:"bytes,9,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Token) Reset() {
+	*x = Token{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Token) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Token) ProtoMessage() {}
+
+func (x *Token) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Token.ProtoReflect.Descriptor instead.
+func (*Token) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Token) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Token) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *Token) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Token) GetNamespaces() []string {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *Token) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *Token) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *Token) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *Token) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
+func (x *Token) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type Namespace struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Deleting         bool                   `protobuf:"varint,2,opt,name=deleting,proto3" json:"deleting,omitempty"`
+	MaxTimers        int64                  `protobuf:"varint,3,opt,name=max_timers,json=maxTimers,proto3" json:"max_timers,omitempty"`
+	MaxBytes         int64                  `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	ScheduleRate     int64                  `protobuf:"varint,5,opt,name=schedule_rate,json=scheduleRate,proto3" json:"schedule_rate,omitempty"`
+	DeliveryRate     int64                  `protobuf:"varint,6,opt,name=delivery_rate,json=deliveryRate,proto3" json:"delivery_rate,omitempty"`
+	LeaseMs          int64                  `protobuf:"varint,7,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	InitialBackoffMs int64                  `protobuf:"varint,8,opt,name=initial_backoff_ms,json=initialBackoffMs,proto3" json:"initial_backoff_ms,omitempty"`
+	MaxBackoffMs     int64                  `protobuf:"varint,9,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Namespace) Reset() {
+	*x = Namespace{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Namespace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Namespace) ProtoMessage() {}
+
+func (x *Namespace) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
+func (*Namespace) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Namespace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Namespace) GetDeleting() bool {
+	if x != nil {
+		return x.Deleting
+	}
+	return false
+}
+
+func (x *Namespace) GetMaxTimers() int64 {
+	if x != nil {
+		return x.MaxTimers
+	}
+	return 0
+}
+
+func (x *Namespace) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *Namespace) GetScheduleRate() int64 {
+	if x != nil {
+		return x.ScheduleRate
+	}
+	return 0
+}
+
+func (x *Namespace) GetDeliveryRate() int64 {
+	if x != nil {
+		return x.DeliveryRate
+	}
+	return 0
+}
+
+func (x *Namespace) GetLeaseMs() int64 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
+}
+
+func (x *Namespace) GetInitialBackoffMs() int64 {
+	if x != nil {
+		return x.InitialBackoffMs
+	}
+	return 0
+}
+
+func (x *Namespace) GetMaxBackoffMs() int64 {
+	if x != nil {
+		return x.MaxBackoffMs
+	}
+	return 0
+}
+
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_directory_proto_rawDesc = "" +
@@ -749,7 +1036,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\afounded\x18\x04 \x01(\bR\afounded\x12\x1d\n" +
 	"\n" +
 	"first_term\x18\x05 \x01(\x04R\tfirstTerm\x12\x1a\n" +
-	"\bfounding\x18\x06 \x01(\bR\bfounding\"\x94\x04\n" +
+	"\bfounding\x18\x06 \x01(\bR\bfounding\"\xc7\x04\n" +
 	"\x0eDirectoryState\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -758,7 +1045,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x129\n" +
 	"\amembers\x18\x05 \x03(\v2\x1f.carillonlog.v1.DirectoryMemberR\amembers\x12;\n" +
 	"\tplacement\x18\x06 \x03(\v2\x1d.carillonlog.v1.ShardReplicasR\tplacement\x12\x14\n" +
-	"\x05level\x18\a \x01(\rR\x05level\x128\n" +
+	"\x05level\x18\a \x01(\rR\x05level\x121\n" +
+	"\atenancy\x18\x1e \x01(\v2\x17.carillonlog.v1.TenancyR\atenancy\x128\n" +
 	"\tfarewells\x18\b \x03(\v2\x1a.carillonlog.v1.NodeNumberR\tfarewells\x124\n" +
 	"\aremoved\x18\t \x03(\v2\x1a.carillonlog.v1.NodeNumberR\aremoved\x12!\n" +
 	"\frestore_copy\x18\n" +
@@ -770,7 +1058,39 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06numberBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x96\x01\n" +
+	"\aTenancy\x12-\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x15.carillonlog.v1.TokenR\x06tokens\x129\n" +
+	"\n" +
+	"namespaces\x18\x02 \x03(\v2\x19.carillonlog.v1.NamespaceR\n" +
+	"namespaces\x12!\n" +
+	"\fdelivery_key\x18\x03 \x01(\fR\vdeliveryKey\"\xf4\x01\n" +
+	"\x05Token\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
+	"\x05roles\x18\x03 \x03(\tR\x05roles\x12\x1e\n" +
+	"\n" +
+	"namespaces\x18\x04 \x03(\tR\n" +
+	"namespaces\x12\x16\n" +
+	"\x06prefix\x18\x05 \x01(\tR\x06prefix\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x18\n" +
+	"\arevoked\x18\b \x01(\bR\arevoked\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\t \x01(\tR\trequestId\"\xb0\x02\n" +
+	"\tNamespace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bdeleting\x18\x02 \x01(\bR\bdeleting\x12\x1d\n" +
+	"\n" +
+	"max_timers\x18\x03 \x01(\x03R\tmaxTimers\x12\x1b\n" +
+	"\tmax_bytes\x18\x04 \x01(\x03R\bmaxBytes\x12#\n" +
+	"\rschedule_rate\x18\x05 \x01(\x03R\fscheduleRate\x12#\n" +
+	"\rdelivery_rate\x18\x06 \x01(\x03R\fdeliveryRate\x12\x19\n" +
+	"\blease_ms\x18\a \x01(\x03R\aleaseMs\x12,\n" +
+	"\x12initial_backoff_ms\x18\b \x01(\x03R\x10initialBackoffMs\x12$\n" +
+	"\x0emax_backoff_ms\x18\t \x01(\x03R\fmaxBackoffMsBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once
@@ -784,7 +1104,7 @@ func file_carillonlog_v1_directory_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_directory_proto_rawDescData
 }
 
-var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*DirectoryEntry)(nil),  // 0: carillonlog.v1.DirectoryEntry
 	(*CreateCluster)(nil),   // 1: carillonlog.v1.CreateCluster
@@ -793,6 +1113,9 @@ var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*ShardReplicas)(nil),   // 4: carillonlog.v1.ShardReplicas
 	(*DirectoryState)(nil),  // 5: carillonlog.v1.DirectoryState
 	(*NodeNumber)(nil),      // 6: carillonlog.v1.NodeNumber
+	(*Tenancy)(nil),         // 7: carillonlog.v1.Tenancy
+	(*Token)(nil),           // 8: carillonlog.v1.Token
+	(*Namespace)(nil),       // 9: carillonlog.v1.Namespace
 }
 var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	1,  // 0: carillonlog.v1.DirectoryEntry.create:type_name -> carillonlog.v1.CreateCluster
@@ -803,13 +1126,16 @@ var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	4,  // 5: carillonlog.v1.CreateCluster.placement:type_name -> carillonlog.v1.ShardReplicas
 	3,  // 6: carillonlog.v1.DirectoryState.members:type_name -> carillonlog.v1.DirectoryMember
 	4,  // 7: carillonlog.v1.DirectoryState.placement:type_name -> carillonlog.v1.ShardReplicas
-	6,  // 8: carillonlog.v1.DirectoryState.farewells:type_name -> carillonlog.v1.NodeNumber
-	6,  // 9: carillonlog.v1.DirectoryState.removed:type_name -> carillonlog.v1.NodeNumber
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 8: carillonlog.v1.DirectoryState.tenancy:type_name -> carillonlog.v1.Tenancy
+	6,  // 9: carillonlog.v1.DirectoryState.farewells:type_name -> carillonlog.v1.NodeNumber
+	6,  // 10: carillonlog.v1.DirectoryState.removed:type_name -> carillonlog.v1.NodeNumber
+	8,  // 11: carillonlog.v1.Tenancy.tokens:type_name -> carillonlog.v1.Token
+	9,  // 12: carillonlog.v1.Tenancy.namespaces:type_name -> carillonlog.v1.Namespace
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_directory_proto_init() }
@@ -829,7 +1155,7 @@ func file_carillonlog_v1_directory_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_directory_proto_rawDesc), len(file_carillonlog_v1_directory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -79,6 +79,9 @@ func (m *DirectoryState) HasUnknown() bool {
 			return true
 		}
 	}
+	if m.GetTenancy().HasUnknown() {
+		return true
+	}
 	for _, x := range m.Farewells {
 		if x.HasUnknown() {
 			return true
@@ -94,6 +97,40 @@ func (m *DirectoryState) HasUnknown() bool {
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *NodeNumber) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Tenancy) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	for _, x := range m.Tokens {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Namespaces {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Token) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Namespace) HasUnknown() bool {
 	if m == nil {
 		return false
 	}

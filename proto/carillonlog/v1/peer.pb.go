@@ -1155,6 +1155,8 @@ type NodeReport struct {
 	Clock string `protobuf:"bytes,7,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Disk says that its disk is nearly full; empty if it is not.
 	Disk string `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
+	// Certificate says that its own ends soon; empty if it does not.
+	Certificate string `protobuf:"bytes,31,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// DirectoryApplied is the last entry of the directory that it has applied.
 	DirectoryApplied uint64 `protobuf:"varint,8,opt,name=directory_applied,json=directoryApplied,proto3" json:"directory_applied,omitempty"`
 	// Seen is how far the replicas of the node that asks had come at least, by group, as this node remembers.
@@ -1255,6 +1257,13 @@ func (x *NodeReport) GetDisk() string {
 	return ""
 }
 
+func (x *NodeReport) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
 func (x *NodeReport) GetDirectoryApplied() uint64 {
 	if x != nil {
 		return x.DirectoryApplied
@@ -1297,6 +1306,224 @@ func (x *NodeReport) GetDirectory() *ReplicaReport {
 	return nil
 }
 
+// NodeUsage is what the replicas of a node keep, each as of an entry.
+type NodeUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shards        []*ShardUsage          `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeUsage) Reset() {
+	*x = NodeUsage{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeUsage) ProtoMessage() {}
+
+func (x *NodeUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
+func (*NodeUsage) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *NodeUsage) GetShards() []*ShardUsage {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+type ShardUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Namespaces    []*NamespaceUsage      `protobuf:"bytes,3,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardUsage) Reset() {
+	*x = ShardUsage{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardUsage) ProtoMessage() {}
+
+func (x *ShardUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
+func (*ShardUsage) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ShardUsage) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardUsage) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardUsage) GetNamespaces() []*NamespaceUsage {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+type NamespaceUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Timers        int64                  `protobuf:"varint,2,opt,name=timers,proto3" json:"timers,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceUsage) Reset() {
+	*x = NamespaceUsage{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceUsage) ProtoMessage() {}
+
+func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
+func (*NamespaceUsage) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *NamespaceUsage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamespaceUsage) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// Demand names the namespaces whose rates a node uses.
+type Demand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []string               `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	Deliveries    []string               `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Demand) Reset() {
+	*x = Demand{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Demand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Demand) ProtoMessage() {}
+
+func (x *Demand) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Demand.ProtoReflect.Descriptor instead.
+func (*Demand) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Demand) GetSchedules() []string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *Demand) GetDeliveries() []string {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
 // ReplicaReport is how one replica stands.
 type ReplicaReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1329,7 +1556,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1568,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1581,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -1483,7 +1710,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1722,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1735,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -1550,7 +1777,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1789,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1802,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -1597,7 +1824,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1836,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1849,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -1659,7 +1886,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1898,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1911,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -1727,7 +1954,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1966,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1979,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BackupStep) GetId() string {
@@ -1870,7 +2097,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xcc\x04\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xee\x04\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -1881,7 +2108,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x10directory_failed\x18\x05 \x01(\tR\x0fdirectoryFailed\x12!\n" +
 	"\fzone_release\x18\x06 \x01(\tR\vzoneRelease\x12\x14\n" +
 	"\x05clock\x18\a \x01(\tR\x05clock\x12\x12\n" +
-	"\x04disk\x18\x1e \x01(\tR\x04disk\x12+\n" +
+	"\x04disk\x18\x1e \x01(\tR\x04disk\x12 \n" +
+	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12+\n" +
 	"\x11directory_applied\x18\b \x01(\x04R\x10directoryApplied\x128\n" +
 	"\x04seen\x18\t \x03(\v2$.carillonlog.v1.NodeReport.SeenEntryR\x04seen\x12\x1c\n" +
 	"\trestoring\x18\n" +
@@ -1891,7 +2119,25 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\tdirectory\x18\x14 \x01(\v2\x1d.carillonlog.v1.ReplicaReportR\tdirectory\x1a7\n" +
 	"\tSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe0\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"?\n" +
+	"\tNodeUsage\x122\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1a.carillonlog.v1.ShardUsageR\x06shards\"x\n" +
+	"\n" +
+	"ShardUsage\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12>\n" +
+	"\n" +
+	"namespaces\x18\x03 \x03(\v2\x1e.carillonlog.v1.NamespaceUsageR\n" +
+	"namespaces\"R\n" +
+	"\x0eNamespaceUsage\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"F\n" +
+	"\x06Demand\x12\x1c\n" +
+	"\tschedules\x18\x01 \x03(\tR\tschedules\x12\x1e\n" +
+	"\n" +
+	"deliveries\x18\x02 \x03(\tR\n" +
+	"deliveries\"\xe0\x03\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
@@ -1951,7 +2197,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -1969,36 +2215,42 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*ForecastCounts)(nil),  // 13: carillonlog.v1.ForecastCounts
 	(*ForecastRow)(nil),     // 14: carillonlog.v1.ForecastRow
 	(*NodeReport)(nil),      // 15: carillonlog.v1.NodeReport
-	(*ReplicaReport)(nil),   // 16: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 17: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 18: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 19: carillonlog.v1.Servers
-	(*Step)(nil),            // 20: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 21: carillonlog.v1.BackupStep
-	nil,                     // 22: carillonlog.v1.NodeReport.SeenEntry
-	(*DirectoryMember)(nil), // 23: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 24: carillonlog.v1.Record
-	(*Reign)(nil),           // 25: carillonlog.v1.Reign
-	(*Pair)(nil),            // 26: carillonlog.v1.Pair
+	(*NodeUsage)(nil),       // 16: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 17: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 18: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 19: carillonlog.v1.Demand
+	(*ReplicaReport)(nil),   // 20: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 21: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 22: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 23: carillonlog.v1.Servers
+	(*Step)(nil),            // 24: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 25: carillonlog.v1.BackupStep
+	nil,                     // 26: carillonlog.v1.NodeReport.SeenEntry
+	(*DirectoryMember)(nil), // 27: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 28: carillonlog.v1.Record
+	(*Reign)(nil),           // 29: carillonlog.v1.Reign
+	(*Pair)(nil),            // 30: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	23, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	24, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	25, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
+	27, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	28, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	29, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
 	7,  // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
-	26, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
+	30, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
 	4,  // 6: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
 	14, // 7: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	16, // 8: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	22, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	16, // 10: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	19, // 11: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	20, // 8: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	26, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	20, // 10: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	17, // 11: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	18, // 12: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	23, // 13: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2014,7 +2266,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,131 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// Token says what its bearer may do.
+type Token struct {
+	// Name stands in the audit log: 1 to 63 bytes of [A-Za-z0-9._-].
+	Name string
+	// Roles are some of "admin", "schedule", "work" and "read". They count in the Namespaces; "*" is all.
+	Roles, Namespaces []string
+	// Prefix is what the IDs of timers must begin with; for the roles schedule and read.
+	Prefix string
+	// Expires is zero for never.
+	Expires time.Time
+
+	// The cluster sets what follows. Secret is for Config.Token, and only CreateToken tells it.
+	Created time.Time
+	Revoked bool
+	Secret  string
+}
+
+func tokenOf(pb *carillonv1.Token) Token {
+	return Token{pb.GetName(), pb.GetRoles(), pb.GetNamespaces(), pb.GetPrefix(), timeOf(pb.GetExpires()), timeOf(pb.GetCreated()), pb.GetRevoked(), ""}
+}
+
+// CreateToken makes a token and returns it with its secret.
+func (c *Client) CreateToken(ctx context.Context, t Token) (Token, error) {
+	token := &carillonv1.Token{Name: t.Name, Roles: t.Roles, Namespaces: t.Namespaces, Prefix: t.Prefix}
+	if !t.Expires.IsZero() {
+		token.Expires = timestamppb.New(t.Expires)
+	}
+	pb, err := write(ctx, c, "create token", "", (*endpoint).CreateToken, &carillonv1.CreateTokenRequest{Token: token, RequestId: rand.Text()})
+	t = tokenOf(pb.GetToken())
+	t.Secret = pb.GetSecret()
+	return t, err
+}
+
+// Tokens lists them by name, also those that have ended.
+func (c *Client) Tokens(ctx context.Context) ([]Token, error) {
+	pb, err := read(ctx, c, "list tokens", "", (*endpoint).ListTokens, &carillonv1.ListTokensRequest{})
+	return each(pb.GetTokens(), tokenOf), err
+}
+
+// RevokeToken ends a token, and the work of those who use it.
+func (c *Client) RevokeToken(ctx context.Context, name string) (Token, error) {
+	pb, err := write(ctx, c, "revoke token", "", (*endpoint).RevokeToken, &carillonv1.RevokeTokenRequest{Name: name})
+	return tokenOf(pb), err
+}
+
+// NamespaceSettings are quotas of the whole cluster, and defaults for the timers that are scheduled from then on. One that is nil is not set, or is
+// left as it is; 0 takes one away. Write them as new(int64(1000)) and new(time.Minute).
+type NamespaceSettings struct {
+	// MaxTimers bounds pending and paused timers and dead letters together, MaxBytes their payloads.
+	MaxTimers, MaxBytes *int64
+	// ScheduleRate and DeliveryRate are for a second. Schedules beyond are refused (*OverloadedError), deliveries wait.
+	ScheduleRate, DeliveryRate *int64
+	// Lease, InitialBackoff and MaxBackoff are as in RetryPolicy.
+	Lease, InitialBackoff, MaxBackoff *time.Duration
+}
+
+// Namespace is a tenant.
+type Namespace struct {
+	Name string
+	NamespaceSettings
+	// Created is false for one that only has timers.
+	Created, Deleting bool
+	// Timers and Bytes are what counts for the quotas.
+	Timers, Bytes int64
+}
+
+func (s NamespaceSettings) request(name string) *carillonv1.NamespaceRequest {
+	span := func(d *time.Duration) *durationpb.Duration {
+		if d == nil {
+			return nil
+		}
+		return durationpb.New(*d)
+	}
+	return &carillonv1.NamespaceRequest{Name: name, Settings: &carillonv1.NamespaceSettings{
+		MaxTimers: s.MaxTimers, MaxBytes: s.MaxBytes, ScheduleRate: s.ScheduleRate, DeliveryRate: s.DeliveryRate,
+		Lease: span(s.Lease), InitialBackoff: span(s.InitialBackoff), MaxBackoff: span(s.MaxBackoff),
+	}}
+}
+
+func namespaceOf(pb *carillonv1.Namespace) Namespace {
+	span := func(d *durationpb.Duration) *time.Duration {
+		if d == nil {
+			return nil
+		}
+		return new(d.AsDuration())
+	}
+	ns := Namespace{Name: pb.GetName(), Created: pb.GetCreated(), Deleting: pb.GetDeleting(), Timers: pb.GetTimers(), Bytes: pb.GetBytes()}
+	if s := pb.GetSettings(); s != nil {
+		ns.NamespaceSettings = NamespaceSettings{
+			s.MaxTimers, s.MaxBytes, s.ScheduleRate, s.DeliveryRate, span(s.Lease), span(s.InitialBackoff), span(s.MaxBackoff),
+		}
+	}
+	return ns
+}
+
+// CreateNamespace gives a namespace settings. It may have timers already, or the same settings.
+func (c *Client) CreateNamespace(ctx context.Context, name string, s NamespaceSettings) (Namespace, error) {
+	pb, err := write(ctx, c, "create namespace", "", (*endpoint).CreateNamespace, s.request(name))
+	return namespaceOf(pb), err
+}
+
+// UpdateNamespace changes the settings that are not nil.
+func (c *Client) UpdateNamespace(ctx context.Context, name string, s NamespaceSettings) (Namespace, error) {
+	pb, err := write(ctx, c, "update namespace", "", (*endpoint).UpdateNamespace, s.request(name))
+	return namespaceOf(pb), err
+}
+
+// Namespaces lists, by name, those that were created or have timers.
+func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
+	pb, err := read(ctx, c, "list namespaces", "", (*endpoint).ListNamespaces, &carillonv1.ListNamespacesRequest{})
+	return each(pb.GetNamespaces(), namespaceOf), err
+}
+
+// DeleteNamespace takes it out of all tokens, and has all that is in it thrown away. Namespaces lists it as Deleting until that is done.
+func (c *Client) DeleteNamespace(ctx context.Context, name string) (Namespace, error) {
+	pb, err := write(ctx, c, "delete namespace", "", (*endpoint).DeleteNamespace, &carillonv1.DeleteNamespaceRequest{Name: name})
+	return namespaceOf(pb), err
+}

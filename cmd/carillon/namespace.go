@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
+)
+
+func newNamespaceCommand() *cobra.Command {
+	return group(&cobra.Command{
+		Use:   "namespace",
+		Short: "Give tenants quotas and defaults, or delete them",
+		Long:  "Give tenants quotas and defaults, or delete them. A namespace that nobody has created works, too, and has none.",
+		Example: `  carillon namespace create shop --max-timers 1M
+  carillon namespace list`,
+	}, settingsCommand(&cobra.Command{
+		Use: "create NAME", Short: "Give a namespace quotas and defaults",
+		Example: "  carillon namespace create shop --max-timers 1M --max-bytes 1GiB --schedule-rate 500 --lease 2m",
+	}, (*client.Client).CreateNamespace), settingsCommand(&cobra.Command{
+		Use: "update NAME", Short: "Change the settings that are named; 0 takes one away",
+		Example: "  carillon namespace update shop --delivery-rate 100 --max-bytes 0",
+	}, (*client.Client).UpdateNamespace), askCluster(&cobra.Command{
+		Use: "list", Short: "List the namespaces with what they use", Example: "  carillon namespace list", Args: arguments(),
+	}, show((*client.Client).Namespaces, (*session).printNamespaces)), newNamespaceDeleteCommand())
+}
+
+func settingsCommand(cmd *cobra.Command, call func(*client.Client, context.Context, string, client.NamespaceSettings) (client.Namespace, error)) *cobra.Command {
+	var settings client.NamespaceSettings
+	cmd.Args = arguments("NAME")
+	settingsFlags(cmd.Flags(), &settings)
+	return askCluster(cmd, func(ctx context.Context, s *session, args []string) error {
+		return s.printNamespace(call(s.Client, ctx, args[0], settings))
+	})
+}
+
+func settingsFlags(f *pflag.FlagSet, s *client.NamespaceSettings) {
+	number := func(to **int64, name, usage string) { optionalVar(f, to, input.Amount, thousands, name, usage) }
+	span := func(to **time.Duration, name, usage string) { optionalVar(f, to, input.Span, spanText, name, usage) }
+	f.SortFlags = false
+	number(&s.MaxTimers, "max-timers", "refuse new timers beyond this `number` of pending ones and dead letters")
+	number(&s.MaxBytes, "max-bytes", "the same beyond this `size` of their payloads")
+	number(&s.ScheduleRate, "schedule-rate", "the same beyond this `number` a second")
+	number(&s.DeliveryRate, "delivery-rate", "let deliveries wait beyond this `number` a second")
+	span(&s.Lease, "lease", "the `time` of timers that say none")
+	span(&s.InitialBackoff, "backoff", "the `time` of timers that say none")
+	span(&s.MaxBackoff, "max-backoff", "the `time` of timers that say none")
+}
+
+// optionalVar adds the flag of a value that is nil unless it is given.
+func optionalVar[T any](f *pflag.FlagSet, to **T, parse func(string) (T, error), show func(T) string, name, usage string) {
+	f.Var(value{"setting", func() string {
+		if *to == nil {
+			return ""
+		}
+		return show(**to)
+	}, func(text string) error {
+		v, err := parse(text)
+		*to = &v
+		return err
+	}}, name, usage)
+}
+
+func newNamespaceDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete NAME",
+		Short: "Delete a namespace with all that is in it",
+		Long: `Delete a namespace with its timers and dead letters, and take it out of all tokens.
+
+The cluster does that in pieces, while other timers fire. Until it is done the namespace is listed as deleting, and takes no new timers.`,
+		Example: "  carillon namespace delete shop --with-timers",
+		Args:    arguments("NAME"),
+	}
+	sure := cmd.Flags().Bool("with-timers", false, "also if it is not empty")
+	return askCluster(cmd, func(ctx context.Context, s *session, args []string) error {
+		all, err := s.Namespaces(ctx)
+		switch i := slices.IndexFunc(all, func(ns client.Namespace) bool { return ns.Name == args[0] }); {
+		case err != nil:
+			return err
+		case i < 0:
+			return usagef("there is no namespace %q; carillon namespace list shows them", args[0])
+		case all[i].Timers > 0 && !*sure:
+			return usagef("namespace %s has %s: --with-timers deletes it all the same, for ever", args[0], plural(int(all[i].Timers), "timer"))
+		}
+		return s.printNamespace(s.DeleteNamespace(ctx, args[0]))
+	})
+}
+
+func (s *session) printNamespace(ns client.Namespace, err error) error {
+	switch {
+	case err != nil:
+		return err
+	case s.output == formatJSON:
+		return printJSON(s.out, ns)
+	}
+	return s.printNamespaces([]client.Namespace{ns})
+}
+
+func (s *session) printNamespaces(all []client.Namespace) error {
+	return printList(s, all, []string{"NAME", "TIMERS", "BYTES", "SETTINGS"}, func(ns client.Namespace) []any {
+		var words []string
+		f := pflag.NewFlagSet("", pflag.ContinueOnError)
+		settingsFlags(f, &ns.NamespaceSettings)
+		f.VisitAll(func(flag *pflag.Flag) {
+			if flag.Value.String() != "" {
+				words = append(words, fmt.Sprintf("%s=%s", flag.Name, flag.Value))
+			}
+		})
+		if ns.Deleting {
+			words = []string{"(deleting)"}
+		} else if !ns.Created {
+			words = []string{"(not created)"}
+		}
+		return []any{ns.Name, thousands(ns.Timers), thousands(ns.Bytes), strings.Join(words, " ")}
+	})
+}

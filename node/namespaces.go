@@ -1,0 +1,243 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+const (
+	// maxNamespaces bounds those that are created, maxListed the others that a list has beside them.
+	maxNamespaces, maxListed = 1000, 10_000
+	// maxQuota bounds each.
+	maxQuota = 1 << 50
+	// sweepPiece is how many timers of a namespace that is deleted go with one entry of the log.
+	sweepPiece = 200
+)
+
+var namespaceNames = regexp.MustCompile(fmt.Sprintf(`^[a-z0-9-]{1,%d}$`, raftfsm.MaxNamespaceBytes))
+
+func checkNamespace(field, name string) error {
+	if !namespaceNames.MatchString(name) {
+		return refuse(field, name, "1 to %d bytes of [a-z0-9-], as shop", raftfsm.MaxNamespaceBytes)
+	}
+	return nil
+}
+
+// setting ties a number or a time of the contract to where the directory keeps it, a time in milliseconds.
+type setting struct {
+	field       string
+	number      **int64
+	span        **durationpb.Duration
+	kept        *int64
+	least, most int64
+}
+
+func settingsOf(s *carillonv1.NamespaceSettings, ns *logv1.Namespace) []setting {
+	return []setting{
+		{"max_timers", &s.MaxTimers, nil, &ns.MaxTimers, 1, maxQuota},
+		{"max_bytes", &s.MaxBytes, nil, &ns.MaxBytes, 1, maxQuota},
+		{"schedule_rate", &s.ScheduleRate, nil, &ns.ScheduleRate, 1, maxQuota},
+		{"delivery_rate", &s.DeliveryRate, nil, &ns.DeliveryRate, 1, maxQuota},
+		{"lease", nil, &s.Lease, &ns.LeaseMs, raftfsm.MinLeaseMillis, raftfsm.MaxLeaseMillis},
+		{"initial_backoff", nil, &s.InitialBackoff, &ns.InitialBackoffMs, 1, raftfsm.MaxBackoffMillis},
+		{"max_backoff", nil, &s.MaxBackoff, &ns.MaxBackoffMs, 1, raftfsm.MaxBackoffMillis},
+	}
+}
+
+func span(millis int64) time.Duration { return time.Duration(millis) * time.Millisecond }
+
+// configure takes over the settings that are set.
+func configure(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) error {
+	for _, s := range settingsOf(cmp.Or(given, &carillonv1.NamespaceSettings{}), ns) {
+		switch {
+		case s.number != nil && *s.number != nil:
+			if *s.kept = **s.number; *s.kept < 0 || *s.kept > s.most {
+				return refuse(s.field, *s.kept, "%d to %d, or 0 for none", s.least, s.most)
+			}
+		case s.span != nil && *s.span != nil:
+			d := (*s.span).AsDuration()
+			if *s.kept = d.Milliseconds(); d != 0 && (*s.kept < s.least || *s.kept > s.most) {
+				return refuse(s.field, d, "%v to %v, or 0 for the usual", span(s.least), span(s.most))
+			}
+		}
+	}
+	if ns.MaxBackoffMs != 0 && ns.MaxBackoffMs < ns.InitialBackoffMs {
+		return refuse("max_backoff", span(ns.MaxBackoffMs), "at least initial_backoff, %v", span(ns.InitialBackoffMs))
+	}
+	return nil
+}
+
+// shownNamespace is one as clients see it; ns is nil if nobody has created it.
+func shownNamespace(name string, ns *logv1.Namespace, used raftfsm.Usage) *carillonv1.Namespace {
+	shown := &carillonv1.Namespace{
+		Name: name, Settings: &carillonv1.NamespaceSettings{}, Created: ns != nil, Deleting: ns.GetDeleting(), Timers: used.Timers, Bytes: used.Bytes,
+	}
+	for _, s := range settingsOf(shown.Settings, cmp.Or(ns, &logv1.Namespace{})) {
+		switch {
+		case *s.kept == 0:
+		case s.number != nil:
+			*s.number = new(*s.kept)
+		default:
+			*s.span = durationpb.New(span(*s.kept))
+		}
+	}
+	return shown
+}
+
+// setDefaults gives a new timer what its namespace says, where it says nothing itself.
+func setDefaults(s *logv1.Schedule, ns *logv1.Namespace) {
+	if ns.LeaseMs|ns.InitialBackoffMs|ns.MaxBackoffMs == 0 {
+		return
+	}
+	r := cmp.Or(s.Retry, &logv1.RetryPolicy{})
+	initial := cmp.Or(r.InitialBackoffMs, ns.InitialBackoffMs)
+	r.LeaseMs = cmp.Or(r.LeaseMs, ns.LeaseMs)
+	r.MaxBackoffMs = cmp.Or(r.MaxBackoffMs, max(initial, cmp.Or(ns.MaxBackoffMs, raftfsm.DefaultMaxBackoffMillis)))
+	r.InitialBackoffMs = min(cmp.Or(initial, raftfsm.DefaultInitialBackoffMillis), r.MaxBackoffMs)
+	s.Retry = r
+}
+
+// change amends a namespace, which is nil if nobody has created it.
+func (a *admin) change(ctx context.Context, name string, how func(all *logv1.Tenancy, ns *logv1.Namespace) error) (*carillonv1.Namespace, error) {
+	if err := checkNamespace("name", name); err != nil {
+		return nil, err
+	}
+	t, err := a.n.amendTenancy(ctx, func(all *logv1.Tenancy) error { return how(all, byName(all.Namespaces, name)) })
+	if err != nil {
+		return nil, err
+	}
+	return shownNamespace(name, t.namespaces[name], a.n.usage(ctx, name)[name]), nil
+}
+
+func deleting(field, name string) error {
+	return refuse(field, name, "it is being deleted; carillon namespace list shows what is left")
+}
+
+func (a *admin) CreateNamespace(ctx context.Context, r *carillonv1.NamespaceRequest) (*carillonv1.Namespace, error) {
+	return a.change(ctx, r.Name, func(all *logv1.Tenancy, old *logv1.Namespace) error {
+		ns := &logv1.Namespace{Name: r.Name}
+		switch err := configure(ns, r.Settings); {
+		case err != nil || proto.Equal(old, ns):
+			return err
+		case old.GetDeleting():
+			return deleting("name", r.Name)
+		case old != nil:
+			return refuse("name", r.Name, "it was created with other settings: update it")
+		case len(all.Namespaces) >= maxNamespaces:
+			return refuse("name", r.Name, "%d were created, which is the limit", maxNamespaces)
+		}
+		all.Namespaces = append(all.Namespaces, ns)
+		return nil
+	})
+}
+
+func (a *admin) UpdateNamespace(ctx context.Context, r *carillonv1.NamespaceRequest) (*carillonv1.Namespace, error) {
+	return a.change(ctx, r.Name, func(_ *logv1.Tenancy, ns *logv1.Namespace) error {
+		switch {
+		case ns == nil:
+			return refuse("name", r.Name, "nobody has created it: do that first")
+		case ns.Deleting:
+			return deleting("name", r.Name)
+		}
+		return configure(ns, r.Settings)
+	})
+}
+
+func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespaceRequest) (*carillonv1.Namespace, error) {
+	return a.change(ctx, r.Name, func(all *logv1.Tenancy, ns *logv1.Namespace) error {
+		if ns == nil {
+			ns = &logv1.Namespace{Name: r.Name}
+			all.Namespaces = append(all.Namespaces, ns)
+		}
+		ns.Deleting = true
+		for _, t := range all.Tokens { // else its tenant would go on, without quotas
+			if others := except(t.Namespaces, []string{r.Name}); len(others) > 0 {
+				t.Namespaces = others
+			} else {
+				t.Revoked = true
+			}
+		}
+		return nil
+	})
+}
+
+func (a *admin) ListNamespaces(ctx context.Context, _ *carillonv1.ListNamespacesRequest) (*carillonv1.ListNamespacesResponse, error) {
+	state, used, list := a.n.state(), a.n.usage(ctx, ""), &carillonv1.ListNamespacesResponse{}
+	if !state.formed() {
+		return nil, errNotFormed
+	}
+	names := append(sortedKeys(state.Tenancy.namespaces), sortedKeys(used)[:min(len(used), maxListed)]...)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		list.Namespaces = append(list.Namespaces, shownNamespace(name, state.Tenancy.namespaces[name], used[name]))
+	}
+	return list, nil
+}
+
+// sweep empties the namespaces that are being deleted, while this node leads the directory. One that was found empty twice is gone: in between
+// each node has learned that it takes no more.
+func (n *Node) sweep(ctx context.Context) error {
+	for empty := map[string]bool{}; ctx.Err() == nil; sleep(ctx, spreadLimit/2) {
+		before := empty
+		empty = map[string]bool{}
+		for name := range n.state().Tenancy.namespaces {
+			if !n.sweeps(name) {
+				continue
+			}
+			found, err := n.empty(ctx, name)
+			if empty[name] = err == nil && !found; empty[name] && before[name] {
+				_, err = n.amendTenancy(ctx, func(all *logv1.Tenancy) error {
+					all.Namespaces = slices.DeleteFunc(all.Namespaces, func(ns *logv1.Namespace) bool { return ns.Name == name && ns.Deleting })
+					return nil
+				})
+			}
+			if err != nil && ctx.Err() == nil {
+				n.log.Warn("a namespace is not deleted yet; it is tried again", "namespace", name, "error", err)
+			}
+		}
+	}
+	return nil
+}
+
+func (n *Node) sweeps(name string) bool {
+	d := n.dir.Load()
+	return d != nil && d.Holds() && n.state().Tenancy.namespaces[name].GetDeleting()
+}
+
+// empty goes through the shards piece by piece, and rests after each for the sake of what is due.
+func (n *Node) empty(ctx context.Context, name string) (found bool, err error) {
+	for s := 0; s < n.router.layout().count; {
+		began := n.mono()
+		page, err := n.router.ListShard(ctx, s, raftfsm.ListQuery{Namespace: name, Limit: sweepPiece})
+		if err != nil || !n.sweeps(name) {
+			return true, err
+		}
+		var cancels []*raftfsm.Command
+		for _, t := range page.Timers { // by revision: should this node stand still meanwhile, they hit nothing of a later namespace of that name
+			cancels = append(cancels, &raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Namespace: name, Id: t.Record.ID, ExpectedRevision: t.Record.Revision}}})
+		}
+		n.router.Apply(ctx, cancels) // what is left is on the next page
+		purged := n.router.ApplyShard(ctx, s, &raftfsm.Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{Namespace: name, Limit: sweepPiece}}})
+		if purged.Err != nil {
+			return true, purged.Err
+		}
+		if len(cancels) == 0 && purged.Due == 0 && !page.More {
+			s++
+			continue
+		}
+		found = true
+		sleep(ctx, min(listRest*n.mono().Sub(began), listRestMax))
+	}
+	return found, nil
+}

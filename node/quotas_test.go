@@ -1,0 +1,142 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/carillon-timers/carillon/client"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// tenant is a client of a namespace, which is created with the settings.
+func (c *testCluster) tenant(namespace string, s client.NamespaceSettings) *client.Client {
+	cl := sure(client.Dial(c.t.Context(), client.Config{Addrs: []string{c.nodes["n1"].Addrs().Client}, Namespace: namespace, Logger: quiet}))
+	c.t.Cleanup(func() { _ = cl.Close() })
+	sure(cl.CreateNamespace(c.t.Context(), namespace, s))
+	return cl
+}
+
+func timersIn(after time.Duration, count int) (timers []client.Timer) {
+	for i := range count {
+		timers = append(timers, client.Timer{ID: fmt.Sprint(i), After: after, Queue: "q"})
+	}
+	return timers
+}
+
+func TestNamespaces(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 4)
+	c.startAll(3)
+	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
+	t.Run("rates", func(t *testing.T) { testRates(t, c) })
+	t.Run("delete", func(t *testing.T) { testDelete(t, c) })
+}
+
+func testQuotas(t *testing.T, c *testCluster) {
+	ctx := t.Context()
+	shop := c.tenant("shop", client.NamespaceSettings{MaxTimers: new(int64(10)), MaxBytes: new(int64(100)), Lease: new(2 * time.Minute)})
+	expect := func(namespace string, i, bytes int, want string) { // at one node after the other
+		t.Helper()
+		body := fmt.Sprintf(`{"timer":{"namespace":%q,"id":"%d","delay":"1h","queue":"q","text":%q},"requestId":"r"}`, namespace, i, strings.Repeat("x", bytes))
+		eventually(t, func() error {
+			if answer := overHTTP(nil, "http://"+c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP+"/v1/timers/schedule", body); answer != want {
+				return fmt.Errorf("timer %d: %s", i, answer)
+			}
+			return nil
+		})
+	}
+	for i := range 10 {
+		expect("shop", i, 5, "200")
+	}
+	expect("shop", 10, 5, "429 LIMIT_REACHED")
+	expect("other", 10, 5, "200")
+	sure(shop.Cancel(ctx, "0"))
+	expect("shop", 11, 56, "429 LIMIT_REACHED")
+	expect("shop", 12, 55, "200")
+	ns := sure(shop.UpdateNamespace(ctx, "shop", client.NamespaceSettings{MaxTimers: new(int64(0))}))
+	if ns.Timers != 10 || ns.Bytes != 100 || ns.MaxTimers != nil || *ns.MaxBytes != 100 {
+		t.Errorf("%+v", ns)
+	}
+	expect("shop", 13, 0, "200")
+	if lease := sure(shop.Get(ctx, "13")).Retry.Lease; lease != 2*time.Minute {
+		t.Errorf("lease %v", lease)
+	}
+}
+
+// Even if each node took the whole rate for its own, these would take a second; and all come through.
+func testRates(t *testing.T, c *testCluster) {
+	slow := c.tenant("slow", client.NamespaceSettings{ScheduleRate: new(int64(30)), DeliveryRate: new(int64(30))})
+	ctx, cancel := context.WithTimeout(t.Context(), testWait)
+	defer cancel()
+	began := time.Now()
+	timers := timersIn(time.Millisecond, 125)
+	for i := range 25 {
+		timers[i].AtMostOnce = true
+	}
+	sure(slow.ScheduleBatch(ctx, timers))
+	scheduled := time.Now()
+	work(t, slow, "q").wait(t, "", len(timers))
+	if scheduled.Sub(began) < time.Second || time.Since(scheduled) < time.Second {
+		t.Errorf("scheduled in %v, delivered in %v", scheduled.Sub(began), time.Since(scheduled))
+	}
+}
+
+func testDelete(t *testing.T, c *testCluster) {
+	ctx, leaves, stays := t.Context(), c.tenant("leaves", client.NamespaceSettings{}), c.tenant("stays", client.NamespaceSettings{})
+	sure(leaves.ScheduleBatch(ctx, timersIn(time.Hour, 1500)))
+	sure(stays.ScheduleBatch(ctx, timersIn(time.Hour, 20)))
+	sure(leaves.Pause(ctx, "1", client.Pause{}))
+	sure(leaves.Schedule(ctx, client.Timer{ID: "dead", After: time.Millisecond, Queue: "doomed", Retry: client.RetryPolicy{MaxAttempts: 1}}))
+	working, stop := context.WithCancel(ctx)
+	sure(0, leaves.Work(working, "doomed", func(context.Context, client.Delivery) error { stop(); return fmt.Errorf("no") }, client.WorkOptions{}))
+	sure(stays.CreateToken(ctx, client.Token{Name: "theirs", Roles: []string{"read"}, Namespaces: []string{"leaves"}}))
+	sure(stays.DeleteNamespace(ctx, "leaves"))
+	eventually(t, func() error {
+		if all := fmt.Sprint(sure(stays.Namespaces(ctx))); strings.Contains(all, "leaves") {
+			return fmt.Errorf("namespaces %s", all)
+		}
+		return nil
+	})
+	if left, others := sure(leaves.Count(ctx, client.CountQuery{})), sure(stays.Count(ctx, client.CountQuery{})); left != 0 || others != 20 || !sure(stays.Tokens(ctx))[0].Revoked {
+		t.Errorf("%d are left, and %d others; tokens %v", left, others, sure(stays.Tokens(ctx)))
+	}
+}
+
+// A node has the whole rate while it alone uses it, and a third while all three do.
+func TestBucketShares(t *testing.T) {
+	t.Parallel()
+	for others, want := range map[string]int{"": 3000, "n2 n3": 1000} {
+		b, now, taken := bucket{others: map[string]time.Time{"n4": {}}}, time.Unix(0, 0), 0
+		for range 1001 {
+			for _, node := range strings.Fields(others) {
+				b.others[node] = now
+			}
+			tokens, _ := b.fill(300, 3, now)
+			b.tokens, taken, now = b.tokens-float64(tokens), taken+tokens, now.Add(10*time.Millisecond)
+		}
+		if taken -= 100; taken < want-1 || taken > want { // the bucket was full
+			t.Errorf("beside %q: %d in 10 s, want %d", others, taken, want)
+		}
+	}
+}
+
+// What a timer says itself goes first, and the two back-offs stay in order.
+func TestSetDefaults(t *testing.T) {
+	t.Parallel()
+	policy := func(lease, initial, most int64) *logv1.RetryPolicy {
+		return &logv1.RetryPolicy{LeaseMs: lease, InitialBackoffMs: initial, MaxBackoffMs: most}
+	}
+	for _, c := range [][2]*logv1.RetryPolicy{
+		{nil, policy(500, 4000, 8000)}, {policy(900, 9000, 0), policy(900, 9000, 9000)}, {policy(0, 0, 2000), policy(500, 2000, 2000)},
+	} {
+		s := &logv1.Schedule{Retry: c[0]}
+		if setDefaults(s, &logv1.Namespace{LeaseMs: 500, InitialBackoffMs: 4000, MaxBackoffMs: 8000}); !proto.Equal(s.Retry, c[1]) {
+			t.Errorf("got %v, want %v", s.Retry, c[1])
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package node
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/transport/certs"
+)
+
+// Nodes of neighbouring modes are one cluster, so a running one gets from none to require node by node. A node that skips a step is not heard.
+func TestTLSModes(t *testing.T) {
+	t.Parallel()
+	for _, modes := range [][2]string{{"", TLSAllow}, {TLSAllow, TLSPrefer}, {TLSPrefer, TLSRequire}, {TLSRequire, TLSAllow}} {
+		t.Run(fmt.Sprint(modes), func(t *testing.T) {
+			t.Parallel()
+			c, dir := newTestCluster(t, 2), makeCerts(t, "n1", "n2")
+			for i, mode := range modes {
+				config := c.config(fmt.Sprint("n", i+1), 2)
+				if mode != "" {
+					config.TLS = TLSConfig{Dir: filepath.Join(dir, config.ID), Mode: mode}
+				}
+				c.start(config)
+			}
+			if modes[0] == TLSRequire {
+				if _, err := c.nodes["n2"].gossip.list.Join([]string{c.nodes["n1"].Addrs().Gossip}); err == nil || len(c.nodes["n1"].gossip.peers()) > 1 {
+					t.Errorf("gossip without a key was heard: %v", err)
+				}
+				return
+			}
+			c.waitReady()
+			cl := sure(client.Dial(t.Context(), client.Config{Addrs: []string{c.nodes["n2"].Addrs().Client}, TLS: dir, Logger: quiet}))
+			defer cl.Close()
+			for i := range 10 {
+				sure(cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint(i), After: time.Millisecond, Queue: "q"}))
+			}
+			work(t, cl, "q").wait(t, "", 10)
+		})
+	}
+}
+
+// New files count while the node runs, and clients are told at once what is wrong with their TLS.
+func TestCertificatesAreRenewedInPlace(t *testing.T) {
+	t.Parallel()
+	l := startLocked(t)
+	soon, key := time.Now().Add(50*time.Hour).Truncate(time.Second), bytes.Repeat([]byte{7}, 32)
+	sure(0, os.WriteFile(filepath.Join(l.certs, "gossip.keys"), []byte("\ufeff"+base64.StdEncoding.EncodeToString(key)+"\r\n"), 0o600))
+	admin := l.client(l.first)
+	sure(0, sure(certs.OpenAuthority(l.certs, time.Now())).IssueNode("n1", nil, soon))
+	eventually(t, func() error {
+		conn := sure(tls.Dial("tcp", l.Addrs().HTTP, l.tls("")))
+		defer conn.Close()
+		ends, keys, troubles := conn.ConnectionState().PeerCertificates[0].NotAfter, l.keyring.GetKeys(), fmt.Sprint(sure(admin.Status(t.Context())).Troubles)
+		if !ends.Equal(soon) || len(keys) != 1 || !bytes.Equal(keys[0], key) || !strings.Contains(troubles, "2 more days: renew it") {
+			return fmt.Errorf("ends %v, %d keys, troubles %s", ends, len(keys), troubles)
+		}
+		return nil
+	})
+	for folder, want := range map[string]string{"": "needs TLS", makeCerts(t): "unknown authority", l.certs: "certificate required", t.TempDir(): "a folder with ca.crt"} {
+		_, err := client.Dial(t.Context(), client.Config{Addrs: []string{l.Addrs().Client}, TLS: folder, Token: l.first})
+		if _, invalid := errors.AsType[*client.InvalidError](err); !invalid || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}

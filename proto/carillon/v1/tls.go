@@ -1,0 +1,30 @@
+package carillonv1
+
+import (
+	"crypto/x509"
+	"slices"
+	"time"
+)
+
+// NodeName is among the DNS names of each node's certificate, and of no other under its authority. So a node is known at any address.
+const NodeName = "node.carillon"
+
+// The files of a node's or a client's folder, in PEM, named as in a secret of Kubernetes.
+const (
+	AuthorityFile   = "ca.crt"
+	CertificateFile = "tls.crt"
+	KeyFile         = "tls.key"
+)
+
+// VerifyNode checks that a certificate, which its intermediates follow, is a node's, and says until when it is.
+func VerifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (time.Time, error) {
+	between := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		between.AddCert(c)
+	}
+	chains, err := chain[0].Verify(x509.VerifyOptions{DNSName: NodeName, Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage}})
+	if err != nil {
+		return time.Time{}, err
+	}
+	return slices.MinFunc(chains[0], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter, nil
+}

@@ -1,0 +1,56 @@
+package raftfsm
+
+import (
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// Usage is a number of timers, and the bytes of their payloads.
+type Usage struct{ Timers, Bytes int64 }
+
+// Plus is the sum.
+func (u Usage) Plus(v Usage) Usage { return Usage{u.Timers + v.Timers, u.Bytes + v.Bytes} }
+
+// Minus is the difference.
+func (u Usage) Minus(v Usage) Usage { return Usage{u.Timers - v.Timers, u.Bytes - v.Bytes} }
+
+// usages counts what the table has in each of its namespaces. It follows from the table, so no snapshot has it.
+type usages struct {
+	all map[string]*Usage
+	// last is that of lastName, as most timers have the namespace of the one before.
+	last     *Usage
+	lastName string
+}
+
+// add counts a timer in or, with a sign of -1, out. The namespace is a profile's, and is kept.
+func (u *usages) add(namespace string, sign, bytes int64) {
+	if namespace != u.lastName {
+		if u.last, u.lastName = u.all[namespace], namespace; u.last == nil {
+			if u.last = (&Usage{}); u.all == nil {
+				u.all = map[string]*Usage{}
+			}
+			u.all[namespace] = u.last
+		}
+	}
+	if *u.last = u.last.Plus(Usage{sign, sign * bytes}); u.last.Timers == 0 {
+		delete(u.all, namespace)
+		u.lastName = ""
+	}
+}
+
+// Usage is what a namespace has in timers and dead letters, or each if none is named. A name may come twice.
+func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	answer, all := &logv1.ShardUsage{Shard: f.o.Shard, Index: f.s.index}, f.s.usages.all
+	if namespace != "" {
+		all = map[string]*Usage{namespace: all[namespace], deadNamespace(namespace): all[deadNamespace(namespace)]}
+	}
+	for name, u := range all {
+		if u != nil {
+			answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{Name: strings.TrimPrefix(name, deadNamespace("")), Timers: u.Timers, Bytes: u.Bytes})
+		}
+	}
+	return answer
+}

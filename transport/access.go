@@ -1,0 +1,246 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"strings"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/auth"
+)
+
+// This file alone decides who may make which call, and writes down who has.
+
+// anyRole is needed for what each client has to ask.
+const anyRole = ""
+
+// roles are what the calls need in the namespace that they are about. A call that is not here needs admin for the whole cluster.
+var roles = map[string]string{
+	"Cluster/Status": anyRole, "Cluster/Members": anyRole, "Cluster/Shards": anyRole, "Timers/Preview": anyRole,
+
+	"Timers/Schedule": auth.Schedule, "Timers/ScheduleBatch": auth.Schedule, "Timers/Cancel": auth.Schedule, "Timers/CancelBatch": auth.Schedule,
+	"Timers/Reschedule": auth.Schedule, "Timers/Pause": auth.Schedule, "Timers/Resume": auth.Schedule, "Timers/FireNow": auth.Schedule,
+
+	"Timers/Get": auth.Read, "Timers/Explain": auth.Read, "Timers/List": auth.Read, "Timers/Count": auth.Read,
+	"Deliveries/ListDeadLetters": auth.Read, "Cluster/Forecast": auth.Read,
+
+	"Deliveries/Work": auth.Work, "Deliveries/Ack": auth.Work, "Deliveries/Nack": auth.Work, "Deliveries/ExtendLease": auth.Work,
+
+	"Deliveries/Redrive": auth.Admin, "Deliveries/Purge": auth.Admin,
+}
+
+const ourCalls = "/carillon.v1."
+
+// roleOf is what a method of ours needs, and whether that is for the whole cluster.
+func roleOf(method string) (role string, whole bool) {
+	if role, ok := roles[strings.TrimPrefix(method, ourCalls)]; ok {
+		return role, false
+	}
+	return auth.Admin, true
+}
+
+type grantKey struct{}
+
+// grantOf is that of a call which was authenticated; nil if the node asks for no tokens.
+func grantOf(ctx context.Context) *auth.Grant {
+	grant, _ := ctx.Value(grantKey{}).(*auth.Grant)
+	return grant
+}
+
+func secretOf(ctx context.Context) string { return auth.Bearer(header(ctx, "authorization")) }
+
+// authenticate gives a call its grant. It comes before anything of the request is read.
+func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
+	if s.config.Authenticate == nil || grantOf(ctx) != nil {
+		return ctx, nil
+	}
+	grant, err := s.config.Authenticate(secretOf(ctx))
+	if err != nil {
+		return ctx, err
+	}
+	return context.WithValue(ctx, grantKey{}, grant), nil
+}
+
+// authorize lets a call in; health and reflection are open. Without a request it is the method's to look at what each item is about.
+func (s *Server) authorize(ctx context.Context, method string, request any) (context.Context, error) {
+	if s.config.Authenticate == nil || !strings.HasPrefix(method, ourCalls) {
+		return ctx, nil
+	}
+	ctx, err := s.authenticate(ctx)
+	role, whole := roleOf(method)
+	if err != nil || role == anyRole {
+		return ctx, err
+	}
+	grant := grantOf(ctx)
+	if whole {
+		return ctx, cmp.Or(grant.Has(role), grant.Covers(auth.All, ""))
+	}
+	if namespace, id := subjectOf(request); namespace != "" {
+		err = grant.Covers(namespace, id)
+	}
+	return ctx, cmp.Or(grant.Has(role), err)
+}
+
+// subjectOf is what a request is about: a namespace, and a timer or the beginning of IDs. Both are empty if its items say that.
+func subjectOf(request any) (namespace, id string) {
+	switch r := request.(type) {
+	case *carillonv1.ScheduleRequest:
+		return namespaceOf(r.GetTimer().GetNamespace()), r.GetTimer().GetId()
+	case *carillonv1.ForecastRequest:
+		return cmp.Or(r.Namespace, auth.All), ""
+	case interface{ GetId() string }:
+		id = r.GetId()
+	case interface{ GetPrefix() string }:
+		id = r.GetPrefix()
+	}
+	if r, ok := request.(interface{ GetNamespace() string }); ok {
+		namespace = namespaceOf(r.GetNamespace())
+	}
+	return namespace, id
+}
+
+// covered makes the commands of those items of a batch that the caller's grant covers. The SDK joins calls that have nothing to do with each other.
+func covered[R any](ctx context.Context, items []R, command func(R) (*raftfsm.Command, error)) func(i int) (*raftfsm.Command, error) {
+	grant := grantOf(ctx)
+	return func(i int) (*raftfsm.Command, error) {
+		if grant != nil {
+			if err := grant.Covers(subjectOf(items[i])); err != nil {
+				return nil, err
+			}
+		}
+		return command(items[i])
+	}
+}
+
+// tokenReader reads the tokens of deliveries that one caller brings. Where callers have grants they must be signed, and of the caller's namespace.
+type tokenReader struct {
+	signer *auth.Signer
+	grant  *auth.Grant
+}
+
+func (s *Server) tokenReader(ctx context.Context) tokenReader {
+	return tokenReader{s.signer(), grantOf(ctx)}
+}
+
+func (s *Server) signer() *auth.Signer {
+	if s.config.Signer == nil {
+		return nil
+	}
+	return s.config.Signer()
+}
+
+func (r tokenReader) read(field string, signed []byte) (raftfsm.Token, error) {
+	b, right := r.signer.Open(signed)
+	if r.grant != nil && !right {
+		return raftfsm.Token{}, invalid(field, "(not signed by this cluster)", "the token of a delivery, as it came")
+	}
+	token, err := checkToken(field, b)
+	return token, cmp.Or(err, r.grant.Covers(token.Namespace, token.ID))
+}
+
+// httpCaller is the other end of a call over HTTP.
+type httpCaller string
+
+func (httpCaller) Network() string  { return "tcp" }
+func (c httpCaller) String() string { return string(c) }
+
+// authenticateHTTP is authenticate for a request, whose context then looks as that of a gRPC call.
+func (s *Server) authenticateHTTP(r *http.Request) (context.Context, error) {
+	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: httpCaller(r.RemoteAddr)})
+	return s.authenticate(metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", r.Header.Get("Authorization"))))
+}
+
+// Guard serves a page to those who have a role for the whole cluster.
+func (s *Server) Guard(role string, page http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, err := s.authenticateHTTP(r)
+		if err = cmp.Or(err, grantOf(ctx).Has(role), grantOf(ctx).Covers(auth.All, "")); err != nil {
+			s.auditRefusal(ctx, r.URL.Path, err)
+			WriteError(w, err)
+			return
+		}
+		page.ServeHTTP(w, r)
+	})
+}
+
+// WriteError answers a request over HTTP as the calls do.
+func WriteError(w http.ResponseWriter, err error) {
+	code, answer := refuse(w, err)
+	text, _ := protojson.Marshal(answer) // a status always can be
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Connection", "close") // its body is not read
+	w.WriteHeader(code)
+	_, _ = w.Write(text) // who has gone away does not need the answer
+}
+
+// audit writes down a call that has ended, if it was an admin's, or changed a timer and that is asked for. Items of batches are for auditItems.
+func (s *Server) audit(ctx context.Context, method string, request any, err error) {
+	if !strings.HasPrefix(method, ourCalls) || s.auditRefusal(ctx, method, err) {
+		return
+	}
+	switch role, _ := roleOf(method); {
+	case role == auth.Admin && !strings.Contains(method, "/List"):
+		m, _ := request.(proto.Message) // no admin's request has a secret or a payload; a stream has no request
+		text, _ := protojson.Marshal(m)
+		s.auditLine(ctx, method, err, "request", cutText(auth.Redact(string(text)), maxStatusBytes))
+	case role == auth.Schedule && s.config.AuditTimers:
+		if namespace, id := subjectOf(request); namespace != "" {
+			s.auditLine(ctx, method, err, "namespace", cutText(namespace, raftfsm.MaxNamespaceBytes), "id", cutText(id, raftfsm.MaxIDBytes))
+		}
+	}
+}
+
+// auditItems is audit for each item of a batch, as if it had been a call of the method.
+func auditItems[R any](ctx context.Context, s *Server, method string, items []R, outcomes []Outcome, all error) {
+	for i, item := range items {
+		err := all
+		if i < len(outcomes) {
+			err = outcomes[i].Err
+		}
+		if s.config.AuditTimers || err != nil && all == nil {
+			s.audit(ctx, method, item, err)
+		}
+	}
+}
+
+// maxRefusalLines is how many refusals are written down in a second: anybody can cause them.
+const maxRefusalLines = 10
+
+// auditRefusal counts an error and writes it down if it is about the caller's token, and says whether it is.
+func (s *Server) auditRefusal(ctx context.Context, call string, err error) bool {
+	if _, refused := errors.AsType[*auth.Error](err); !refused {
+		return false
+	}
+	denied := s.count(&s.counts.Denied, 1)
+	if second := s.config.Now().Unix(); s.deniedIn.Swap(second) != second {
+		s.deniedBefore.Store(denied - 1)
+	}
+	if denied-s.deniedBefore.Load() <= maxRefusalLines {
+		s.auditLine(ctx, call, err, "error", err)
+	}
+	return true
+}
+
+func (s *Server) auditLine(ctx context.Context, call string, err error, about ...any) {
+	who, from, outcome := "", "", "OK"
+	if grant := grantOf(ctx); grant != nil {
+		who = grant.Name
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		from = p.Addr.String()
+	}
+	if err != nil {
+		f := carillonv1.FailureOf(StatusOf(err))
+		outcome = cmp.Or(f.Reason, f.Code.String())
+	}
+	s.config.Logger.Info("audit", append([]any{"who", who, "from", from, "call", path.Base(call), "outcome", outcome}, about...)...)
+}

@@ -1,0 +1,145 @@
+// Package certs gives a node's ports TLS: it makes certificates, keeps those of a folder fresh, and accepts connections with them.
+//
+// Invariants: (1) files that do not fit together never replace those in use; (2) between nodes both ends show a certificate of the authority
+// with the name carillonv1.NodeName, which no client's has.
+//
+// Threads: a listener has one goroutine that accepts and one for each handshake; its Close waits for them.
+package certs
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/proto/input"
+)
+
+const (
+	// gossipFile has keys of gossipKeyBytes in base64, one a line: the first encrypts, all decrypt.
+	gossipFile     = "gossip.keys"
+	gossipKeyBytes = 32
+)
+
+// Store is the folder of a node as it was read last.
+type Store struct {
+	dir     string
+	current atomic.Pointer[files]
+}
+
+type files struct {
+	raw     [][]byte
+	own     tls.Certificate
+	roots   *x509.CertPool
+	gossip  [][]byte
+	expires time.Time
+}
+
+// Open reads a folder.
+func Open(dir string) (*Store, error) {
+	s := &Store{dir: dir}
+	_, err := s.Reload()
+	return s, err
+}
+
+// Reload reads the folder again, and says whether it has changed. New connections use what it has read.
+func (s *Store) Reload() (changed bool, err error) {
+	f := &files{}
+	for _, name := range []string{carillonv1.AuthorityFile, carillonv1.CertificateFile, carillonv1.KeyFile, gossipFile} {
+		text, err := readText(s.dir, name)
+		if err != nil {
+			return false, err
+		}
+		f.raw = append(f.raw, text)
+	}
+	if old := s.current.Load(); old != nil && slices.EqualFunc(old.raw, f.raw, bytes.Equal) {
+		return false, nil
+	}
+	if err := f.parse(); err != nil {
+		return false, err
+	}
+	s.current.Store(f)
+	return true, nil
+}
+
+func readText(dir, name string) ([]byte, error) {
+	raw, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil {
+		return nil, err
+	}
+	return input.Text(raw)
+}
+
+func (f *files) parse() (err error) {
+	if f.roots = x509.NewCertPool(); !f.roots.AppendCertsFromPEM(f.raw[0]) {
+		return errors.New(carillonv1.AuthorityFile + " has no certificate in PEM")
+	}
+	if f.own, err = tls.X509KeyPair(f.raw[1], f.raw[2]); err != nil {
+		return fmt.Errorf("%s and %s: %w", carillonv1.CertificateFile, carillonv1.KeyFile, err)
+	}
+	chain, err := x509.ParseCertificates(bytes.Join(f.own.Certificate, nil))
+	if err != nil {
+		return fmt.Errorf("%s: %w", carillonv1.CertificateFile, err)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		if f.expires, err = carillonv1.VerifyNode(chain, f.roots, usage); err != nil {
+			return fmt.Errorf("%s is no node's certificate under %s: %w", carillonv1.CertificateFile, carillonv1.AuthorityFile, err)
+		}
+	}
+	for i, word := range strings.Fields(string(f.raw[3])) {
+		key, err := base64.StdEncoding.DecodeString(word)
+		if err != nil || len(key) != gossipKeyBytes {
+			return fmt.Errorf("%s: key %d is not %d bytes in base64", gossipFile, i+1, gossipKeyBytes)
+		}
+		f.gossip = append(f.gossip, key)
+	}
+	if len(f.gossip) == 0 {
+		return errors.New(gossipFile + " has no key")
+	}
+	return nil
+}
+
+// Expires is when the node's certificate does, or one above it.
+func (s *Store) Expires() time.Time { return s.current.Load().expires }
+
+// GossipKeys are those of memberlist's keyring, the primary one first.
+func (s *Store) GossipKeys() [][]byte { return s.current.Load().gossip }
+
+// ForClients is the config of a port that speaks a protocol, as ALPN names it.
+func (s *Store) ForClients(protocol string, clients tls.ClientAuthType) *tls.Config {
+	f := s.current.Load()
+	return &tls.Config{
+		Certificates: []tls.Certificate{f.own}, ClientCAs: f.roots, ClientAuth: clients, NextProtos: []string{protocol},
+		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+	}
+}
+
+// ForPeers is the config of both ends between nodes.
+func (s *Store) ForPeers() *tls.Config {
+	c := s.ForClients("carillon", tls.RequireAndVerifyClientCert)
+	c.RootCAs, c.ServerName, c.MinVersion = c.ClientCAs, carillonv1.NodeName, tls.VersionTLS13
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		return state.PeerCertificates[0].VerifyHostname(carillonv1.NodeName)
+	}
+	return c
+}
+
+// Connect does the handshake with the node that was dialled, and closes the connection if that fails.
+func (s *Store) Connect(ctx context.Context, conn net.Conn) (net.Conn, error) {
+	secure := tls.Client(conn, s.ForPeers())
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return secure, nil
+}
