@@ -65,6 +65,9 @@ type NamespaceSettings struct {
 	ScheduleRate, DeliveryRate *int64
 	// Lease, InitialBackoff and MaxBackoff are as in RetryPolicy.
 	Lease, InitialBackoff, MaxBackoff *time.Duration
+	// Retention is how long Get and Explain tell how a timer ended, 10 minutes to 30 days; of at most so many (1,000,000) and so many bytes (256 MiB).
+	Retention                      *time.Duration
+	RetentionCount, RetentionBytes *int64
 }
 
 // Namespace is a tenant.
@@ -87,6 +90,7 @@ func (s NamespaceSettings) request(name string) *carillonv1.NamespaceRequest {
 	return &carillonv1.NamespaceRequest{Name: name, Settings: &carillonv1.NamespaceSettings{
 		MaxTimers: s.MaxTimers, MaxBytes: s.MaxBytes, ScheduleRate: s.ScheduleRate, DeliveryRate: s.DeliveryRate,
 		Lease: span(s.Lease), InitialBackoff: span(s.InitialBackoff), MaxBackoff: span(s.MaxBackoff),
+		Retention: span(s.Retention), RetentionCount: s.RetentionCount, RetentionBytes: s.RetentionBytes,
 	}}
 }
 
@@ -101,6 +105,7 @@ func namespaceOf(pb *carillonv1.Namespace) Namespace {
 	if s := pb.GetSettings(); s != nil {
 		ns.NamespaceSettings = NamespaceSettings{
 			s.MaxTimers, s.MaxBytes, s.ScheduleRate, s.DeliveryRate, span(s.Lease), span(s.InitialBackoff), span(s.MaxBackoff),
+			span(s.Retention), s.RetentionCount, s.RetentionBytes,
 		}
 	}
 	return ns

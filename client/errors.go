@@ -215,9 +215,7 @@ func errorOf(err error) error {
 		st = status.FromContextError(err)
 	}
 	f := carillonv1.FailureOf(st)
-	if !f.Denies() {
-		f.Message = plain(f.Message)
-	}
+	f.Message = plain(f.Message)
 	err = errorOfFailure(f)
 	// Of an atomic batch it says which item was refused; what can be tried again stays as it is.
 	item, ierr := strconv.Atoi(f.Metadata["item"])
@@ -232,7 +230,7 @@ func itemErrorOf(e *carillonv1.ItemError) error { return errorOfFailure(carillon
 
 func errorOfFailure(f carillonv1.Failure) error {
 	if f.Denies() {
-		return &DeniedError{f.Reason, f.Message}
+		return &DeniedError{f.Reason, f.Metadata["why"]}
 	}
 	for _, w := range words {
 		if w.reason == f.Reason {

@@ -21,6 +21,8 @@ const (
 	maxNamespaces, maxListed = 1000, 10_000
 	// maxQuota bounds each.
 	maxQuota = 1 << 50
+	// retainedCount and retainedBytes bound a retention that says no bounds.
+	retainedCount, retainedBytes = 1_000_000, 256 << 20
 	// sweepPiece is how many timers of a namespace that is deleted go with one entry of the log.
 	sweepPiece = 200
 )
@@ -52,6 +54,9 @@ func settingsOf(s *carillonv1.NamespaceSettings, ns *logv1.Namespace) []setting 
 		{"lease", nil, &s.Lease, &ns.LeaseMs, raftfsm.MinLeaseMillis, raftfsm.MaxLeaseMillis},
 		{"initial_backoff", nil, &s.InitialBackoff, &ns.InitialBackoffMs, 1, raftfsm.MaxBackoffMillis},
 		{"max_backoff", nil, &s.MaxBackoff, &ns.MaxBackoffMs, 1, raftfsm.MaxBackoffMillis},
+		{"retention", nil, &s.Retention, &ns.RetentionMs, raftfsm.DefaultRetentionMillis, raftfsm.MaxRetentionMillis},
+		{"retention_count", &s.RetentionCount, nil, &ns.RetentionCount, 1, maxQuota},
+		{"retention_bytes", &s.RetentionBytes, nil, &ns.RetentionBytes, 1, maxQuota},
 	}
 }
 
@@ -71,6 +76,9 @@ func configure(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) error {
 				return refuse(s.field, d, "%v to %v, or 0 for the usual", span(s.least), span(s.most))
 			}
 		}
+	}
+	if ns.RetentionMs == 0 && given.GetRetentionCount()|given.GetRetentionBytes() != 0 {
+		return refuse("retention", 0, "a time is needed with a count or bytes, as 7d")
 	}
 	if ns.MaxBackoffMs != 0 && ns.MaxBackoffMs < ns.InitialBackoffMs {
 		return refuse("max_backoff", span(ns.MaxBackoffMs), "at least initial_backoff, %v", span(ns.InitialBackoffMs))
@@ -96,7 +104,12 @@ func shownNamespace(name string, ns *logv1.Namespace, used raftfsm.Usage) *caril
 }
 
 // setDefaults gives a new timer what its namespace says, where it says nothing itself.
-func setDefaults(s *logv1.Schedule, ns *logv1.Namespace) {
+func setDefaults(s *logv1.Schedule, ns *logv1.Namespace, shards int) {
+	if ns.RetentionMs != 0 {
+		share := func(all int64) int64 { return (all-1)/int64(shards) + 1 }
+		s.Extra = cmp.Or(s.Extra, &logv1.Extra{})
+		s.Extra.Retention = &logv1.Retention{Ms: ns.RetentionMs, Count: share(cmp.Or(ns.RetentionCount, retainedCount)), Bytes: share(cmp.Or(ns.RetentionBytes, retainedBytes))}
+	}
 	if ns.LeaseMs|ns.InitialBackoffMs|ns.MaxBackoffMs == 0 {
 		return
 	}
@@ -228,11 +241,14 @@ func (n *Node) empty(ctx context.Context, name string) (found bool, err error) {
 			cancels = append(cancels, &raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Namespace: name, Id: t.Record.ID, ExpectedRevision: t.Record.Revision}}})
 		}
 		n.router.Apply(ctx, cancels) // what is left is on the next page
-		purged := n.router.ApplyShard(ctx, s, &raftfsm.Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{Namespace: name, Limit: sweepPiece}}})
-		if purged.Err != nil {
-			return true, purged.Err
+		gone := int64(len(cancels))
+		for _, receipts := range []bool{false, true} {
+			purged := n.router.ApplyShard(ctx, s, &raftfsm.Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{Namespace: name, Limit: sweepPiece, Receipts: receipts}}})
+			if gone += purged.Due; purged.Err != nil {
+				return true, purged.Err
+			}
 		}
-		if len(cancels) == 0 && purged.Due == 0 && !page.More {
+		if gone == 0 && !page.More {
 			s++
 			continue
 		}

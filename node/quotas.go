@@ -99,7 +99,7 @@ func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 	for _, part := range append([]*raftfsm.Command{command}, command.GetAtomic().GetCommands()...) {
 		if s := part.GetSchedule(); s != nil && c.state.Tenancy.namespaces[s.Namespace] != nil {
 			ns, adds = c.state.Tenancy.namespaces[s.Namespace], adds.Plus(raftfsm.Usage{Timers: 1, Bytes: int64(len(s.Payload))})
-			setDefaults(s, ns)
+			setDefaults(s, ns, c.state.Shards)
 		}
 	}
 	switch {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -87,7 +88,7 @@ func testRates(t *testing.T, c *testCluster) {
 }
 
 func testDelete(t *testing.T, c *testCluster) {
-	ctx, leaves, stays := t.Context(), c.tenant("leaves", client.NamespaceSettings{}), c.tenant("stays", client.NamespaceSettings{})
+	ctx, leaves, stays := t.Context(), c.tenant("leaves", client.NamespaceSettings{Retention: new(time.Hour)}), c.tenant("stays", client.NamespaceSettings{})
 	sure(leaves.ScheduleBatch(ctx, timersIn(time.Hour, 1500)))
 	sure(stays.ScheduleBatch(ctx, timersIn(time.Hour, 20)))
 	sure(leaves.Pause(ctx, "1", client.Pause{}))
@@ -104,6 +105,29 @@ func testDelete(t *testing.T, c *testCluster) {
 	})
 	if left, others := sure(leaves.Count(ctx, client.CountQuery{})), sure(stays.Count(ctx, client.CountQuery{})); left != 0 || others != 20 || !sure(stays.Tokens(ctx))[0].Revoked {
 		t.Errorf("%d are left, and %d others; tokens %v", left, others, sure(stays.Tokens(ctx)))
+	}
+}
+
+// Did it ring last night? A namespace with a retention knows, also after a restart.
+func TestRetention(t *testing.T) {
+	t.Parallel()
+	c, ctx := newTestCluster(t, 1), t.Context()
+	c.startAll(1)
+	settings := map[string]client.NamespaceSettings{"keeps": {Retention: new(48 * time.Hour)}, "forgets": {}}
+	for name, s := range settings {
+		cl := c.tenant(name, s)
+		sure(cl.ScheduleBatch(ctx, timersIn(time.Millisecond, 1)))
+		working, stop := context.WithCancel(ctx)
+		sure(0, cl.Work(working, "q", func(context.Context, client.Delivery) error { stop(); return nil }, client.WorkOptions{}))
+	}
+	c.stop("n1")
+	c.startWith(c.config("n1", 1), Deps{Now: func() time.Time { return time.Now().Add(12 * time.Hour) }})
+	c.waitReady()
+	for name, s := range settings {
+		story, err := c.tenant(name, s).Explain(ctx, "0")
+		if name == "keeps" && story.Timer.State.String() != "fired" || name == "forgets" && !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("%s: %+v, %v", name, story, err)
+		}
 	}
 }
 
@@ -135,7 +159,7 @@ func TestSetDefaults(t *testing.T) {
 		{nil, policy(500, 4000, 8000)}, {policy(900, 9000, 0), policy(900, 9000, 9000)}, {policy(0, 0, 2000), policy(500, 2000, 2000)},
 	} {
 		s := &logv1.Schedule{Retry: c[0]}
-		if setDefaults(s, &logv1.Namespace{LeaseMs: 500, InitialBackoffMs: 4000, MaxBackoffMs: 8000}); !proto.Equal(s.Retry, c[1]) {
+		if setDefaults(s, &logv1.Namespace{LeaseMs: 500, InitialBackoffMs: 4000, MaxBackoffMs: 8000}, 1); !proto.Equal(s.Retry, c[1]) {
 			t.Errorf("got %v, want %v", s.Retry, c[1])
 		}
 	}

@@ -83,7 +83,7 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 	case *logv1.Redrive:
 		*result = f.eachLetter(c, m, f.redriveOne)
 	case *logv1.Purge:
-		*result = f.eachLetter(c, m, f.purgeOne)
+		*result = f.purge(c, m)
 	case *logv1.Gate:
 		*result = f.gate(m)
 	case *logv1.Import:

@@ -85,6 +85,7 @@ func (s *state) checkRecords(sum *uint64) error {
 		switch p := &s.table.profiles[r.profile]; {
 		case p.isDead():
 			dead++
+		case p.isReceipt():
 		case p.parked:
 			paused++
 		}
@@ -104,7 +105,7 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 	want := *p
 	want.mark(x)
 	glance := Glance{
-		Expiry: x.GetExpiryMs(), AtMostOnce: x.GetAtMostOnce(), Priority: uint8(x.GetPriority()), Repeats: x.GetRepeat() != nil,
+		Expiry: x.GetExpiryMs(), AtMostOnce: x.GetAtMostOnce(), Priority: uint8(x.GetPriority()), Repeats: x.GetRepeat() != nil, Retained: x.GetRetention() != nil,
 		Spawns: x.GetRepeat().GetOverlap() == overlapAllow, Fired: x.GetRepeat().GetFired() > 0,
 	}
 	switch {

@@ -14,7 +14,7 @@ const ImportBytes = 96 << 10
 func (s *Snapshot) Epoch() uint64        { return s.header.Epoch }
 func (s *Snapshot) Revision() uint64     { return s.header.Revision }
 func (s *Snapshot) Ownership() Ownership { return ownershipOf(s.header.Ownership) }
-func (s *Snapshot) Timers() uint64       { return s.header.Records }
+func (s *Snapshot) Timers() uint64       { return s.header.Records - s.receipts }
 
 // exporter cuts what it is given into Imports.
 type exporter struct {
@@ -56,7 +56,9 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 		for i := 0; i < len(items) && !e.stopped; i++ {
 			r := record{where: items[i].where}
 			r.read(s.view.inner(r.where))
-			put(e, &e.Records, new(recordMessage).of(&s.view, &r))
+			if !s.view.profiles[r.profile].isReceipt() {
+				put(e, &e.Records, new(recordMessage).of(&s.view, &r))
+			}
 		}
 	})
 }

@@ -71,7 +71,7 @@ func (c *body) settings() *logv1.Extra {
 	if x == nil {
 		return &logv1.Extra{}
 	}
-	x.Repeat = nil // it is about one due time
+	x.Repeat, x.Receipt = nil, nil // it is about one due time
 	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
 	return x
 }
@@ -82,6 +82,8 @@ type Glance struct {
 	Expiry     int64
 	AtMostOnce bool
 	Priority   uint8
+	// Retained says that it has a Retention.
+	Retained bool
 	// Repeats says that there is a repeat, Spawns that its overlap is allow: it is never handed out, Advance makes timers of its due times. Fired
 	// says that due times of it were settled.
 	Repeats, Spawns, Fired bool
@@ -107,6 +109,8 @@ func glanceAt(b []byte) (g Glance) {
 			g.AtMostOnce = value != 0
 		case 6:
 			g.Priority = uint8(value)
+		case 7:
+			g.Retained = true
 		}
 	})
 	return g
@@ -194,6 +198,8 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 		return invalid("expiry", "more than %d ms ahead", int64(MaxAheadMillis))
 	case x.WindowMs < 0 || x.WindowMs > MaxWindowMillis:
 		return invalid("window", "%d ms; 0 to %d are allowed", x.WindowMs, MaxWindowMillis)
+	case x.Receipt != nil || x.Retention.GetMs() < 0 || x.Retention.GetMs() > MaxRetentionMillis:
+		return invalid("retention", "%d ms; 0 to %d are allowed, and no receipt", x.Retention.GetMs(), MaxRetentionMillis)
 	case x.Priority > MaxPriority:
 		return invalid("priority", "%d; 0 to %d are allowed", x.Priority, MaxPriority)
 	case x.AtMostOnce && m.Retry.GetMaxAttempts() > 1:

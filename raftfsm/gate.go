@@ -84,7 +84,7 @@ func (p Part) holds(v *view, r *record) bool {
 		c := v.body(r)
 		return p.Has(namespace, c.more().GetDead().GetId())
 	}
-	return p.Has(v.namespace(r), borrow(v.id(r)))
+	return p.Has(strings.TrimPrefix(v.namespace(r), receiptMark), borrow(v.id(r)))
 }
 
 // All methods from here on are called with mu held.
@@ -132,7 +132,7 @@ func (f *FSM) gate(m *logv1.Gate) Result {
 		return f.open(m)
 	case m.Step == GateAdopt && o.Modulus != 0 && !o.Adopting:
 		return Result{}
-	case m.Step != GateDiscard && !o.Closed && f.s.table.count() > 0:
+	case m.Step != GateDiscard && !o.Closed && f.s.table.count() > f.s.receipts.count:
 		return Result{Code: AlreadyExists}
 	case m.Step == GateAdopt:
 		f.empty()
@@ -218,7 +218,7 @@ func (f *FSM) take(m *logv1.Import) Result {
 		}
 		f.takeMemories(m)
 	}
-	return Result{Due: int64(s.table.count())}
+	return Result{Due: int64(s.table.count() - s.receipts.count)}
 }
 
 // evict leaves no trace of a timer, and returns its place.

@@ -18,15 +18,15 @@ type profile struct {
 // mark notes what the extra part of a timer means for it.
 func (p *profile) mark(x *logv1.Extra) {
 	p.extra = x.SizeVT() > 0
-	p.parked = x.GetPaused() || x.GetDead() != nil
+	p.parked = x.GetPaused() || x.GetDead() != nil || x.GetReceipt() != nil
 }
 
 // isDead says that it is one of dead letters.
 func (p *profile) isDead() bool { return p.namespace[0] == 0 }
 
-// fits says that it is of the namespace and the queue, where they are not empty, and not one of dead letters.
+// fits says that it is of the namespace and the queue, where they are not empty, and not one of dead letters or receipts.
 func (p *profile) fits(namespace, queue string) bool {
-	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && !p.isDead()
+	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && !p.isDead() && !p.isReceipt()
 }
 
 // profileIndex counts how many timers use each profile of a table and finds them by content. Numbers are a replica's own.

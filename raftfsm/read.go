@@ -19,13 +19,13 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	}
 	it := f.s.finishedItem(&t)
 	if it == nil {
-		return Status{}, false
+		if it = f.s.receipt(namespace, id); it == nil {
+			return Status{}, false
+		}
 	}
-	seq, _ := f.s.findFinished(&t)
-	_, _, queue := f.s.finishedTexts(seq)
-	l := f.s.lifeAt(seq)
+	l := it.known()
 	record := &Record{
-		Namespace: strings.Clone(namespace), ID: strings.Clone(id), Queue: string(queue), Due: it.due, NextDue: it.due,
+		Namespace: strings.Clone(namespace), ID: strings.Clone(id), Queue: strings.Clone(it.queue), Due: it.due, NextDue: it.due,
 		Revision: it.revision, Attempt: it.attempt, Created: it.created,
 	}
 	if len(l.failures) > 0 {
@@ -181,7 +181,7 @@ func (f *FSM) Stats() Stats {
 	defer f.mu.Unlock()
 	s := f.s
 	return Stats{
-		Pending: s.table.count() - s.paused - s.dead, Paused: s.paused, Dead: s.dead, Finished: s.finished.live, Requests: s.requests.len(), PayloadBytes: s.payloads,
+		Pending: s.table.count() - s.paused - s.dead - s.receipts.count, Paused: s.paused, Dead: s.dead, Finished: s.finished.live, Requests: s.requests.len(), PayloadBytes: s.payloads,
 		AppliedIndex: s.index, Epoch: s.epoch, Clock: s.clock, EpochClock: s.epochClock,
 	}
 }

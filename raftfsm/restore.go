@@ -268,6 +268,11 @@ func validStored(c *logv1.Schedule) *Result {
 			return invalid("namespace", "not one of dead letters")
 		}
 	}
+	if end := c.Extra.GetReceipt(); end != nil {
+		if namespace = end.Namespace; c.Namespace != receiptMark+namespace || checkFinished(end, end.Revision) != nil {
+			return invalid("namespace", "not that of a receipt")
+		}
+	}
 	if namespace == "" {
 		return invalid("namespace", "empty")
 	}

@@ -47,6 +47,8 @@ type Snapshot struct {
 	f      *FSM
 	header logv1.SnapshotHeader
 	hash   uint64
+	// receipts is how many of the records are.
+	receipts uint64
 	// owner is the table that the pages are shared with. Guarded by f.mu.
 	owner *table
 	// released is set once. Guarded by f.mu.
@@ -78,7 +80,7 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 	for _, r := range s.reigns {
 		h.Reigns = append(h.Reigns, &logv1.Reign{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
 	}
-	snap.owner = &s.table
+	snap.owner, snap.receipts = &s.table, uint64(s.receipts.count)
 	return snap, nil
 }
 

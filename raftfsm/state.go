@@ -31,6 +31,7 @@ type state struct {
 	// paused and dead count the parked timers.
 	paused, dead int
 	usages       usages
+	receipts     receipts
 	// reigns are the last epochs. The slice is replaced, never written: readers share it.
 	reigns []Reign
 	// load counts the armed timers by the second, once that is needed. Not replicated.
@@ -151,11 +152,6 @@ func (s *state) finishedTexts(seq uint64) (namespace, id, queue []byte) {
 
 func (s *state) finishedAt(seq uint64) finishedItem { return finishedOf(s.finished.at(seq)) }
 
-func (s *state) lifeAt(seq uint64) life {
-	it := s.finishedAt(seq)
-	return it.known()
-}
-
 // expired says that what happened at the time is over its retention by the last clock.
 func (s *state) expired(at int64) bool { return s.clock-at > s.retention }
 
@@ -208,6 +204,8 @@ func (s *state) countRare(p *profile, r *record, n int) {
 		s.load.add(r.nextDue, n)
 	case p.isDead():
 		s.dead += n
+	case p.isReceipt():
+		s.countReceipt(p.namespace, r, n)
 	default:
 		s.paused += n
 	}
@@ -231,10 +229,14 @@ func (s *state) finish(t *target, how State, firing bool, l life) {
 	r := &t.record
 	c := s.table.body(r)
 	var buffer [64]byte
-	s.keepFinished(t.hash, &finishedItem{
+	it := finishedItem{
 		namespace: t.namespace, id: t.id, queue: s.table.profiles[r.profile].queue, revision: s.revision, due: c.due, created: c.created, at: s.clock,
 		attempt: r.attempt, state: how, firing: firing, life: l.append(buffer[:0], s.clock),
-	})
+	}
+	s.keepFinished(t.hash, &it)
+	if keep := retentionOf(c.extra); keep != nil || s.receipts.count > 0 {
+		s.keepReceipt(s.finished.last, keep)
+	}
 	for s.finished.over() {
 		s.forget(s.finished.first)
 	}
@@ -310,6 +312,7 @@ const (
 // expire drops what is over its retention.
 func (s *state) expire(commands int) {
 	quota := expireBase + expirePerCommand*commands
+	s.expireReceipts(quota)
 	for n := quota; n > 0 && s.finished.live > 0 && s.expired(s.finishedAt(s.finished.first).at); n-- {
 		s.forget(s.finished.first)
 	}

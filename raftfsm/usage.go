@@ -48,7 +48,7 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 		all = map[string]*Usage{namespace: all[namespace], deadNamespace(namespace): all[deadNamespace(namespace)]}
 	}
 	for name, u := range all {
-		if u != nil {
+		if u != nil && !strings.HasPrefix(name, receiptMark) {
 			answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{Name: strings.TrimPrefix(name, deadNamespace("")), Timers: u.Timers, Bytes: u.Bytes})
 		}
 	}

@@ -53,9 +53,6 @@ func failureOf(err error) carillonv1.Failure {
 		}
 		f.Metadata["item"] = strconv.Itoa(item.Item)
 	}
-	if denied, ok := errors.AsType[*auth.Error](err); ok {
-		err = denied // who is kept out learns no more than why
-	}
 	f.Message = cutText(err.Error(), maxStatusBytes)
 	for k, v := range f.Metadata {
 		f.Metadata[k] = cutText(v, maxStatusBytes)
@@ -72,7 +69,7 @@ func classify(err error) carillonv1.Failure {
 		return f
 	}
 	if e, ok := errors.AsType[*auth.Error](err); ok {
-		return failure(e.Reason)
+		return failure(e.Reason, "why", e.Text)
 	}
 	if e, ok := errors.AsType[*shard.RevisionError](err); ok {
 		return failure(carillonv1.ReasonRevision, "expected", strconv.FormatUint(e.Expected, 10), "actual", strconv.FormatUint(e.Actual, 10))
@@ -148,7 +145,7 @@ func errorOf(f carillonv1.Failure) error {
 	case f.Code == codes.Canceled:
 		err = context.Canceled
 	case f.Denies():
-		err = &auth.Error{Reason: f.Reason, Text: f.Message}
+		err = &auth.Error{Reason: f.Reason, Text: told["why"]}
 	case f.Reason == carillonv1.ReasonRevision:
 		err = &shard.RevisionError{Expected: f.Number("expected"), Actual: f.Number("actual")}
 	case f.Reason == carillonv1.ReasonNotPending:

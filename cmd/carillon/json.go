@@ -20,7 +20,7 @@ var jsonFields = map[reflect.Type]string{
 		headers? labels? repeat? fired? skipped? retry? window? expiry? at_most_once? priority? revision? attempt created? last_error? shard`,
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 	reflect.TypeFor[client.Namespace](): `name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease? initial_backoff?
-		max_backoff?`,
+		max_backoff? retention? retention_count? retention_bytes?`,
 	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? zone? start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
 	reflect.TypeFor[client.RetryPolicy](): `lease? initial_backoff? max_backoff? multiplier? max_attempts?`,
 	reflect.TypeFor[client.Skipped]():     `overlap? misfire? merged? late?`,

@@ -23,7 +23,7 @@ func newNamespaceCommand() *cobra.Command {
   carillon namespace list`,
 	}, settingsCommand(&cobra.Command{
 		Use: "create NAME", Short: "Give a namespace quotas and defaults",
-		Example: "  carillon namespace create shop --max-timers 1M --max-bytes 1GiB --schedule-rate 500 --lease 2m",
+		Example: "  carillon namespace create shop --max-timers 1M --max-bytes 1GiB --schedule-rate 500 --retention 7d",
 	}, (*client.Client).CreateNamespace), settingsCommand(&cobra.Command{
 		Use: "update NAME", Short: "Change the settings that are named; 0 takes one away",
 		Example: "  carillon namespace update shop --delivery-rate 100 --max-bytes 0",
@@ -49,9 +49,12 @@ func settingsFlags(f *pflag.FlagSet, s *client.NamespaceSettings) {
 	number(&s.MaxBytes, "max-bytes", "the same beyond this `size` of their payloads")
 	number(&s.ScheduleRate, "schedule-rate", "the same beyond this `number` a second")
 	number(&s.DeliveryRate, "delivery-rate", "let deliveries wait beyond this `number` a second")
-	span(&s.Lease, "lease", "the `time` of timers that say none")
-	span(&s.InitialBackoff, "backoff", "the `time` of timers that say none")
-	span(&s.MaxBackoff, "max-backoff", "the `time` of timers that say none")
+	span(&s.Lease, "lease", "the `time` to answer a delivery, for timers that say none")
+	span(&s.InitialBackoff, "backoff", "the `time` before the second attempt, likewise")
+	span(&s.MaxBackoff, "max-backoff", "the longest `time` between two attempts, likewise")
+	span(&s.Retention, "retention", "tell how a timer ended for this `time`, 10m to 30d")
+	number(&s.RetentionCount, "retention-count", "of at most this `number` (default 1M)")
+	number(&s.RetentionBytes, "retention-bytes", "in at most this `size` (default 256MiB)")
 }
 
 // optionalVar adds the flag of a value that is nil unless it is given.

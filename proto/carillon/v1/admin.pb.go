@@ -365,6 +365,10 @@ type NamespaceSettings struct {
 	Lease          *durationpb.Duration `protobuf:"bytes,5,opt,name=lease,proto3" json:"lease,omitempty"`
 	InitialBackoff *durationpb.Duration `protobuf:"bytes,6,opt,name=initial_backoff,json=initialBackoff,proto3" json:"initial_backoff,omitempty"`
 	MaxBackoff     *durationpb.Duration `protobuf:"bytes,7,opt,name=max_backoff,json=maxBackoff,proto3" json:"max_backoff,omitempty"`
+	// Retention is how long Get and Explain tell how a timer ended, 10 minutes to 30 days; of at most so many (1,000,000) and so many bytes (256 MiB).
+	Retention      *durationpb.Duration `protobuf:"bytes,8,opt,name=retention,proto3" json:"retention,omitempty"`
+	RetentionCount *int64               `protobuf:"varint,9,opt,name=retention_count,json=retentionCount,proto3,oneof" json:"retention_count,omitempty"`
+	RetentionBytes *int64               `protobuf:"varint,10,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -446,6 +450,27 @@ func (x *NamespaceSettings) GetMaxBackoff() *durationpb.Duration {
 		return x.MaxBackoff
 	}
 	return nil
+}
+
+func (x *NamespaceSettings) GetRetention() *durationpb.Duration {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+func (x *NamespaceSettings) GetRetentionCount() int64 {
+	if x != nil && x.RetentionCount != nil {
+		return *x.RetentionCount
+	}
+	return 0
+}
+
+func (x *NamespaceSettings) GetRetentionBytes() int64 {
+	if x != nil && x.RetentionBytes != nil {
+		return *x.RetentionBytes
+	}
+	return 0
 }
 
 type Namespace struct {
@@ -735,7 +760,7 @@ const file_carillon_v1_admin_proto_rawDesc = "" +
 	"\x12ListTokensResponse\x12*\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x12.carillon.v1.TokenR\x06tokens\"(\n" +
 	"\x12RevokeTokenRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x9f\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xdc\x04\n" +
 	"\x11NamespaceSettings\x12\"\n" +
 	"\n" +
 	"max_timers\x18\x01 \x01(\x03H\x00R\tmaxTimers\x88\x01\x01\x12 \n" +
@@ -745,12 +770,18 @@ const file_carillon_v1_admin_proto_rawDesc = "" +
 	"\x05lease\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12B\n" +
 	"\x0finitial_backoff\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x0einitialBackoff\x12:\n" +
 	"\vmax_backoff\x18\a \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"maxBackoffB\r\n" +
+	"maxBackoff\x127\n" +
+	"\tretention\x18\b \x01(\v2\x19.google.protobuf.DurationR\tretention\x12,\n" +
+	"\x0fretention_count\x18\t \x01(\x03H\x04R\x0eretentionCount\x88\x01\x01\x12,\n" +
+	"\x0fretention_bytes\x18\n" +
+	" \x01(\x03H\x05R\x0eretentionBytes\x88\x01\x01B\r\n" +
 	"\v_max_timersB\f\n" +
 	"\n" +
 	"_max_bytesB\x10\n" +
 	"\x0e_schedule_rateB\x10\n" +
-	"\x0e_delivery_rate\"\xbf\x01\n" +
+	"\x0e_delivery_rateB\x12\n" +
+	"\x10_retention_countB\x12\n" +
+	"\x10_retention_bytes\"\xbf\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.carillon.v1.NamespaceSettingsR\bsettings\x12\x18\n" +
@@ -816,28 +847,29 @@ var file_carillon_v1_admin_proto_depIdxs = []int32{
 	13, // 5: carillon.v1.NamespaceSettings.lease:type_name -> google.protobuf.Duration
 	13, // 6: carillon.v1.NamespaceSettings.initial_backoff:type_name -> google.protobuf.Duration
 	13, // 7: carillon.v1.NamespaceSettings.max_backoff:type_name -> google.protobuf.Duration
-	6,  // 8: carillon.v1.Namespace.settings:type_name -> carillon.v1.NamespaceSettings
-	6,  // 9: carillon.v1.NamespaceRequest.settings:type_name -> carillon.v1.NamespaceSettings
-	7,  // 10: carillon.v1.ListNamespacesResponse.namespaces:type_name -> carillon.v1.Namespace
-	1,  // 11: carillon.v1.Admin.CreateToken:input_type -> carillon.v1.CreateTokenRequest
-	3,  // 12: carillon.v1.Admin.ListTokens:input_type -> carillon.v1.ListTokensRequest
-	5,  // 13: carillon.v1.Admin.RevokeToken:input_type -> carillon.v1.RevokeTokenRequest
-	8,  // 14: carillon.v1.Admin.CreateNamespace:input_type -> carillon.v1.NamespaceRequest
-	8,  // 15: carillon.v1.Admin.UpdateNamespace:input_type -> carillon.v1.NamespaceRequest
-	9,  // 16: carillon.v1.Admin.ListNamespaces:input_type -> carillon.v1.ListNamespacesRequest
-	11, // 17: carillon.v1.Admin.DeleteNamespace:input_type -> carillon.v1.DeleteNamespaceRequest
-	2,  // 18: carillon.v1.Admin.CreateToken:output_type -> carillon.v1.CreateTokenResponse
-	4,  // 19: carillon.v1.Admin.ListTokens:output_type -> carillon.v1.ListTokensResponse
-	0,  // 20: carillon.v1.Admin.RevokeToken:output_type -> carillon.v1.Token
-	7,  // 21: carillon.v1.Admin.CreateNamespace:output_type -> carillon.v1.Namespace
-	7,  // 22: carillon.v1.Admin.UpdateNamespace:output_type -> carillon.v1.Namespace
-	10, // 23: carillon.v1.Admin.ListNamespaces:output_type -> carillon.v1.ListNamespacesResponse
-	7,  // 24: carillon.v1.Admin.DeleteNamespace:output_type -> carillon.v1.Namespace
-	18, // [18:25] is the sub-list for method output_type
-	11, // [11:18] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	13, // 8: carillon.v1.NamespaceSettings.retention:type_name -> google.protobuf.Duration
+	6,  // 9: carillon.v1.Namespace.settings:type_name -> carillon.v1.NamespaceSettings
+	6,  // 10: carillon.v1.NamespaceRequest.settings:type_name -> carillon.v1.NamespaceSettings
+	7,  // 11: carillon.v1.ListNamespacesResponse.namespaces:type_name -> carillon.v1.Namespace
+	1,  // 12: carillon.v1.Admin.CreateToken:input_type -> carillon.v1.CreateTokenRequest
+	3,  // 13: carillon.v1.Admin.ListTokens:input_type -> carillon.v1.ListTokensRequest
+	5,  // 14: carillon.v1.Admin.RevokeToken:input_type -> carillon.v1.RevokeTokenRequest
+	8,  // 15: carillon.v1.Admin.CreateNamespace:input_type -> carillon.v1.NamespaceRequest
+	8,  // 16: carillon.v1.Admin.UpdateNamespace:input_type -> carillon.v1.NamespaceRequest
+	9,  // 17: carillon.v1.Admin.ListNamespaces:input_type -> carillon.v1.ListNamespacesRequest
+	11, // 18: carillon.v1.Admin.DeleteNamespace:input_type -> carillon.v1.DeleteNamespaceRequest
+	2,  // 19: carillon.v1.Admin.CreateToken:output_type -> carillon.v1.CreateTokenResponse
+	4,  // 20: carillon.v1.Admin.ListTokens:output_type -> carillon.v1.ListTokensResponse
+	0,  // 21: carillon.v1.Admin.RevokeToken:output_type -> carillon.v1.Token
+	7,  // 22: carillon.v1.Admin.CreateNamespace:output_type -> carillon.v1.Namespace
+	7,  // 23: carillon.v1.Admin.UpdateNamespace:output_type -> carillon.v1.Namespace
+	10, // 24: carillon.v1.Admin.ListNamespaces:output_type -> carillon.v1.ListNamespacesResponse
+	7,  // 25: carillon.v1.Admin.DeleteNamespace:output_type -> carillon.v1.Namespace
+	19, // [19:26] is the sub-list for method output_type
+	12, // [12:19] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_admin_proto_init() }

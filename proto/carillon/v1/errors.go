@@ -29,7 +29,7 @@ const (
 	ReasonUnknown       = "OUTCOME_UNKNOWN"
 	ReasonNotLeader     = "NOT_LEADER" // leader, address
 	ReasonUnavailable   = "SHARD_UNAVAILABLE"
-	ReasonTokenMissing  = "TOKEN_MISSING"
+	ReasonTokenMissing  = "TOKEN_MISSING" // why, as with all below
 	ReasonTokenInvalid  = "TOKEN_INVALID"
 	ReasonTokenExpired  = "TOKEN_EXPIRED"
 	ReasonTokenRevoked  = "TOKEN_REVOKED"

@@ -893,6 +893,9 @@ type Namespace struct {
 	LeaseMs          int64                  `protobuf:"varint,7,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	InitialBackoffMs int64                  `protobuf:"varint,8,opt,name=initial_backoff_ms,json=initialBackoffMs,proto3" json:"initial_backoff_ms,omitempty"`
 	MaxBackoffMs     int64                  `protobuf:"varint,9,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
+	RetentionMs      int64                  `protobuf:"varint,10,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	RetentionCount   int64                  `protobuf:"varint,11,opt,name=retention_count,json=retentionCount,proto3" json:"retention_count,omitempty"`
+	RetentionBytes   int64                  `protobuf:"varint,12,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -990,6 +993,27 @@ func (x *Namespace) GetMaxBackoffMs() int64 {
 	return 0
 }
 
+func (x *Namespace) GetRetentionMs() int64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+func (x *Namespace) GetRetentionCount() int64 {
+	if x != nil {
+		return x.RetentionCount
+	}
+	return 0
+}
+
+func (x *Namespace) GetRetentionBytes() int64 {
+	if x != nil {
+		return x.RetentionBytes
+	}
+	return 0
+}
+
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_directory_proto_rawDesc = "" +
@@ -1079,7 +1103,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x18\n" +
 	"\arevoked\x18\b \x01(\bR\arevoked\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\t \x01(\tR\trequestId\"\xb0\x02\n" +
+	"request_id\x18\t \x01(\tR\trequestId\"\xa5\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdeleting\x18\x02 \x01(\bR\bdeleting\x12\x1d\n" +
@@ -1090,7 +1114,11 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\rdelivery_rate\x18\x06 \x01(\x03R\fdeliveryRate\x12\x19\n" +
 	"\blease_ms\x18\a \x01(\x03R\aleaseMs\x12,\n" +
 	"\x12initial_backoff_ms\x18\b \x01(\x03R\x10initialBackoffMs\x12$\n" +
-	"\x0emax_backoff_ms\x18\t \x01(\x03R\fmaxBackoffMsBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"\x0emax_backoff_ms\x18\t \x01(\x03R\fmaxBackoffMs\x12!\n" +
+	"\fretention_ms\x18\n" +
+	" \x01(\x03R\vretentionMs\x12'\n" +
+	"\x0fretention_count\x18\v \x01(\x03R\x0eretentionCount\x12'\n" +
+	"\x0fretention_bytes\x18\f \x01(\x03R\x0eretentionBytesBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once

@@ -853,6 +853,21 @@ func (m *Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RetentionBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetentionBytes))
+		i--
+		dAtA[i] = 0x60
+	}
+	if m.RetentionCount != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetentionCount))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.RetentionMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetentionMs))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.MaxBackoffMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxBackoffMs))
 		i--
@@ -1309,6 +1324,15 @@ func (m *Namespace) SizeVT() (n int) {
 	}
 	if m.MaxBackoffMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxBackoffMs))
+	}
+	if m.RetentionMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RetentionMs))
+	}
+	if m.RetentionCount != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RetentionCount))
+	}
+	if m.RetentionBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RetentionBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3604,6 +3628,63 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.MaxBackoffMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RetentionMs", wireType)
+			}
+			m.RetentionMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RetentionMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RetentionCount", wireType)
+			}
+			m.RetentionCount = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RetentionCount |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RetentionBytes", wireType)
+			}
+			m.RetentionBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RetentionBytes |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

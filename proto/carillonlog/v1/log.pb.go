@@ -768,7 +768,9 @@ type Extra struct {
 	// WindowMs is how much later than its time a due time may be placed; for a timer without a repeat it has been used up in due_ms.
 	WindowMs int64  `protobuf:"varint,5,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
 	Priority uint32 `protobuf:"varint,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	Paused   bool   `protobuf:"varint,10,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Retention is that of its namespace when it was scheduled.
+	Retention *Retention `protobuf:"bytes,7,opt,name=retention,proto3" json:"retention,omitempty"`
+	Paused    bool       `protobuf:"varint,10,opt,name=paused,proto3" json:"paused,omitempty"`
 	// LeftMs is the time that was left when the timer was frozen (frozen), else unused.
 	Frozen bool  `protobuf:"varint,11,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	LeftMs int64 `protobuf:"varint,12,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
@@ -781,7 +783,9 @@ type Extra struct {
 	// PausedMs is when it was paused.
 	PausedMs int64 `protobuf:"varint,16,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"`
 	// Event is which firing this is, if that cannot be told from the timer: in a dead letter with a webhook, and when that is redriven.
-	Event         *Event `protobuf:"bytes,17,opt,name=event,proto3" json:"event,omitempty"`
+	Event *Event `protobuf:"bytes,17,opt,name=event,proto3" json:"event,omitempty"`
+	// Receipt is all that is set in one: how its timer ended.
+	Receipt       *Finished `protobuf:"bytes,18,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -858,6 +862,13 @@ func (x *Extra) GetPriority() uint32 {
 	return 0
 }
 
+func (x *Extra) GetRetention() *Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
 func (x *Extra) GetPaused() bool {
 	if x != nil {
 		return x.Paused
@@ -914,6 +925,74 @@ func (x *Extra) GetEvent() *Event {
 	return nil
 }
 
+func (x *Extra) GetReceipt() *Finished {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+// Retention says for how long the receipt of a timer is kept, and how many of its namespace, of how many bytes, one shard keeps.
+type Retention struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ms            int64                  `protobuf:"varint,1,opt,name=ms,proto3" json:"ms,omitempty"`
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retention) Reset() {
+	*x = Retention{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retention) ProtoMessage() {}
+
+func (x *Retention) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retention.ProtoReflect.Descriptor instead.
+func (*Retention) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Retention) GetMs() int64 {
+	if x != nil {
+		return x.Ms
+	}
+	return 0
+}
+
+func (x *Retention) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Retention) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // Event is one firing of a timer, as a webhook is told of it. No two firings have equal ones.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -929,7 +1008,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1020,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1033,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Event) GetId() string {
@@ -1001,7 +1080,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1092,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1105,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -1080,7 +1159,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1171,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1184,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Dead) GetId() string {
@@ -1174,7 +1253,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1265,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1278,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -1331,7 +1410,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1422,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1435,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -1410,7 +1489,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1501,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1514,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Next) GetEnded() bool {
@@ -1490,7 +1569,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1581,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1594,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -1578,7 +1657,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1669,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1682,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -1691,7 +1770,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1782,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1795,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -1810,7 +1889,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1901,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1914,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -1959,7 +2038,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2050,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2063,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -2051,7 +2130,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2142,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2155,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -2138,7 +2217,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2229,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2242,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -2229,7 +2308,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2241,7 +2320,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2254,7 +2333,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -2306,7 +2385,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2318,7 +2397,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,7 +2410,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -2370,19 +2449,21 @@ func (x *Redrive) GetRequestId() []byte {
 }
 
 type Purge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Keys          []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	RequestId     []byte                 `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Keys      []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Queue     string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Limit     uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	RequestId []byte                 `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Receipts has up to limit receipts thrown away, and no dead letters.
+	Receipts      bool `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2475,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2488,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -2445,6 +2526,13 @@ func (x *Purge) GetRequestId() []byte {
 	return nil
 }
 
+func (x *Purge) GetReceipts() bool {
+	if x != nil {
+		return x.Receipts
+	}
+	return false
+}
+
 // Atomic holds Schedules or Cancels of different timers that are applied all or not at all.
 type Atomic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2455,7 +2543,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2555,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2568,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -2509,7 +2597,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2609,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2622,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -2600,7 +2688,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2700,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2713,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -2699,7 +2787,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2799,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2812,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -2786,7 +2874,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2886,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2899,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -2893,7 +2981,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +2993,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3006,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -3038,7 +3126,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3138,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3151,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reign) GetEpoch() uint64 {
@@ -3102,7 +3190,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3202,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3215,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Request) GetKey() []byte {
@@ -3191,7 +3279,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3291,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3304,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -3330,7 +3418,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3430,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3443,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -3384,7 +3472,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3396,7 +3484,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3409,7 +3497,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -3447,7 +3535,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3547,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3560,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -3520,7 +3608,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3620,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3633,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -3574,7 +3662,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3674,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3687,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -3660,7 +3748,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +3760,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +3773,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -3780,7 +3868,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"request_id\x18\x0e \x01(\fR\trequestId\x12+\n" +
 	"\x05extra\x18\x0f \x01(\v2\x15.carillonlog.v1.ExtraR\x05extra\x12\x14\n" +
 	"\x05first\x18\x10 \x01(\bR\x05first\x12\x1c\n" +
-	"\x06firing\x18\x11 \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\"\xea\x03\n" +
+	"\x06firing\x18\x11 \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\"\xe3\x04\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -3788,7 +3876,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"atMostOnce\x12\x18\n" +
 	"\awebhook\x18\x04 \x01(\tR\awebhook\x12\x1b\n" +
 	"\twindow_ms\x18\x05 \x01(\x03R\bwindowMs\x12 \n" +
-	"\bpriority\x18\x06 \x01(\rB\x04\x88\xb5\x18\x01R\bpriority\x12\x16\n" +
+	"\bpriority\x18\x06 \x01(\rB\x04\x88\xb5\x18\x01R\bpriority\x12=\n" +
+	"\tretention\x18\a \x01(\v2\x19.carillonlog.v1.RetentionB\x04\x88\xb5\x18\x02R\tretention\x12\x16\n" +
 	"\x06paused\x18\n" +
 	" \x01(\bR\x06paused\x12\x16\n" +
 	"\x06frozen\x18\v \x01(\bR\x06frozen\x12\x17\n" +
@@ -3797,7 +3886,12 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\bfailures\x18\x0e \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\x12(\n" +
 	"\x04dead\x18\x0f \x01(\v2\x14.carillonlog.v1.DeadR\x04dead\x12\x1b\n" +
 	"\tpaused_ms\x18\x10 \x01(\x03R\bpausedMs\x121\n" +
-	"\x05event\x18\x11 \x01(\v2\x15.carillonlog.v1.EventB\x04\x88\xb5\x18\x01R\x05event\"c\n" +
+	"\x05event\x18\x11 \x01(\v2\x15.carillonlog.v1.EventB\x04\x88\xb5\x18\x01R\x05event\x128\n" +
+	"\areceipt\x18\x12 \x01(\v2\x18.carillonlog.v1.FinishedB\x04\x88\xb5\x18\x02R\areceipt\"G\n" +
+	"\tRetention\x12\x0e\n" +
+	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"c\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -3936,14 +4030,15 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\fR\trequestId\"\x84\x01\n" +
+	"request_id\x18\x05 \x01(\fR\trequestId\"\xa6\x01\n" +
 	"\x05Purge\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\fR\trequestId\"=\n" +
+	"request_id\x18\x05 \x01(\fR\trequestId\x12 \n" +
+	"\breceipts\x18\x06 \x01(\bB\x04\x88\xb5\x18\x02R\breceipts\"=\n" +
 	"\x06Atomic\x123\n" +
 	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\x92\x01\n" +
 	"\x04Gate\x12\x12\n" +
@@ -4066,7 +4161,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -4075,90 +4170,93 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*RetryPolicy)(nil),               // 4: carillonlog.v1.RetryPolicy
 	(*Schedule)(nil),                  // 5: carillonlog.v1.Schedule
 	(*Extra)(nil),                     // 6: carillonlog.v1.Extra
-	(*Event)(nil),                     // 7: carillonlog.v1.Event
-	(*Failure)(nil),                   // 8: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 9: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 10: carillonlog.v1.Repeat
-	(*Skipped)(nil),                   // 11: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 12: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 13: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 14: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 15: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 16: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 17: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 18: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 19: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 20: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 21: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 22: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 23: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 24: carillonlog.v1.Gate
-	(*Import)(nil),                    // 25: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 26: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 27: carillonlog.v1.Record
-	(*Finished)(nil),                  // 28: carillonlog.v1.Finished
-	(*Reign)(nil),                     // 29: carillonlog.v1.Reign
-	(*Request)(nil),                   // 30: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 31: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 32: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 33: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 34: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 35: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 36: carillonlog.v1.Result
-	(*ResultList)(nil),                // 37: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 38: google.protobuf.FieldOptions
+	(*Retention)(nil),                 // 7: carillonlog.v1.Retention
+	(*Event)(nil),                     // 8: carillonlog.v1.Event
+	(*Failure)(nil),                   // 9: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 10: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 11: carillonlog.v1.Repeat
+	(*Skipped)(nil),                   // 12: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 13: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 14: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 15: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 16: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 17: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 18: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 19: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 20: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 21: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 22: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 23: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 24: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 25: carillonlog.v1.Gate
+	(*Import)(nil),                    // 26: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 27: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 28: carillonlog.v1.Record
+	(*Finished)(nil),                  // 29: carillonlog.v1.Finished
+	(*Reign)(nil),                     // 30: carillonlog.v1.Reign
+	(*Request)(nil),                   // 31: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 32: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 33: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 34: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 35: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 36: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 37: carillonlog.v1.Result
+	(*ResultList)(nil),                // 38: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 39: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
 	5,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	13, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	14, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	15, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	16, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	17, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	18, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	19, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	20, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	21, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	22, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	23, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	24, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	25, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	14, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	15, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	16, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	17, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	18, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	19, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	20, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	21, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	22, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	23, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	24, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	25, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	26, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
 	3,  // 16: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
 	3,  // 17: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
 	4,  // 18: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
 	6,  // 19: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	10, // 20: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	8,  // 21: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	9,  // 22: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	7,  // 23: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	11, // 24: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	11, // 25: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	12, // 26: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	12, // 27: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	12, // 28: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	12, // 29: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 30: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	3,  // 31: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	27, // 32: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	28, // 33: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	30, // 34: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	5,  // 35: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	8,  // 36: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	29, // 37: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
-	26, // 38: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	34, // 39: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	27, // 40: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 41: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	36, // 42: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	36, // 43: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	38, // 44: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	44, // [44:45] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	11, // 20: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	7,  // 21: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	9,  // 22: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	10, // 23: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	8,  // 24: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	29, // 25: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	12, // 26: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	12, // 27: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	13, // 28: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	13, // 29: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	13, // 30: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	13, // 31: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	2,  // 32: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	3,  // 33: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	28, // 34: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	29, // 35: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	31, // 36: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	5,  // 37: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	9,  // 38: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	30, // 39: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
+	27, // 40: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	35, // 41: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	28, // 42: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 43: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	37, // 44: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	37, // 45: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	39, // 46: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	46, // [46:47] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -4188,7 +4286,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

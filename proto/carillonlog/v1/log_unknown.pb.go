@@ -124,6 +124,9 @@ func (m *Extra) HasUnknown() bool {
 	if m.GetRepeat().HasUnknown() {
 		return true
 	}
+	if m.GetRetention().HasUnknown() {
+		return true
+	}
 	for _, x := range m.Failures {
 		if x.HasUnknown() {
 			return true
@@ -134,6 +137,17 @@ func (m *Extra) HasUnknown() bool {
 	}
 	if m.GetEvent().HasUnknown() {
 		return true
+	}
+	if m.GetReceipt().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Retention) HasUnknown() bool {
+	if m == nil {
+		return false
 	}
 	return len(m.unknownFields) > 0
 }

@@ -1,0 +1,153 @@
+package raftfsm
+
+import (
+	"cmp"
+	"container/heap"
+	"math"
+	"slices"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A receipt says how a timer ended, for as long as its Retention wants. It is a parked record under the timer's ID, in a namespace of receipts, and
+// its next due time is when it goes: so snapshots, the hash and splits carry it as they do a dead letter.
+
+// MaxRetentionMillis bounds how long a receipt is kept: 30 days.
+const MaxRetentionMillis = 30 * 24 * 3600 * 1000
+
+// receiptMark comes before the namespace of a receipt's timer.
+const receiptMark = "\x01"
+
+func (p *profile) isReceipt() bool { return p.namespace[0] == receiptMark[0] }
+
+// receipts knows which of them goes next. It follows from the table, so no snapshot has it.
+type receipts struct {
+	of    map[string]*receiptHeap // by namespace of receipts
+	count int
+	// notBefore is no later than when the next one goes.
+	notBefore int64
+}
+
+// receiptHeap has those of a namespace, the next to go first, among items of some that have gone.
+type receiptHeap struct {
+	items []receiptItem
+	Usage
+}
+
+type receiptItem struct {
+	end      int64
+	accepted uint64
+	slot     uint32
+}
+
+func (h *receiptHeap) Len() int      { return len(h.items) }
+func (h *receiptHeap) Swap(i, k int) { h.items[i], h.items[k] = h.items[k], h.items[i] }
+func (h *receiptHeap) Push(item any) { h.items = append(h.items, item.(receiptItem)) }
+func (h *receiptHeap) Pop() any      { h.items = h.items[:len(h.items)-1]; return nil }
+func (h *receiptHeap) Less(i, k int) bool {
+	return cmp.Or(cmp.Compare(h.items[i].end, h.items[k].end), cmp.Compare(h.items[i].accepted, h.items[k].accepted)) < 0
+}
+
+func (s *state) hasGone(item receiptItem) bool {
+	return s.table.at(item.slot).accepted != item.accepted
+}
+
+// countReceipt counts one in, or out.
+func (s *state) countReceipt(namespace string, r *record, n int) {
+	all := &s.receipts
+	h := all.of[namespace]
+	if h == nil {
+		if h = (&receiptHeap{}); all.of == nil {
+			all.of = map[string]*receiptHeap{}
+		}
+		all.of[namespace] = h
+	}
+	c := s.table.body(r)
+	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
+	switch {
+	case n > 0:
+		heap.Push(h, receiptItem{r.nextDue, r.accepted, blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])})
+		all.notBefore = min(all.notBefore, r.nextDue)
+	case h.Timers == 0:
+		delete(all.of, namespace)
+	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
+		h.items = slices.DeleteFunc(h.items, s.hasGone)
+		heap.Init(h)
+	}
+}
+
+// dropReceipts drops up to so many of a namespace, in their order, while one is to go. It returns how many, and the end of the next.
+func (s *state) dropReceipts(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
+	for h := s.receipts.of[namespace]; h != nil && h.Timers > 0; {
+		first := h.items[0]
+		if s.hasGone(first) {
+			heap.Pop(h)
+			continue
+		}
+		if dropped == most || !goes(h.Usage, first.end) {
+			return dropped, first.end
+		}
+		_, id := s.table.key(first.slot)
+		t := s.find(namespace, borrow(id))
+		s.remove(&t)
+		dropped++
+	}
+	return dropped, math.MaxInt64
+}
+
+// expireReceipts drops up to so many of each namespace that are over their time. What one namespace drops does not depend on another.
+func (s *state) expireReceipts(most int) {
+	if s.clock < s.receipts.notBefore {
+		return
+	}
+	s.receipts.notBefore = math.MaxInt64
+	for namespace := range s.receipts.of {
+		_, next := s.dropReceipts(namespace, most, func(_ Usage, end int64) bool { return end <= s.clock })
+		s.receipts.notBefore = min(s.receipts.notBefore, next)
+	}
+}
+
+// retentionOf is that in the extra part of a timer; nil if it has none.
+func retentionOf(extra []byte) *logv1.Retention {
+	if !glanceAt(extra).Retained {
+		return nil
+	}
+	return decodeExtra(extra).Retention
+}
+
+// keepReceipt puts that of a timer that has ended in the place of an earlier one under its ID, or leaves none if it wants none.
+func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
+	it := s.finishedAt(seq)
+	namespace := receiptMark + it.namespace
+	if earlier := s.find(namespace, it.id); earlier.pending {
+		s.remove(&earlier)
+	}
+	if keep == nil {
+		return
+	}
+	x, p := &logv1.Extra{Receipt: finishedMessage(0, it)}, profile{namespace: namespace, queue: "-", retry: policyOf(nil)}
+	p.mark(x)
+	s.accepted++
+	t, r := s.find(namespace, it.id), record{nextDue: it.at + keep.Ms, accepted: s.accepted, revision: it.revision, profile: s.table.intern(s.seed, &p)}
+	s.insert(&t, &r, &body{id: it.id, due: r.nextDue, created: it.at, extra: encodeExtra(x)})
+	s.dropReceipts(namespace, expireBase, func(kept Usage, _ int64) bool { return kept.Timers > keep.Count || kept.Bytes > keep.Bytes })
+}
+
+// receipt is how a timer ended, by its receipt; nil if there is none.
+func (s *state) receipt(namespace, id string) *finishedItem {
+	t := s.find(receiptMark+namespace, id)
+	if !t.pending || t.record.nextDue <= s.clock {
+		return nil
+	}
+	c := s.table.body(&t.record)
+	return finishedFrom(c.more().Receipt)
+}
+
+// purge is a Purge of dead letters or of receipts. Called with mu held.
+func (f *FSM) purge(c *command, m *logv1.Purge) Result {
+	if !m.Receipts {
+		return f.eachLetter(c, m, f.purgeOne)
+	}
+	dropped, _ := f.s.dropReceipts(receiptMark+c.namespace, int(min(m.Limit, MaxBatchItems)), func(Usage, int64) bool { return true })
+	return Result{Revision: f.s.revision, Due: int64(dropped)}
+}
