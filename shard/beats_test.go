@@ -149,3 +149,25 @@ func TestBeatsAmongOlderNodes(t *testing.T) {
 		})
 	}
 }
+
+// Three of five miss the leader, but never at the same time. Their words added up, and a second leader was elected while the first held its lease.
+func TestMissesAtDifferentTimesDoNotAddUp(t *testing.T) {
+	t.Parallel()
+	for i := range 4 {
+		var network *memnet.Network
+		inBubble(t, 5, func(t *testing.T, c *cluster) {
+			leader := c.leader()
+			time.Sleep(2 * time.Second)
+			term, others := leader.shard.Epoch(), c.others(leader)
+			network.Cut(leader.id, others[i].id)
+			network.Cut(leader.id, others[(i+1)%4].id)
+			time.Sleep(350 * time.Millisecond)
+			network.Cut(leader.id, others[(i+2)%4].id)
+			time.Sleep(100 * time.Millisecond)
+			network.Heal(leader.id, others[(i+1)%4].id)
+			if time.Sleep(2 * time.Second); leader.shard.Epoch() != term {
+				t.Error("the leader was deposed")
+			}
+		}, overNetwork(t, &network))
+	}
+}

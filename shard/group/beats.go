@@ -154,6 +154,8 @@ func (b *Beats) send(ctx context.Context, node raft.ServerAddress, claims []clai
 			c.of.notFollowed(node)
 		case answer > 0:
 			c.of.missesToo(node, c.term, now, awake)
+		default:
+			c.of.hears(node)
 		}
 	}
 }

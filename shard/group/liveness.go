@@ -29,8 +29,8 @@ type liveness struct {
 	leader  raft.ServerAddress
 	term    uint64
 	heardAt time.Time
-	// missing are the others that miss it since then, too.
-	missing []raft.ServerAddress
+	// missing are the others that miss it, too, and when they said so last.
+	missing map[raft.ServerAddress]time.Time
 }
 
 // follower is what a leader knows of one from its answer to a beat.
@@ -43,7 +43,7 @@ type follower struct {
 }
 
 func newLiveness(r *replica) *liveness {
-	l := &liveness{r: r, missed: make(chan string, 1)}
+	l := &liveness{r: r, missed: make(chan string, 1), missing: map[raft.ServerAddress]time.Time{}}
 	l.changed.L = &l.mu
 	return l
 }
@@ -190,7 +190,7 @@ func (l *liveness) follows(leader raft.ServerAddress, term uint64, now time.Time
 		return false
 	}
 	l.setLeader(leader)
-	l.term, l.heardAt, l.missing = term, now, nil
+	l.term, l.heardAt = term, now
 	return r.disk.writing(r.c.WriteTimeout) < r.c.LeaseTimeout
 }
 
@@ -206,11 +206,7 @@ func (l *liveness) missesToo(other raft.ServerAddress, term uint64, now time.Tim
 	if l.leader == "" || l.term != term || min(l.silence(now), awake) < l.r.c.LeaseTimeout {
 		return false
 	}
-	voters := slices.DeleteFunc(slices.Clone(l.r.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
-	if slices.Contains(l.missing, other) || !slices.ContainsFunc(voters, func(s raft.Server) bool { return s.Address == other }) {
-		return true
-	}
-	if l.missing = append(l.missing, other); len(l.missing) == len(voters)/2 {
+	if l.missing[other] = now; l.majorityMisses(now) {
 		select {
 		case l.missed <- string(l.leader):
 		default:
@@ -219,11 +215,30 @@ func (l *liveness) missesToo(other raft.ServerAddress, term uint64, now time.Tim
 	return true
 }
 
-// stillMisses says that neither a leader nor a candidate that got this replica's vote has been heard since.
+// hears is told that another node does not miss the leader, or has not answered.
+func (l *liveness) hears(other raft.ServerAddress) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.missing, other)
+}
+
+// majorityMisses goes by what the others have said in their last beats: one that has missed the leader may hear it again. Called with mu held.
+func (l *liveness) majorityMisses(now time.Time) bool {
+	all, agree := l.r.Voters(), 1
+	for _, voter := range all {
+		if now.Sub(l.missing[raft.ServerAddress(voter)]) < l.r.c.LeaseTimeout/(beatsPerLease-1) {
+			agree++
+		}
+	}
+	return agree > len(all)/2
+}
+
+// stillMisses says that a majority does, or that one of it has stood in vain, and that no leader or better candidate has been heard since.
 func (l *liveness) stillMisses() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.silence(l.r.d.Monotonic()) >= l.r.c.LeaseTimeout
+	now := l.r.d.Monotonic()
+	return l.silence(now) >= l.r.c.LeaseTimeout && (l.majorityMisses(now) || l.r.Leader() == "")
 }
 
 // noteState gives Raft its time-outs back before it acts as a candidate. It is told of all that Raft observes, by Raft's loop, and wants none of it.
