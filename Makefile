@@ -7,6 +7,8 @@ VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo d
 LDFLAGS    := -s -w -X main.version=$(VERSION)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME   ?= 20000x
+# Tests of clusters mostly wait, so more of them run at once than a small machine has processors.
+PARALLEL   ?= 4
 KILLS      ?= 20
 SCENARIO   ?= kills
 SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs)
@@ -26,7 +28,7 @@ run: build ## build it and start a three-node cluster in one process
 	$(BIN) dev
 
 test: ## run all tests
-	go test ./...
+	go test -parallel $(PARALLEL) ./...
 
 check: fmt vet static fresh race ## all that must hold: format, vet, staticcheck, fresh generated code, tests with the race detector
 

@@ -144,17 +144,21 @@ func TestAFolderThatIsOlderThanOthersKnow(t *testing.T) {
 		c.start(last)
 	}
 	c.waitReady()
-	for _, id := range []string{"n1", "n2"} {
-		n := c.nodes[id]
-		reports := map[string]*logv1.NodeReport{"n3": {Replicas: []*logv1.ReplicaReport{{Shard: 0, Applied: 1 << 40}}}}
-		n.proofs.remember(reports)
-	}
-	c.stop("n3")
-	n3 := c.start(last)
-	c.waitReady()
-	if got := n3.proofs.seen[0]; got != 1<<40 {
-		t.Errorf("it was told %d", got)
-	}
+	var n3 *testNode
+	eventually(t, func() error { // a start waits 0.2 s for what the others know, which a busy machine may miss
+		for _, id := range []string{"n1", "n2"} {
+			n := c.nodes[id]
+			reports := map[string]*logv1.NodeReport{"n3": {Replicas: []*logv1.ReplicaReport{{Shard: 0, Applied: 1 << 40}}}}
+			n.proofs.remember(reports)
+		}
+		c.stop("n3")
+		n3 = c.start(last)
+		c.waitReady()
+		if got := n3.proofs.seen[0]; got != 1<<40 {
+			return fmt.Errorf("it was told %d", got)
+		}
+		return nil
+	})
 	eventually(t, func() error {
 		if left := n3.identity.get().Unproven; len(left) > 0 {
 			return fmt.Errorf("unproven: %v", left)

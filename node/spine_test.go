@@ -264,31 +264,34 @@ func (c *testCluster) anyNodeAnswers(t *testing.T) {
 func (c *testCluster) views(t *testing.T) {
 	cl := c.client()
 	c.epochs(t, cl)
-	status, err := cl.Status(t.Context())
-	if err != nil || !status.Ready || status.Shards != spineShards || status.MembersAlive != 3 || status.ShardsWithLeader != spineShards {
-		t.Errorf("status %+v, %v", status, err)
-	}
-	members, err := cl.Members(t.Context())
-	leads, replicas := 0, 0
-	for _, m := range members {
-		leads += m.Leads
-		replicas += m.Replicas
-		if !m.Alive || m.ClientAddr != c.nodes[m.ID].Addrs().Client {
-			t.Errorf("member %+v", m)
+	eventually(t, func() error { // a leader may change between two calls
+		status, err := cl.Status(t.Context())
+		if err != nil || !status.Ready || status.Shards != spineShards || status.MembersAlive != 3 || status.ShardsWithLeader != spineShards {
+			return fmt.Errorf("status %+v, %v", status, err)
 		}
-	}
-	if err != nil || len(members) != 3 || leads != spineShards || replicas != 3*spineShards {
-		t.Errorf("members %+v, %v", members, err)
-	}
-	shards, err := cl.Shards(t.Context())
-	if err != nil || len(shards) != spineShards {
-		t.Fatalf("shards %+v, %v", shards, err)
-	}
-	for _, s := range shards {
-		if s.Leader == "" || !s.Firing || len(s.Replicas) != 3 {
-			t.Errorf("shard %+v", s)
+		members, err := cl.Members(t.Context())
+		leads, replicas := 0, 0
+		for _, m := range members {
+			leads += m.Leads
+			replicas += m.Replicas
+			if !m.Alive || m.ClientAddr != c.nodes[m.ID].Addrs().Client {
+				return fmt.Errorf("member %+v", m)
+			}
 		}
-	}
+		if err != nil || len(members) != 3 || leads != spineShards || replicas != 3*spineShards {
+			return fmt.Errorf("members %+v, %v", members, err)
+		}
+		shards, err := cl.Shards(t.Context())
+		if err != nil || len(shards) != spineShards {
+			return fmt.Errorf("shards %+v, %v", shards, err)
+		}
+		for _, s := range shards {
+			if s.Leader == "" || !s.Firing || len(s.Replicas) != 3 {
+				return fmt.Errorf("shard %+v", s)
+			}
+		}
+		return nil
+	})
 }
 
 func (c *testCluster) serveHTTP(t *testing.T) {
