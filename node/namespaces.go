@@ -130,7 +130,8 @@ func (a *admin) change(ctx context.Context, name string, how func(all *logv1.Ten
 	if err != nil {
 		return nil, err
 	}
-	return shownNamespace(name, t.namespaces[name], a.n.usage(ctx, name)[name]), nil
+	used, _ := a.n.usage(ctx, name)
+	return shownNamespace(name, t.namespaces[name], used[name]), nil
 }
 
 func deleting(field, name string) error {
@@ -186,10 +187,11 @@ func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespa
 }
 
 func (a *admin) ListNamespaces(ctx context.Context, _ *carillonv1.ListNamespacesRequest) (*carillonv1.ListNamespacesResponse, error) {
-	state, used, list := a.n.state(), a.n.usage(ctx, ""), &carillonv1.ListNamespacesResponse{}
+	state, list := a.n.state(), &carillonv1.ListNamespacesResponse{}
 	if !state.formed() {
 		return nil, errNotFormed
 	}
+	used, _ := a.n.usage(ctx, "")
 	names := append(sortedKeys(state.Tenancy.namespaces), sortedKeys(used)[:min(len(used), maxListed)]...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -230,7 +232,7 @@ func (n *Node) sweeps(name string) bool {
 
 // empty goes through the shards piece by piece, and rests after each for the sake of what is due.
 func (n *Node) empty(ctx context.Context, name string) (found bool, err error) {
-	for s := 0; s < n.router.layout().count; {
+	for s := 0; s < n.router.Shards(); {
 		began := n.mono()
 		page, err := n.router.ListShard(ctx, s, raftfsm.ListQuery{Namespace: name, Limit: sweepPiece})
 		if err != nil || !n.sweeps(name) {

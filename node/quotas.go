@@ -96,10 +96,12 @@ type admission struct {
 func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 	var ns *logv1.Namespace
 	var adds raftfsm.Usage
+	var schedules int64
 	for _, part := range append([]*raftfsm.Command{command}, command.GetAtomic().GetCommands()...) {
 		if s := part.GetSchedule(); s != nil && c.state.Tenancy.namespaces[s.Namespace] != nil {
-			ns, adds = c.state.Tenancy.namespaces[s.Namespace], adds.Plus(raftfsm.Usage{Timers: 1, Bytes: int64(len(s.Payload))})
-			setDefaults(s, ns, c.state.Shards)
+			ns = c.state.Tenancy.namespaces[s.Namespace]
+			adds, schedules = adds.Plus(c.growth(ns, s)), schedules+1
+			setDefaults(s, ns, c.state.count())
 		}
 	}
 	switch {
@@ -114,11 +116,23 @@ func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 	if c.unsure(ns, a, adds) {
 		c.refresh(ctx, ns.Name, a)
 	}
-	if err := c.judge(ns, a, adds); err != nil {
+	if err := c.judge(ns, a, adds, schedules); err != nil {
 		return err
 	}
 	a.added, a.flying, c.taken[a] = a.added.Plus(adds), a.flying.Plus(adds), c.taken[a].Plus(adds)
 	return nil
+}
+
+// growth is what a schedule adds. One of a timer that this node's replica has is a repeated write, or replaces it: no quota is in the way of that.
+func (c *admission) growth(ns *logv1.Namespace, s *logv1.Schedule) raftfsm.Usage {
+	adds := raftfsm.Usage{Timers: 1, Bytes: int64(len(s.Payload))}
+	if r := c.n.replicas.get(c.n.router.layout().shardOf(s.Namespace, s.Id)); r != nil && ns.MaxTimers|ns.MaxBytes != 0 {
+		if open := r.open.Load(); open != nil {
+			adds = adds.Minus(open.UsageOf(s.Namespace, s.Id))
+		}
+	}
+	adds.Bytes = max(0, adds.Bytes)
+	return adds
 }
 
 // unsure says that the other nodes have to be asked what the namespace uses. They are not while it is known to be full.
@@ -134,28 +148,32 @@ func (c *admission) unsure(ns *logv1.Namespace, a *account, adds raftfsm.Usage) 
 func (c *admission) refresh(ctx context.Context, name string, a *account) {
 	asked, last, answered := c.n.mono(), a.usedAt, a.added.Minus(a.flying)
 	c.mu.Unlock()
-	used := c.n.usage(ctx, name)[name]
+	all, whole := c.n.usage(context.WithoutCancel(ctx), name) // others will go by it
 	c.mu.Lock()
+	used := all[name]
+	if known := a.used.Plus(answered); !whole { // followers lack what was committed last
+		used = raftfsm.Usage{Timers: max(used.Timers, known.Timers), Bytes: max(used.Bytes, known.Bytes)}
+	}
 	if a.usedAt.Equal(last) { // else another call was quicker
 		a.used, a.usedAt, a.added = used, asked, a.added.Minus(answered)
 	}
 }
 
-func (c *admission) judge(ns *logv1.Namespace, a *account, adds raftfsm.Usage) error {
+func (c *admission) judge(ns *logv1.Namespace, a *account, adds raftfsm.Usage, schedules int64) error {
 	refuse := func(count *atomic.Int64, quota int64, unit string, retry time.Duration) error {
-		count.Add(adds.Timers)
+		count.Add(schedules)
 		return &shard.OverloadedError{Limit: fmt.Sprintf("the quota of namespace %s, %d %s", ns.Name, quota, unit), RetryAfter: retry}
 	}
 	switch would := a.used.Plus(a.added).Plus(adds); {
-	case ns.MaxTimers > 0 && would.Timers > ns.MaxTimers:
+	case ns.MaxTimers > 0 && adds.Timers > 0 && would.Timers > ns.MaxTimers:
 		return refuse(&c.refused.timers, ns.MaxTimers, "timers", quotaRetry)
-	case ns.MaxBytes > 0 && would.Bytes > ns.MaxBytes:
+	case ns.MaxBytes > 0 && adds.Bytes > 0 && would.Bytes > ns.MaxBytes:
 		return refuse(&c.refused.bytes, ns.MaxBytes, "bytes of payload", quotaRetry)
 	case ns.ScheduleRate > 0:
 		if tokens, each := a.schedules.fill(ns.ScheduleRate, len(c.state.Members), c.n.mono()); tokens == 0 {
 			return refuse(&c.refused.rate, ns.ScheduleRate, "schedules a second", max(each, quotaRetry/10))
 		}
-		a.schedules.tokens -= float64(adds.Timers) // an atomic batch may leave a debt
+		a.schedules.tokens -= float64(schedules) // an atomic batch may leave a debt
 	}
 	return nil
 }
@@ -244,12 +262,13 @@ func (q *quotas) onDemand(_ context.Context, from string, demand *logv1.Demand) 
 	return &logv1.Demand{}, nil
 }
 
-// usage is what a namespace keeps, or each if none is named. Of each shard the replica counts that has come furthest among those that answer.
-func (n *Node) usage(ctx context.Context, namespace string) map[string]raftfsm.Usage {
+// usage is what a namespace keeps, or each if none is named. Of each shard the replica counts that has come furthest among those that answer;
+// whole says that all did whom gossip sees.
+func (n *Node) usage(ctx context.Context, namespace string) (all map[string]raftfsm.Usage, whole bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(float64(usageFresh)*n.config.Timeouts))
 	defer cancel()
 	nodes := slices.DeleteFunc(n.state().memberIDs(), func(id string) bool { _, seen := n.gossip.find(id); return !seen })
-	answers, _ := askAll(nodes, func(node string) (*logv1.NodeUsage, error) {
+	answers, silent := askAll(nodes, func(node string) (*logv1.NodeUsage, error) {
 		return answered[logv1.NodeUsage](n.call(ctx, node, methodUsage, directoryGroup, &logv1.Read{Namespace: namespace}))
 	})
 	var furthest [MaxShards]*logv1.ShardUsage
@@ -260,13 +279,13 @@ func (n *Node) usage(ctx context.Context, namespace string) map[string]raftfsm.U
 			}
 		}
 	}
-	all := map[string]raftfsm.Usage{}
+	all = map[string]raftfsm.Usage{}
 	for _, s := range furthest {
 		for _, u := range s.GetNamespaces() {
 			all[u.Name] = all[u.Name].Plus(raftfsm.Usage{Timers: u.Timers, Bytes: u.Bytes})
 		}
 	}
-	return all
+	return all, len(silent) == 0
 }
 
 func (n *Node) onUsage(_ context.Context, _ string, r *logv1.Read) (message, error) {

@@ -54,11 +54,29 @@ func testQuotas(t *testing.T, c *testCluster) {
 	for i := range 10 {
 		expect("shop", i, 5, "200")
 	}
+	spread := func(timers int64) { // so that no answer hangs on how quick the other nodes are
+		eventually(t, func() error {
+			for id, n := range c.nodes {
+				has := int64(0)
+				for _, s := range sure(n.onUsage(ctx, id, &logv1.Read{Namespace: "shop"})).(*logv1.NodeUsage).Shards {
+					has += byName(s.Namespaces, "shop").GetTimers()
+				}
+				if has != timers {
+					return fmt.Errorf("%s has %d", id, has)
+				}
+			}
+			return nil
+		})
+	}
+	spread(10)
 	expect("shop", 10, 5, "429 LIMIT_REACHED")
+	expect("shop", 9, 5, "200") // a write that is repeated
 	expect("other", 10, 5, "200")
 	sure(shop.Cancel(ctx, "0"))
+	spread(9)
 	expect("shop", 11, 56, "429 LIMIT_REACHED")
 	expect("shop", 12, 55, "200")
+	spread(10)
 	ns := sure(shop.UpdateNamespace(ctx, "shop", client.NamespaceSettings{MaxTimers: new(int64(0))}))
 	if ns.Timers != 10 || ns.Bytes != 100 || ns.MaxTimers != nil || *ns.MaxBytes != 100 {
 		t.Errorf("%+v", ns)

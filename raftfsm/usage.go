@@ -54,3 +54,13 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 	}
 	return answer
 }
+
+// UsageOf is that of one timer; nothing if it is not pending.
+func (f *FSM) UsageOf(namespace, id string) Usage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if t := f.s.find(namespace, id); t.pending {
+		return Usage{1, int64(len(f.s.table.body(&t.record).payload))}
+	}
+	return Usage{}
+}

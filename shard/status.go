@@ -33,3 +33,6 @@ func (s *Shard) Status() Status {
 
 // Usage is what a namespace keeps in this replica, or each if none is named.
 func (s *Shard) Usage(namespace string) *logv1.ShardUsage { return s.fsm.Usage(namespace) }
+
+// UsageOf is what one timer takes of it.
+func (s *Shard) UsageOf(namespace, id string) raftfsm.Usage { return s.fsm.UsageOf(namespace, id) }
