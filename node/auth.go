@@ -38,6 +38,9 @@ func (c AuthConfig) validate() error {
 	case !c.Required || c.JWTKeys == "" || c.JWTIssuer == "" || c.JWTAudience == "":
 		return invalid("Auth.JWTKeys", fmt.Sprintf("%q", c.JWTKeys), "--auth, --jwt-keys, --jwt-issuer and --jwt-audience go together")
 	case !strings.Contains(c.JWTKeys, "://"):
+		if _, err := os.Stat(c.JWTKeys); err != nil {
+			return invalid("Auth.JWTKeys", fmt.Sprintf("%q", c.JWTKeys), "a file, or a URL with https: "+err.Error())
+		}
 	case err != nil || keys.Scheme != "https" && keys.Hostname() != "localhost" && !net.ParseIP(keys.Hostname()).IsLoopback():
 		return invalid("Auth.JWTKeys", fmt.Sprintf("%q", c.JWTKeys), "a file, or a URL with https")
 	}

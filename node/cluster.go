@@ -30,6 +30,7 @@ func (n *Node) report() *logv1.NodeReport {
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
 	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
+	report.Auth, report.Tls = n.config.Auth.Required, n.config.TLS.step()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why
 	}
@@ -328,5 +329,5 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 			}
 		}
 	}
-	return append(list, zoneTroubles(state, reports)...)
+	return slices.Concat(list, zoneTroubles(state, reports), lockTroubles(reports))
 }

@@ -56,6 +56,8 @@ type gossip struct {
 	meta     nodeMeta             // guarded by mu
 	warnedAt time.Time            // guarded by mu: when the log last told of another cluster
 
+	keysToldAt atomic.Pointer[time.Time] // when the log last told of gossip with another key
+
 	ignored atomic.Int64 // messages about nodes of other clusters
 	list    *memberlist.Memberlist
 	tried   atomic.Bool // every seed has been asked once
@@ -361,8 +363,14 @@ func (*gossipDelegate) MergeRemoteState([]byte, bool)   { /* no state of our own
 type gossipLog gossip
 
 func (g *gossipLog) Write(line []byte) (int, error) {
-	if !g.stopped.Load() {
-		g.log.Debug(strings.TrimSpace(string(line)))
+	text, now, last := strings.TrimSpace(string(line)), g.now(), g.keysToldAt.Load()
+	switch {
+	case g.stopped.Load():
+	case (strings.Contains(text, "could decrypt") || strings.Contains(text, "remote state is")) && (last == nil || now.Sub(*last) > sayEvery):
+		g.keysToldAt.Store(&now)
+		g.log.Warn("another node's gossip is not understood: compare their --tls, --tls-mode and gossip.keys", "error", text)
+	default:
+		g.log.Debug(text)
 	}
 	return len(line), nil
 }

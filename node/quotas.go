@@ -75,21 +75,26 @@ func (b *backend) Apply(ctx context.Context, commands []*raftfsm.Command) []tran
 	if len(state.Tenancy.namespaces) == 0 {
 		return b.router.Apply(ctx, commands)
 	}
-	call := admission{quotas: b.n.quotas, state: state, began: b.n.mono(), taken: map[*account]raftfsm.Usage{}}
-	defer call.end()
 	out := make([]transport.Outcome, len(commands))
-	for i, c := range commands {
-		out[i].Err = call.admit(ctx, c)
+	for from, to := 0, 0; to < len(commands); from = to {
+		round := admission{quotas: b.n.quotas, state: state, began: b.n.mono(), taken: map[*account]raftfsm.Usage{}}
+		for ; to < len(commands) && !round.spent; to++ {
+			out[to].Err = round.admit(ctx, commands[to])
+		}
+		b.router.apply(ctx, commands[from:to], out[from:to], b.router.propose)
+		round.end()
 	}
-	return b.router.apply(ctx, commands, out, b.router.propose)
+	return out
 }
 
-// admission is one call's business with the quotas.
+// admission is what a call does between two counts.
 type admission struct {
 	*quotas
 	state *clusterState
 	began time.Time
 	taken map[*account]raftfsm.Usage
+	// spent says that it has taken this node's part of what is left of a quota. The SDK gives each node a part of a batch at the same time.
+	spent bool
 }
 
 // admit gives the timers of a command their defaults, and refuses it if they are too much. Those of an atomic batch share their namespace.
@@ -120,6 +125,10 @@ func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 		return err
 	}
 	a.added, a.flying, c.taken[a] = a.added.Plus(adds), a.flying.Plus(adds), c.taken[a].Plus(adds)
+	over := func(most, used, taken int64) bool {
+		return most > 0 && taken > 0 && 2*int64(len(c.state.Members))*taken >= most-used
+	}
+	c.spent = over(ns.MaxTimers, a.used.Timers, c.taken[a].Timers) || over(ns.MaxBytes, a.used.Bytes, c.taken[a].Bytes)
 	return nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,6 +36,7 @@ func TestNamespaces(t *testing.T) {
 	c := newTestCluster(t, 4)
 	c.startAll(3)
 	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
+	t.Run("batches that meet", func(t *testing.T) { testBatchesMeet(t, c) })
 	t.Run("rates", func(t *testing.T) { testRates(t, c) })
 	t.Run("delete", func(t *testing.T) { testDelete(t, c) })
 }
@@ -84,6 +87,39 @@ func testQuotas(t *testing.T, c *testCluster) {
 	expect("shop", 13, 0, "200")
 	if lease := sure(shop.Get(ctx, "13")).Retry.Lease; lease != 2*time.Minute {
 		t.Errorf("lease %v", lease)
+	}
+}
+
+// Each node is brought more than the whole quota at the same time.
+func testBatchesMeet(t *testing.T, c *testCluster) {
+	c.tenant("crowd", client.NamespaceSettings{MaxTimers: new(int64(100))})
+	eventually(t, func() error {
+		for id, n := range c.nodes {
+			if n.state().Tenancy.namespaces["crowd"] == nil {
+				return fmt.Errorf("%s does not know it", id)
+			}
+		}
+		return nil
+	})
+	var calls sync.WaitGroup
+	var admitted atomic.Int64
+	for id, n := range c.nodes {
+		var batch []*logv1.Command
+		for i := range 200 {
+			s := &logv1.Schedule{Namespace: "crowd", Id: fmt.Sprint(id, "/", i), Queue: "q", DueMs: time.Now().Add(time.Hour).UnixMilli()}
+			batch = append(batch, &logv1.Command{Kind: &logv1.Command_Schedule{Schedule: s}})
+		}
+		calls.Go(func() {
+			for _, outcome := range (&backend{n.router, n.Node}).Apply(t.Context(), batch) {
+				if !strings.Contains(fmt.Sprint(outcome.Err), "quota") {
+					admitted.Add(1)
+				}
+			}
+		})
+	}
+	calls.Wait()
+	if got := admitted.Load(); got < 100 || got > 150 {
+		t.Errorf("%d were admitted", got)
 	}
 }
 

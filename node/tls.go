@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/transport/certs"
 )
 
@@ -26,6 +29,8 @@ const (
 	TLSRequire = "require"
 )
 
+var tlsModes = []string{"", TLSAllow, TLSPrefer, TLSRequire}
+
 // TLSConfig says how a node's ports are secured.
 type TLSConfig struct {
 	// Dir is a node's folder as carillon cert makes it. It is read again when it changes. Default: no TLS.
@@ -38,7 +43,7 @@ type TLSConfig struct {
 
 func (c TLSConfig) validate() error {
 	switch {
-	case !slices.Contains([]string{"", TLSAllow, TLSPrefer, TLSRequire}, c.Mode):
+	case !slices.Contains(tlsModes, c.Mode):
 		return invalid("TLS.Mode", fmt.Sprintf("%q", c.Mode), "allow, prefer or require")
 	case c.Dir == "" && c.Mode != "":
 		return invalid("TLS.Mode", c.Mode, "only with --tls")
@@ -46,6 +51,14 @@ func (c TLSConfig) validate() error {
 		return invalid("TLS.Clients", true, "only with --tls, in the mode require")
 	}
 	return nil
+}
+
+// step is its place in tlsModes.
+func (c TLSConfig) step() uint32 {
+	if c.Dir == "" {
+		return 0
+	}
+	return uint32(slices.Index(tlsModes, cmp.Or(c.Mode, TLSRequire)))
 }
 
 func (c TLSConfig) required() bool { return c.sends() && c.Mode != TLSPrefer }
@@ -154,6 +167,26 @@ func (n *Node) certTrouble() string {
 		return ""
 	}
 	return fmt.Sprintf("its certificate is valid until %s, %d more days: renew it", n.certs.Expires().UTC().Format(time.RFC3339), max(0, n.certLeft()/(24*time.Hour)))
+}
+
+// lockTroubles names the nodes that are less locked than another: one open door opens the cluster.
+func lockTroubles(reports map[string]*logv1.NodeReport) (list []*carillonv1.ReplicaTrouble) {
+	auth, step := false, uint32(0)
+	for _, r := range reports {
+		auth, step = auth || r.Auth, max(step, min(r.Tls, uint32(len(tlsModes)-1)))
+	}
+	for _, node := range sortedKeys(reports) {
+		add := func(reason string) {
+			list = append(list, &carillonv1.ReplicaTrouble{Node: node, Shard: nodeTrouble, Reason: reason})
+		}
+		if auth && !reports[node].Auth {
+			add("runs without --auth, unlike others: there anybody may do anything")
+		}
+		if own := reports[node].Tls; own < step {
+			add(fmt.Sprintf("its TLS mode is %s, that of others %s", cmp.Or(tlsModes[own], "none"), tlsModes[step]))
+		}
+	}
+	return list
 }
 
 // warnIfOpen says what a node lacks that listens beyond loopback.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/transport/certs"
 )
 
@@ -43,7 +44,19 @@ func TestTLSModes(t *testing.T) {
 				sure(cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint(i), After: time.Millisecond, Queue: "q"}))
 			}
 			work(t, cl, "q").wait(t, "", 10)
+			eventually(t, func() error {
+				if troubles := fmt.Sprint(sure(cl.Status(t.Context())).Troubles); strings.Count(troubles, "that of others "+modes[1]) != 1 {
+					return fmt.Errorf("troubles: %s", troubles)
+				}
+				return nil
+			})
 		})
+	}
+}
+
+func TestANodeWithoutTokensIsATrouble(t *testing.T) {
+	if got := lockTroubles(map[string]*logv1.NodeReport{"n1": {Auth: true}, "n2": {}}); len(got) != 1 || got[0].Node != "n2" {
+		t.Error(got)
 	}
 }
 

@@ -101,6 +101,12 @@ func (a *admin) RevokeToken(ctx context.Context, r *carillonv1.RevokeTokenReques
 			return refuse("name", auth.Redact(r.Name), "no token has it; carillon token list shows them")
 		}
 		token.Revoked = true
+		lasts := func(t *logv1.Token) bool {
+			return isAdmin(t) && !t.Revoked && (t.ExpiresMs == 0 || t.ExpiresMs > a.n.now().UnixMilli())
+		}
+		if c := a.n.config.Auth; c.Required && c.AdminTokenFile+c.JWTKeys == "" && isAdmin(token) && !slices.ContainsFunc(all.Tokens, lasts) {
+			return refuse("name", r.Name, "it is the last admin's: create another first")
+		}
 		shown = shownToken(token)
 		return nil
 	})

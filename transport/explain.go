@@ -242,7 +242,7 @@ func (s *story) lateText(due, at int64) string {
 // nobody says why a timer was not taken, as far as that is known afterwards.
 func (s *story) nobody() string {
 	if strings.HasPrefix(s.record.Queue, webhookMark) {
-		return "its host had no room for it, or asked by Retry-After to be left alone"
+		return "its host had no room for it or asked by Retry-After to be left alone, a quota held it"
 	}
 	return "no consumer took it"
 }

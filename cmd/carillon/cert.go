@@ -29,7 +29,7 @@ func newCertCommand() *cobra.Command {
 Bring each node its folder, and start it with --tls FOLDER. A client needs a folder with ca.crt, and one of its own only where
 servers have --tls-clients. DIR/ca.key goes to nobody.
 
-The same command renews them. Nodes and clients read the new files while they run.`,
+The same command renews them, and copies ca.crt and gossip.keys from DIR again. Nodes and clients read the new files while they run.`,
 		Example: `  carillon cert certs --nodes n1,n2,n3
   carillon cert certs --nodes n4 --hosts n4.example.com,10.0.0.4    # as curl and browsers call it
   carillon cert certs --clients shop --valid 90d`,

@@ -148,13 +148,14 @@ func (l *timerLine) timer() client.Timer {
 	return t
 }
 
-func (s *session) importLines(ctx context.Context, lines []timerLine, exists client.IfExists, sum *imported) error {
+func (s *session) importLines(ctx context.Context, lines []timerLine, exists client.IfExists, sum *imported) (err error) {
 	count := func(l *timerLine, done client.Scheduled, err error) error {
 		switch _, refused := errors.AsType[*client.InvalidError](err); {
 		case refused:
 			sum.Failed++
 			fmt.Fprintf(s.errs, "line %d: %s\n", l.number, oneLine(err.Error()))
 		case err != nil:
+			sum.Failed++
 			return fmt.Errorf("line %d: %w", l.number, err)
 		case done.Kept:
 			sum.Kept++
@@ -179,11 +180,20 @@ func (s *session) importLines(ctx context.Context, lines []timerLine, exists cli
 	if len(timers) == 0 {
 		return nil
 	}
-	results, err := s.ScheduleBatch(ctx, timers)
+	results, _ := s.ScheduleBatch(ctx, timers) // each has its error
+	moves := slices.ContainsFunc(results, func(r client.ScheduleResult) bool { return r.Err == nil })
+	var again []timerLine // under a rate a batch may take longer than --timeout
 	for i, r := range results {
-		err = cmp.Or(err, count(of[i], r.Scheduled, r.Err))
+		if moves && errors.Is(r.Err, context.DeadlineExceeded) {
+			again = append(again, *of[i])
+		} else {
+			err = cmp.Or(err, count(of[i], r.Scheduled, r.Err))
+		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.importLines(ctx, again, exists, sum)
 }
 
 // importPaused schedules a timer as late as it can be, pauses it, and only then gives it its time, which may have passed.

@@ -92,7 +92,10 @@ The cluster does that in pieces, while other timers fire. Until it is done the n
 		case all[i].Timers > 0 && !*sure:
 			return usagef("namespace %s has %s: --with-timers deletes it all the same, for ever", args[0], plural(int(all[i].Timers), "timer"))
 		}
-		return s.printNamespace(s.DeleteNamespace(ctx, args[0]))
+		if err = s.printNamespace(s.DeleteNamespace(ctx, args[0])); err == nil {
+			fmt.Fprintln(s.errs, "The cluster goes on deleting it. Tokens that had no other namespace are revoked.")
+		}
+		return err
 	})
 }
 

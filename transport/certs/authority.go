@@ -53,12 +53,23 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 		a.gossip, err = readText(dir, gossipFile)
 	}
 	if err == nil {
-		a.pair, err = tls.X509KeyPair(a.trusted, key)
+		a.pair, err = pairOf(a.trusted, key)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the authority in %s: %w", dir, err)
 	}
 	return a, nil
+}
+
+// pairOf finds the certificate of the key: while an authority is changed, two are trusted.
+func pairOf(trusted, key []byte) (tls.Certificate, error) {
+	pair, err := tls.X509KeyPair(trusted, key)
+	if first, rest := pem.Decode(trusted); err != nil && first != nil {
+		if later, err := pairOf(rest, key); err == nil {
+			return later, nil
+		}
+	}
+	return pair, err
 }
 
 func (a *Authority) create() error {

@@ -47,6 +47,17 @@ func TestReload(t *testing.T) {
 	}
 }
 
+// While an authority is changed its key may be that of any certificate that is trusted.
+func TestTheSecondAuthoritySigns(t *testing.T) {
+	t.Parallel()
+	old, _ := nodeOf(t)
+	next, _ := nodeOf(t)
+	check(t, write(next.dir, file{"ca.crt", append(old.trusted, next.trusted...)}))
+	both, err := OpenAuthority(next.dir, time.Now())
+	check(t, err)
+	check(t, both.IssueNode("n2", nil, time.Now().Add(time.Hour)), both.node("n2").CheckSignatureFrom(next.pair.Leaf))
+}
+
 // Connections that say nothing keep nobody out, and each ends under a name.
 func TestHalfOpenConnections(t *testing.T) {
 	t.Parallel()

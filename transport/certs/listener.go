@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -95,7 +96,7 @@ func (l *listener) accept() {
 			if end(); err == nil && l.give(secure, nil) {
 				return
 			}
-			if l.ctx.Err() == nil && !errors.Is(err, io.EOF) { // who only looks whether the port is open is no news
+			if l.ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) { // who only looks whether the port is open is no news
 				l.port.Refused(conn.RemoteAddr(), err)
 			}
 			_ = conn.Close()

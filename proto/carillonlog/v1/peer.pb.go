@@ -1157,6 +1157,9 @@ type NodeReport struct {
 	Disk string `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
 	// Certificate says that its own ends soon; empty if it does not.
 	Certificate string `protobuf:"bytes,31,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Auth says that its calls need a token. Tls is 0 without, then allow, prefer, require.
+	Auth bool   `protobuf:"varint,32,opt,name=auth,proto3" json:"auth,omitempty"`
+	Tls  uint32 `protobuf:"varint,33,opt,name=tls,proto3" json:"tls,omitempty"`
 	// DirectoryApplied is the last entry of the directory that it has applied.
 	DirectoryApplied uint64 `protobuf:"varint,8,opt,name=directory_applied,json=directoryApplied,proto3" json:"directory_applied,omitempty"`
 	// Seen is how far the replicas of the node that asks had come at least, by group, as this node remembers.
@@ -1262,6 +1265,20 @@ func (x *NodeReport) GetCertificate() string {
 		return x.Certificate
 	}
 	return ""
+}
+
+func (x *NodeReport) GetAuth() bool {
+	if x != nil {
+		return x.Auth
+	}
+	return false
+}
+
+func (x *NodeReport) GetTls() uint32 {
+	if x != nil {
+		return x.Tls
+	}
+	return 0
 }
 
 func (x *NodeReport) GetDirectoryApplied() uint64 {
@@ -2097,7 +2114,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xee\x04\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\x94\x05\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2109,7 +2126,9 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\fzone_release\x18\x06 \x01(\tR\vzoneRelease\x12\x14\n" +
 	"\x05clock\x18\a \x01(\tR\x05clock\x12\x12\n" +
 	"\x04disk\x18\x1e \x01(\tR\x04disk\x12 \n" +
-	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12+\n" +
+	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12\x12\n" +
+	"\x04auth\x18  \x01(\bR\x04auth\x12\x10\n" +
+	"\x03tls\x18! \x01(\rR\x03tls\x12+\n" +
 	"\x11directory_applied\x18\b \x01(\x04R\x10directoryApplied\x128\n" +
 	"\x04seen\x18\t \x03(\v2$.carillonlog.v1.NodeReport.SeenEntryR\x04seen\x12\x1c\n" +
 	"\trestoring\x18\n" +
