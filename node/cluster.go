@@ -30,6 +30,7 @@ func (n *Node) report() *logv1.NodeReport {
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
 	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
+	report.MapFloor = n.identity.get().MapVersion
 	report.Auth, report.Tls = n.config.Auth.Required, n.config.TLS.step()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why

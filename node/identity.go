@@ -53,7 +53,7 @@ type identityData struct {
 	// Directory and Replicas say how far the stores on this disk have come.
 	Directory storePhase         `json:"directory,omitempty"`
 	Replicas  map[int]storePhase `json:"replicas,omitempty"`
-	// MapVersion is that of the last map by which a replica has moved here or away.
+	// MapVersion is that of the last map by which a replica was moving here, or has moved away.
 	MapVersion uint64 `json:"map_version,omitempty"`
 	// Place is where the lock file lies: that of a copy lies elsewhere.
 	Place *diskPlace `json:"place,omitempty"`

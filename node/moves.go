@@ -199,6 +199,9 @@ func (n *Node) follow(ctx context.Context, state *clusterState) error {
 	err := n.identity.update(func(d *identityData) {
 		for _, s := range mine {
 			groups = append(groups, uint32(s))
+			if slices.Contains(state.Moves[s].Joining, n.config.ID) {
+				d.MapVersion = state.Version
+			}
 			if m := state.Moves[s]; d.Replicas[s] == "" && (m.Founded || m.Founding) {
 				if m.Founded {
 					d.lose(uint32(s))

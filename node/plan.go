@@ -108,6 +108,8 @@ type groupView struct {
 	closed, unfit map[string]string
 }
 
+const lacksMap = "has not got the latest map"
+
 // groupViews has the shards in their order, then the directory.
 func groupViews(s *clusterState, reports map[string]*logv1.NodeReport) []groupView {
 	var views []groupView
@@ -117,6 +119,12 @@ func groupViews(s *clusterState, reports map[string]*logv1.NodeReport) []groupVi
 	views = append(views, groupView{id: directoryGroup, voters: s.voters(), nonvoters: except(s.memberIDs(), s.voters())})
 	for i := range views {
 		views[i].read(s.memberIDs(), reports)
+		// Its replica may be one that had moved away, and that it would delete when it hears of that.
+		for _, node := range except(s.Moves[i].Joining, views[i].has.GetVoters()) {
+			if views[i].closed[node] == "" && reports[node].GetMapFloor() < s.Version {
+				views[i].closed[node], views[i].unfit[node] = lacksMap, lacksMap
+			}
+		}
 	}
 	return views
 }

@@ -39,7 +39,7 @@ func newModelGroups(t *testing.T, members []string) *modelGroups {
 func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 	reports := map[string]*logv1.NodeReport{}
 	for _, node := range without(m.state.memberIDs(), m.down) {
-		reports[node] = &logv1.NodeReport{}
+		reports[node] = &logv1.NodeReport{MapFloor: m.state.Version}
 		for i, s := range m.servers {
 			r := &logv1.ReplicaReport{Shard: uint32(i), Leading: m.leaders[i] == node, Epoch: 1, Servers: s}
 			if !slices.Contains(slices.Concat(s.Voters, s.Nonvoters), node) {
@@ -86,6 +86,21 @@ func (m *modelGroups) round(t *testing.T) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// A node whose map is late may still have a replica of an earlier stay. If that were taken in again, the late map would delete a copy that counts.
+func TestNoReplicaJoinsUnderALateMap(t *testing.T) {
+	t.Parallel()
+	m := newModelGroups(t, strings.Fields("a b c d"))
+	m.state = m.state.planned(m.state.hosts(func(string) bool { return true }), func(int) bool { return true })
+	m.state.Version = 9
+	for floor, want := range map[uint64]bool{8: false, 9: true} {
+		reports := m.reports()
+		reports["d"].MapFloor = floor
+		if steps := nextSteps(groupViews(m.state, reports))[:8]; slices.Contains(steps, step{change: group.Add, node: "d"}) != want {
+			t.Errorf("at map %d: %v", floor, steps)
+		}
+	}
 }
 
 // However often the operator changes his mind in the middle of moves, and whichever node is down: no step costs a group its majority or a copy, no voter is

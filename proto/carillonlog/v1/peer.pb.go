@@ -1169,7 +1169,9 @@ type NodeReport struct {
 	Restored    uint32 `protobuf:"varint,11,opt,name=restored,proto3" json:"restored,omitempty"`
 	RestoringMs int64  `protobuf:"varint,12,opt,name=restoring_ms,json=restoringMs,proto3" json:"restoring_ms,omitempty"`
 	// Directory is how its replica of the directory stands; not set unless that is open.
-	Directory     *ReplicaReport `protobuf:"bytes,20,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory *ReplicaReport `protobuf:"bytes,20,opt,name=directory,proto3" json:"directory,omitempty"`
+	// MapFloor is the version below which no map makes it delete a replica any more, not even after a start.
+	MapFloor      uint64 `protobuf:"varint,21,opt,name=map_floor,json=mapFloor,proto3" json:"map_floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1321,6 +1323,13 @@ func (x *NodeReport) GetDirectory() *ReplicaReport {
 		return x.Directory
 	}
 	return nil
+}
+
+func (x *NodeReport) GetMapFloor() uint64 {
+	if x != nil {
+		return x.MapFloor
+	}
+	return 0
 }
 
 // NodeUsage is what the replicas of a node keep, each as of an entry.
@@ -2114,7 +2123,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\x94\x05\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xb1\x05\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2135,7 +2144,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	" \x01(\rR\trestoring\x12\x1a\n" +
 	"\brestored\x18\v \x01(\rR\brestored\x12!\n" +
 	"\frestoring_ms\x18\f \x01(\x03R\vrestoringMs\x12;\n" +
-	"\tdirectory\x18\x14 \x01(\v2\x1d.carillonlog.v1.ReplicaReportR\tdirectory\x1a7\n" +
+	"\tdirectory\x18\x14 \x01(\v2\x1d.carillonlog.v1.ReplicaReportR\tdirectory\x12\x1b\n" +
+	"\tmap_floor\x18\x15 \x01(\x04R\bmapFloor\x1a7\n" +
 	"\tSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"?\n" +

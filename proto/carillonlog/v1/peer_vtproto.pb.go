@@ -1121,6 +1121,13 @@ func (m *NodeReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf2
 	}
+	if m.MapFloor != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MapFloor))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.Directory != nil {
 		size, err := m.Directory.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2314,6 +2321,9 @@ func (m *NodeReport) SizeVT() (n int) {
 	if m.Directory != nil {
 		l = m.Directory.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.MapFloor != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MapFloor))
 	}
 	l = len(m.Disk)
 	if l > 0 {
@@ -5760,6 +5770,25 @@ func (m *NodeReport) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MapFloor", wireType)
+			}
+			m.MapFloor = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MapFloor |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 30:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Disk", wireType)
