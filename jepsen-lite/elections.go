@@ -18,11 +18,11 @@ import (
 // electionsMax is how often a blow may make one shard elect another leader: a wrong guess may cost one election, as a death does.
 const electionsMax = 1
 
-// reignLine is what a node logs when it begins to lead a shard, leads it no more, or has handed it over.
-var reignLine = regexp.MustCompile(`(?m)^time=(\S+) .*msg="group: (leads|leads no more|leadership handed over)" self=(\S+) shard=(\d+) epoch=(\d+)`)
+// leadLine is what a node logs when it begins to lead a shard, leads it no more, or has handed it over.
+var leadLine = regexp.MustCompile(`(?m)^time=(\S+) .*msg="group: (leads|leads no more|leadership handed over)" self=(\S+) shard=(\d+) epoch=(\d+)`)
 
-// reigns reads from the nodes' logs who led which shard from when on.
-func reigns(nodes []*local.Node) ([]Event, error) {
+// epochs reads from the nodes' logs who led which shard from when on.
+func epochs(nodes []*local.Node) ([]Event, error) {
 	type term struct {
 		shard int
 		epoch uint64
@@ -34,7 +34,7 @@ func reigns(nodes []*local.Node) ([]Event, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read who led: %w", err)
 		}
-		for _, m := range reignLine.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range leadLine.FindAllStringSubmatch(string(text), -1) {
 			at, err := time.Parse(time.RFC3339, m[1])
 			shard, err2 := strconv.Atoi(m[4])
 			epoch, err3 := strconv.ParseUint(m[5], 10, 64)

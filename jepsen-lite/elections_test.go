@@ -40,7 +40,7 @@ func TestJudgeElections(t *testing.T) {
 	}
 }
 
-func TestReigns(t *testing.T) {
+func TestEpochs(t *testing.T) {
 	t.Parallel()
 	logs := []string{`time=2026-01-02T03:04:05.006Z level=INFO msg="group: leads" self=n1 shard=3 epoch=2
 time=2026-01-02T03:04:06.000Z level=INFO msg="group: leads no more" self=n1 shard=3 epoch=2
@@ -57,7 +57,7 @@ time=2026-01-02T03:04:09.000Z level=INFO msg="group: leads" self=n1 shard=3 epoc
 		}
 		nodes = append(nodes, n)
 	}
-	leads, err := reigns(nodes)
+	leads, err := epochs(nodes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ time=2026-01-02T03:04:09.000Z level=INFO msg="group: leads" self=n1 shard=3 epoc
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if _, err := reigns(nil); err == nil {
+	if _, err := epochs(nil); err == nil {
 		t.Error("logs that tell nothing are no error")
 	}
 }

@@ -84,7 +84,7 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	if err := r.load(ctx); err != nil {
 		return false, errors.Join(err, r.history.Save(filepath.Join(r.Out, "history.jsonl")))
 	}
-	leads, err := reigns(r.cluster.All())
+	leads, err := epochs(r.cluster.All())
 	if err != nil {
 		return false, err
 	}

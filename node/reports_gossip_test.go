@@ -55,7 +55,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		}
 	}
 	work(t, cl, "gossip").wait(t, "t", spineShards)
-	if after := c.epochs(t, cl); !slices.Equal(before, after) || version() != map0 { // each reign has its own epoch
+	if after := c.epochs(t, cl); !slices.Equal(before, after) || version() != map0 { // each leader has its own epoch
 		t.Errorf("epochs %v, then %v; map %d, then %d", before, after, map0, version())
 	}
 	if state, _ := c.nodes["n1"].fsm.look(); state.Members["n2"].ID != "n2" {

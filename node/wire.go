@@ -46,8 +46,8 @@ func statusToProto(s raftfsm.Status) *logv1.TimerRead {
 	if r := s.Returned; r != nil {
 		p.Returned = &logv1.Returned{AtMs: r.At, HandedMs: r.HandedAt, Epoch: r.Epoch, Attempt: r.Attempt, Count: uint32(r.Count), Why: r.Why}
 	}
-	for _, r := range s.Reigns {
-		p.Reigns = append(p.Reigns, &logv1.Reign{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
+	for _, r := range s.Epochs {
+		p.Epochs = append(p.Epochs, &logv1.EpochStart{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
 	}
 	if r := s.Record; r != nil {
 		p.Record = &logv1.Record{
@@ -69,8 +69,8 @@ func statusFromProto(p *logv1.TimerRead) raftfsm.Status {
 	s := raftfsm.Status{
 		State: raftfsm.State(p.State), FinishedAt: p.FinishedMs, HandedAt: p.HandedMs, HandedEpoch: p.HandedEpoch, Fired: p.Fired, Waits: p.Waits,
 	}
-	for _, r := range p.Reigns {
-		s.Reigns = append(s.Reigns, raftfsm.Reign{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})
+	for _, r := range p.Epochs {
+		s.Epochs = append(s.Epochs, raftfsm.EpochStart{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})
 	}
 	if r := p.Returned; r != nil {
 		s.Returned = &raftfsm.Returned{At: r.AtMs, HandedAt: r.HandedMs, Epoch: r.Epoch, Attempt: r.Attempt, Count: int(r.Count), Why: r.Why}

@@ -56,7 +56,7 @@ func (f *FSM) applyEntry(index uint64, e *entry) Applied {
 	}
 	s.told = e.ClockMs
 	if a.Begin {
-		s.reign(e.Epoch, e.Begin.Node)
+		s.noteEpoch(e.Epoch, e.Begin.Node)
 	}
 	a.Clock = s.clock
 	f.buried, f.looked = 0, 0

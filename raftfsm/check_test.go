@@ -44,7 +44,7 @@ func (s *state) check() error {
 		}
 	}
 	var sum uint64
-	for _, part := range []func(*uint64) error{s.checkRecords, s.checkFinished, s.checkRequests, s.checkReigns} {
+	for _, part := range []func(*uint64) error{s.checkRecords, s.checkFinished, s.checkRequests, s.checkEpochs} {
 		if err := part(&sum); err != nil {
 			return err
 		}
@@ -167,13 +167,13 @@ func (s *state) checkLoad() error {
 	return nil
 }
 
-func (s *state) checkReigns(sum *uint64) error {
-	for i := range s.reigns {
-		r := &s.reigns[i]
-		if r.Epoch > s.epoch || r.Begun > s.clock || i > 0 && s.reigns[i-1].Epoch >= r.Epoch || i >= maxReigns {
-			return fmt.Errorf("reign %d of %d is of epoch %d, begun %d; it is %d, clock %d", i, len(s.reigns), r.Epoch, r.Begun, s.epoch, s.clock)
+func (s *state) checkEpochs(sum *uint64) error {
+	for i := range s.epochs {
+		r := &s.epochs[i]
+		if r.Epoch > s.epoch || r.Begun > s.clock || i > 0 && s.epochs[i-1].Epoch >= r.Epoch || i >= maxEpochs {
+			return fmt.Errorf("start %d of %d is of epoch %d, begun %d; it is %d, clock %d", i, len(s.epochs), r.Epoch, r.Begun, s.epoch, s.clock)
 		}
-		*sum += s.reignSum(r)
+		*sum += s.epochSum(r)
 	}
 	return nil
 }

@@ -40,12 +40,12 @@ func (s *state) turn(clock int64) {
 	}
 	s.clock, s.epochClock = clock, min(s.epochClock, clock)
 	s.turnWindows()
-	s.reigns = slices.Clone(s.reigns)
-	for i := range s.reigns {
-		r := &s.reigns[i]
-		s.sum -= s.reignSum(r)
+	s.epochs = slices.Clone(s.epochs)
+	for i := range s.epochs {
+		r := &s.epochs[i]
+		s.sum -= s.epochSum(r)
 		r.Begun = min(r.Begun, clock)
-		s.sum += s.reignSum(r)
+		s.sum += s.epochSum(r)
 	}
 }
 

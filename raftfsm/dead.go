@@ -16,15 +16,15 @@ const (
 	lettersLook  = 1 << 20
 )
 
-// letters names dead letters: a Redrive, or a Purge.
-type letters interface {
+// letterSelector names dead letters: a Redrive, or a Purge.
+type letterSelector interface {
 	GetKeys() []string
 	GetQueue() string
 	GetLimit() uint32
 }
 
 // eachLetter redrives or purges dead letters.
-func (f *FSM) eachLetter(c *command, m letters, one func(letter *target, namespace string) Result) Result {
+func (f *FSM) eachLetter(c *command, m letterSelector, one func(letter *target, namespace string) Result) Result {
 	if r := validLetters(c, m); r != nil {
 		return *r
 	}
@@ -60,7 +60,7 @@ func (f *FSM) eachLetter(c *command, m letters, one func(letter *target, namespa
 	})
 }
 
-func validLetters(c *command, m letters) *Result {
+func validLetters(c *command, m letterSelector) *Result {
 	if r := validKey(c.namespace, "-"); r != nil {
 		return r
 	}

@@ -84,7 +84,7 @@ func (s *state) requestSum(seq uint64, it *requestItem) uint64 {
 	return xxhash.Sum64(b)
 }
 
-func (s *state) reignSum(r *Reign) uint64 {
+func (s *state) epochSum(r *EpochStart) uint64 {
 	b := append(s.scratch[:0], 6)
 	b = appendNumbers(b, r.Epoch, uint64(r.Begun))
 	b = append(b, r.Node...)

@@ -157,9 +157,9 @@ func (f *FSM) empty() {
 	}
 	s := newState(f.o)
 	s.index, s.epoch, s.clock, s.epochClock, s.level = old.index, old.epoch, old.clock, old.epochClock, old.level
-	s.revision, s.begun, s.told, s.reached, s.seed, s.reigns = old.revision, old.begun, old.told, old.reached, old.seed, old.reigns
-	for i := range s.reigns {
-		s.sum += s.reignSum(&s.reigns[i])
+	s.revision, s.begun, s.told, s.reached, s.seed, s.epochs = old.revision, old.begun, old.told, old.reached, old.seed, old.epochs
+	for i := range s.epochs {
+		s.sum += s.epochSum(&s.epochs[i])
 	}
 	f.s = s
 	f.lead.reset()

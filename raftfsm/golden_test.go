@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "write what the scripts in testdata give
 //	release                                  what waits will not be applied
 //	lead epoch=E | follow
 //	handout epoch=E [now=MS] ID...
-//	get ID... | list [prefix=P] [after=ID] [limit=N] [a filter] [count=1] | letters | forecast | reigns ID | state
+//	get ID... | list [prefix=P] [after=ID] [limit=N] [a filter] [count=1] | letters | forecast | epochs ID | state
 //	restart                                  the replica is replaced by one restored from its snapshot
 type script struct {
 	*replica
@@ -193,9 +193,9 @@ func (s *script) read(w words) {
 		for _, r := range rows {
 			s.line("%s/%s before=%d %v after=%d paused=%d", r.Namespace, r.Queue, r.Before, r.Counts, r.After, r.Paused)
 		}
-	case "reigns":
+	case "epochs":
 		st, _ := s.f.Get("default", w.names[0])
-		s.line("%v", st.Reigns)
+		s.line("%v", st.Epochs)
 	case "state":
 		s.state()
 	default:

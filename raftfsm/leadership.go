@@ -156,8 +156,8 @@ func (f *FSM) Lead(epoch uint64) {
 func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	n := len(f.s.reigns)
-	if f.lead.led == 0 || n < 2 || f.s.reigns[n-1].Epoch != f.lead.led || f.s.reigns[n-2].Epoch != from {
+	n := len(f.s.epochs)
+	if f.lead.led == 0 || n < 2 || f.s.epochs[n-1].Epoch != f.lead.led || f.s.epochs[n-2].Epoch != from {
 		return false
 	}
 	for i := range tokens {

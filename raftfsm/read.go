@@ -14,7 +14,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	t := f.s.find(namespace, id)
 	if t.pending {
 		st := f.pending(t.slot, &t.record)
-		st.Reigns, st.Returned = f.s.reigns, f.returnedOf(namespace, id, st.Record.Created)
+		st.Epochs, st.Returned = f.s.epochs, f.returnedOf(namespace, id, st.Record.Created)
 		return st, true
 	}
 	it := f.s.finishedItem(&t)
@@ -38,7 +38,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	}
 	return Status{
 		Record: record,
-		State:  it.state, FinishedAt: it.at, HandedAt: l.handed, HandedEpoch: l.epoch, Fired: l.fired, Reigns: f.s.reigns,
+		State:  it.state, FinishedAt: it.at, HandedAt: l.handed, HandedEpoch: l.epoch, Fired: l.fired, Epochs: f.s.epochs,
 		Returned: f.returnedOf(namespace, id, it.created),
 	}, true
 }

@@ -194,12 +194,12 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 		s.revision = s.index
 	}
 	s.begun, s.owns = s.revision, ownershipOf(h.Ownership)
-	for i, r := range h.Reigns {
-		if i > 0 && r.Epoch <= h.Reigns[i-1].Epoch || r.Epoch > h.Epoch || i >= maxReigns {
-			return fmt.Errorf("the reigns are not in order: %w", ErrCorrupt)
+	for i, r := range h.Epochs {
+		if i > 0 && r.Epoch <= h.Epochs[i-1].Epoch || r.Epoch > h.Epoch || i >= maxEpochs {
+			return fmt.Errorf("the epochs are not in order: %w", ErrCorrupt)
 		}
-		s.reigns = append(s.reigns, Reign{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})
-		s.sum += s.reignSum(&s.reigns[i])
+		s.epochs = append(s.epochs, EpochStart{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})
+		s.sum += s.epochSum(&s.epochs[i])
 	}
 	s.byKey.reserve(int(min(h.Records, maxReserve)))
 	s.byFinished.reserve(int(min(h.Finished, maxReserve)))

@@ -77,8 +77,8 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 	if s.level > 0 {
 		h.Revision, h.Ownership = s.revision, s.owns.message()
 	}
-	for _, r := range s.reigns {
-		h.Reigns = append(h.Reigns, &logv1.Reign{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
+	for _, r := range s.epochs {
+		h.Epochs = append(h.Epochs, &logv1.EpochStart{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
 	}
 	snap.owner, snap.receipts = &s.table, uint64(s.receipts.count)
 	return snap, nil

@@ -187,7 +187,7 @@ func (f *FSM) mayBeOut(epoch uint64, t *target) bool {
 	case g.Spawns:
 		return false // it never is
 	case g.AtMostOnce:
-		// It is gone when it is handed out. Of a repeat, the due time before may be owed to a consumer still, also by a leader before.
+		// It is gone when it is handed out. Of a repeat, the due time before may wait for a consumer still, also by a leader before.
 		return g.Fired
 	}
 	if epoch != f.s.epoch {

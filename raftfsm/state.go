@@ -32,8 +32,8 @@ type state struct {
 	paused, dead int
 	usages       usages
 	receipts     receipts
-	// reigns are the last epochs. The slice is replaced, never written: readers share it.
-	reigns []Reign
+	// epochs are the last ones. The slice is replaced, never written: readers share it.
+	epochs []EpochStart
 	// load counts the armed timers by the second, once that is needed. Not replicated.
 	load load
 
@@ -321,20 +321,20 @@ func (s *state) expire(commands int) {
 	}
 }
 
-// maxReigns is how many epochs are remembered.
-const maxReigns = 64
+// maxEpochs is how many epochs are remembered.
+const maxEpochs = 64
 
-// reign remembers who opened an epoch.
-func (s *state) reign(epoch uint64, node string) {
-	n := len(s.reigns)
-	if n > 0 && s.reigns[n-1].Epoch >= epoch {
+// noteEpoch remembers who opened an epoch.
+func (s *state) noteEpoch(epoch uint64, node string) {
+	n := len(s.epochs)
+	if n > 0 && s.epochs[n-1].Epoch >= epoch {
 		return
 	}
-	old := s.reigns
-	if n == maxReigns {
-		s.sum -= s.reignSum(&old[0])
+	old := s.epochs
+	if n == maxEpochs {
+		s.sum -= s.epochSum(&old[0])
 		old = old[1:]
 	}
-	s.reigns = append(slices.Clone(old), Reign{Epoch: epoch, Node: strings.Clone(node), Begun: s.clock})
-	s.sum += s.reignSum(&s.reigns[len(s.reigns)-1])
+	s.epochs = append(slices.Clone(old), EpochStart{Epoch: epoch, Node: strings.Clone(node), Begun: s.clock})
+	s.sum += s.epochSum(&s.epochs[len(s.epochs)-1])
 }

@@ -176,16 +176,16 @@ type Status struct {
 	HandedEpoch uint64
 	// Fired counts the due times of a repeat that were settled.
 	Fired int64
-	// Reigns are the last epochs, oldest first; only Get fills them. They are shared: read only.
-	Reigns []Reign
+	// Epochs are the last ones, oldest first; only Get fills them. They are shared: read only.
+	Epochs []EpochStart
 	// Returned is the last delivery that came back without having failed, for Get alone; nil if none is remembered.
 	Returned *Returned
 	// Waits says why a timer that is due is not handed out; who delivers fills it in, for Get alone.
 	Waits string
 }
 
-// Reign is an epoch, the node that led it, and the clock of its first entry, Unix milliseconds.
-type Reign struct {
+// EpochStart is an epoch, the node that led it, and the clock of its first entry, Unix milliseconds.
+type EpochStart struct {
 	Epoch uint64
 	Node  string
 	Begun int64

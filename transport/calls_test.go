@@ -18,7 +18,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// All that a client can wish for comes to the log, and back to him as he wrote it, with the defaults.
+// All that a client can ask for comes to the log, and back to him as he wrote it, with the defaults.
 func TestTimerThereAndBack(t *testing.T) {
 	t.Parallel()
 	timer := goodTimer("{a}b")

@@ -38,7 +38,7 @@ func explain(status raftfsm.Status, now int64) []*carillonv1.Event {
 	s.attempts()
 	s.returned()
 	s.end()
-	for _, r := range status.Reigns {
+	for _, r := range status.Epochs {
 		if r.Begun > s.record.Created && r.Begun <= s.until {
 			s.add(r.Begun, "leader", r.Epoch, "leads the shard from here on")
 		}
@@ -60,14 +60,14 @@ type story struct {
 
 // add adds what happened under an epoch; 0 means the one of that time.
 func (s *story) add(at int64, kind string, epoch uint64, text string) {
-	reign := s.reign(at, epoch)
-	s.events = append(s.events, &carillonv1.Event{At: moment(at), Kind: kind, Node: reign.Node, Epoch: int64(reign.Epoch), Text: text})
+	start := s.epochAt(at, epoch)
+	s.events = append(s.events, &carillonv1.Event{At: moment(at), Kind: kind, Node: start.Node, Epoch: int64(start.Epoch), Text: text})
 }
 
-// reign is that of an epoch, or, if that is 0, the last that had begun at a time; without a node if it is not kept any more.
-func (s *story) reign(at int64, epoch uint64) raftfsm.Reign {
-	found := raftfsm.Reign{Epoch: epoch}
-	for _, r := range s.status.Reigns {
+// epochAt is the start of an epoch, or, if that is 0, the last that had begun at a time; without a node if it is not kept any more.
+func (s *story) epochAt(at int64, epoch uint64) raftfsm.EpochStart {
+	found := raftfsm.EpochStart{Epoch: epoch}
+	for _, r := range s.status.Epochs {
 		if r.Epoch == epoch || epoch == 0 && r.Begun <= at {
 			found = r
 		}
@@ -211,7 +211,7 @@ func countOf(n int, what string) string {
 }
 
 // lateText says how late something was and what is known of the reason; empty if it was on time. A new leader fires
-// nothing before its reign has begun; while one reigns, it is busy or no consumer takes. How long the timer was paused is not kept.
+// nothing before its epoch has begun; while one leads, it is busy or no consumer takes. How long the timer was paused is not kept.
 func (s *story) lateText(due, at int64) string {
 	if r := s.status.Returned; r != nil && r.At <= at {
 		due = max(due, r.At) // it was with a consumer until then
@@ -221,13 +221,13 @@ func (s *story) lateText(due, at int64) string {
 		return ""
 	}
 	text, since := showWait(late)+" late: ", due
-	for _, r := range s.status.Reigns {
+	for _, r := range s.status.Epochs {
 		if r.Begun > due && r.Begun <= at {
 			since = r.Begun
 		}
 	}
 	if since > due {
-		text += fmt.Sprintf("no leader fired it before the reign of %s began, %s after the due time", s.reign(since, 0).Node, showWait(since-due))
+		text += fmt.Sprintf("no leader fired it before the epoch of %s began, %s after the due time", s.epochAt(since, 0).Node, showWait(since-due))
 		if at-since < lateMillis {
 			return text
 		}

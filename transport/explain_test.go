@@ -11,7 +11,7 @@ import (
 )
 
 // explainCases are lives of timers: what the shard has kept, and the story that Explain makes of it. Times are in
-// milliseconds; the reigns of n1 and n2 began at 0 and at 5,000.
+// milliseconds; the epochs of n1 and n2 began at 0 and at 5,000.
 var explainCases = []struct {
 	name   string
 	status raftfsm.Status
@@ -26,7 +26,7 @@ var explainCases = []struct {
 	}},
 	{"late because of a failover", raftfsm.Status{State: raftfsm.Fired, FinishedAt: 5200, HandedAt: 5001, HandedEpoch: 4, Record: &raftfsm.Record{Created: 100, Due: 4000}}, 9999, []string{
 		"100 accepted n1/3: ", "4000 due n1/3: ", "5000 leader n2/4: leads the shard from here on",
-		"5001 handed-out n2/4: attempt 1, 1.001s late: no leader fired it before the reign of n2 began, 1s after the due time", "5200 acked n2/4: ",
+		"5001 handed-out n2/4: attempt 1, 1.001s late: no leader fired it before the epoch of n2 began, 1s after the due time", "5200 acked n2/4: ",
 	}},
 	{"a busy leader", raftfsm.Status{State: raftfsm.Firing, HandedAt: 1200, HandedEpoch: 3, Record: &raftfsm.Record{Created: 100, Due: 1000, NextDue: 1000}}, 1300, []string{
 		"100 accepted n1/3: ", "1000 due n1/3: ", "1200 handed-out n1/3: attempt 1, 200ms late: the leader was busy, no consumer had credit, or it was paused",
@@ -85,7 +85,7 @@ var explainCases = []struct {
 func TestExplain(t *testing.T) {
 	t.Parallel()
 	for _, c := range explainCases {
-		c.status.Reigns = []raftfsm.Reign{{Epoch: 3, Node: "n1", Begun: 0}, {Epoch: 4, Node: "n2", Begun: 5000}}
+		c.status.Epochs = []raftfsm.EpochStart{{Epoch: 3, Node: "n1", Begun: 0}, {Epoch: 4, Node: "n2", Begun: 5000}}
 		var got []string
 		for _, e := range explain(c.status, c.now) {
 			got = append(got, fmt.Sprintf("%d %s %s/%d: %s", e.At.AsTime().UnixMilli(), e.Kind, e.Node, e.Epoch, e.Text))

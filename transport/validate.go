@@ -276,7 +276,7 @@ func checkCount(field string, n int) error {
 	return nil
 }
 
-// known refuses fields that this version does not know: a newer client's wish must not be dropped in silence.
+// known refuses fields that this version does not know: a newer client's setting must not be dropped in silence.
 func known(m proto.Message) error {
 	unknown := m.ProtoReflect().GetUnknown()
 	if len(unknown) == 0 {

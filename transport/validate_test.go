@@ -259,7 +259,7 @@ func TestOtherChecks(t *testing.T) {
 	}
 }
 
-// A newer client's wish must not be dropped in silence: each message names its unknown field.
+// A newer client's setting must not be dropped in silence: each message names its unknown field.
 func TestUnknownFieldsAreRefused(t *testing.T) {
 	t.Parallel()
 	h := serve(t, testConfig(), &fakeBackend{})

@@ -29,8 +29,8 @@ type Exec struct {
 	// retryAt is when the baton holder is to tell the Deliverer of all that is ready, because a hand-out was refused for a
 	// reason that passes by itself, or the Deliverer panicked; on the loop's monotonic clock, 0 for not.
 	retryAt atomic.Int64
-	// owing counts the at-most-once timers that are completed and were not handed out yet.
-	owing atomic.Int64
+	// unsent counts the at-most-once timers that are completed and were not handed out yet.
+	unsent atomic.Int64
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -110,8 +110,8 @@ type ExecStats struct {
 	// Ready counts the timers in ready lists, Held those that a command in flight keeps back, Out those that are handed out
 	// and whose lease has not been settled.
 	Ready, Held, Out int
-	// Owed counts at-most-once timers that are completed and wait for their consumer.
-	Owed int
+	// Unsent counts at-most-once timers that are completed and wait for their consumer.
+	Unsent int
 	// Overdue counts what is due and was not handed out: ready and held. CatchingUp says that a new leader is still taking
 	// out of its wheel what fell due before; that is not counted yet.
 	Overdue    int
@@ -194,7 +194,7 @@ func (e *Exec) Waiting(q Queue) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l, a := e.lists[q], e.ahead[q]
-	return l != nil && l.len() > l.stale || a != nil && len(a.owed) > 0
+	return l != nil && l.len() > l.stale || a != nil && len(a.unsent) > 0
 }
 
 // wake makes the baton holder look at this shard. It is called under the table's lock, too.
@@ -216,7 +216,7 @@ func (e *Exec) Stats() ExecStats {
 		Armed: int(e.stats.armed.Load()), OpsWaiting: int(e.stats.backlog.Load()),
 		Fired: e.stats.fired.Load(), Redelivered: e.stats.redelivered.Load(), Lapsed: e.stats.lapsed.Load(),
 		Dropped: e.stats.dropped.Load(), Refused: e.stats.refused.Load(),
-		Missed: e.stats.missed.Load(), Expired: e.stats.expired.Load(), Owed: int(e.owing.Load()),
+		Missed: e.stats.missed.Load(), Expired: e.stats.expired.Load(), Unsent: int(e.unsent.Load()),
 		WheelLate: e.stats.wheelLate.Snapshot(), HandOutLate: e.stats.handOutLate.Snapshot(),
 	}
 	e.mu.Lock()

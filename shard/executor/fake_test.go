@@ -456,16 +456,16 @@ func (b *bench) check() error {
 	if asking != e.asking {
 		return fmt.Errorf("%d slots are asked for, %d by count", asking, e.asking)
 	}
-	owing := 0
+	unsent := 0
 	for queue, l := range e.ahead {
-		owing += len(l.owed)
-		if ahead[queue] != l.asked || l.asked == 0 && len(l.owed) == 0 {
-			return fmt.Errorf("%v has asked for %d completions, by its slots for %d; it is owed %d", queue, l.asked, ahead[queue], len(l.owed))
+		unsent += len(l.unsent)
+		if ahead[queue] != l.asked || l.asked == 0 && len(l.unsent) == 0 {
+			return fmt.Errorf("%v has asked for %d completions, by its slots for %d; %d are unsent", queue, l.asked, ahead[queue], len(l.unsent))
 		}
 		delete(ahead, queue)
 	}
-	if len(ahead) > 0 || owing != int(e.owing.Load()) {
-		return fmt.Errorf("%d owed, %d by count; %v is not listed", owing, e.owing.Load(), ahead)
+	if len(ahead) > 0 || unsent != int(e.unsent.Load()) {
+		return fmt.Errorf("%d unsent, %d by count; %v is not listed", unsent, e.unsent.Load(), ahead)
 	}
 	if entries-stale != listed || listed != e.slots.count[stateReady] {
 		return fmt.Errorf("lists hold %d entries, %d stale; %d slots are ready, %d by count",

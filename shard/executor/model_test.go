@@ -166,7 +166,7 @@ func (m *model) take() {
 	var want []string
 	room := n
 	if l := m.exec.ahead[q(queue)]; l != nil {
-		for _, o := range l.owed[:min(n, len(l.owed))] {
+		for _, o := range l.unsent[:min(n, len(l.unsent))] {
 			want = append(want, o.Record.ID)
 		}
 		room -= len(want) + l.asked
@@ -259,7 +259,7 @@ func (m *model) flip() {
 			if !d.Record.Extra.GetAtMostOnce() || m.once[d.Record.ID] {
 				m.t.Fatalf("a follower handed out %v", d.Record)
 			}
-			m.once[d.Record.ID] = true // it is completed, and owed
+			m.once[d.Record.ID] = true // it is completed, and unsent
 		}
 		return
 	}

@@ -17,7 +17,7 @@ type taken struct {
 // Take implements Source. Takes of one shard follow one another, so what two subscribers take at once is in order too.
 func (e *Exec) Take(q Queue, max int) []Delivery {
 	firing := e.firing.Load()
-	if max <= 0 || !firing && e.owing.Load() == 0 {
+	if max <= 0 || !firing && e.unsent.Load() == 0 {
 		return nil
 	}
 	if firing && !e.o.LeaseHeld() {
@@ -26,7 +26,7 @@ func (e *Exec) Take(q Queue, max int) []Delivery {
 	}
 	e.mu.Lock()
 	now := e.loop.clock.read()
-	out := e.pay(q, max, now)
+	out := e.takeUnsent(q, max, now)
 	rearm, early := len(e.rearm), firing && e.frozen
 	if firing && !early {
 		out, early = e.takeAllowed(q, max, now, out)

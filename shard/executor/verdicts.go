@@ -16,13 +16,13 @@ const askingMax = 16_384
 // asked is a command that a Take has found to be necessary, because the table did not simply give the timer out.
 type asked struct {
 	cmd *raftfsm.Command
-	// owed is what is handed out once the command is applied; its Record is nil if nothing is (the command is no Complete ahead).
-	owed owed
+	// unsent is what is handed out once the command is applied; its Record is nil if nothing is (the command is no Complete ahead).
+	unsent unsent
 }
 
-// owed is an at-most-once timer whose completion was asked for or is applied: the one that asked owes it to a consumer, and
+// unsent is an at-most-once timer whose completion was asked for or is applied: the one that asked must hand it to a consumer, and
 // nobody else will ever hand it out.
-type owed struct {
+type unsent struct {
 	entry readyEntry
 	Delivery
 }
@@ -32,8 +32,8 @@ type aheadList struct {
 	// asked counts the slots that are held because their completion is on its way: they take credit, so that no more of them
 	// are completed than consumers have asked for.
 	asked int
-	// owed are completed, in the order in which they are to be handed out. They outlive a change of role.
-	owed []owed
+	// unsent are completed, in the order in which they are to be handed out. They outlive a change of role.
+	unsent []unsent
 }
 
 // ask notes a command that follows from a verdict, and keeps its slot back. The caller holds mu.
@@ -58,7 +58,7 @@ func (e *Exec) ask(h raftfsm.Handed, entry readyEntry, now reading) {
 			Namespace: r.Namespace, Id: r.ID, Revision: r.Revision, Attempt: r.Attempt, TokenEpoch: e.epoch,
 			HandedMs: now.millis, Ahead: true,
 		}}}
-		a.owed = owed{entry, Delivery{Record: r, Token: e.token(r)}}
+		a.unsent = unsent{entry, Delivery{Record: r, Token: e.token(r)}}
 		s.record, s.ahead = r, true
 		e.aheadOf(queueOf(r)).asked++
 	}
@@ -92,18 +92,18 @@ func (e *Exec) propose(q Queue, term uint64, list []asked) {
 	}
 }
 
-// answered is called when what a Take has asked for is applied: what was completed ahead is owed, and the queue, which may
+// answered is called when what a Take has asked for is applied: what was completed ahead is unsent, and the queue, which may
 // have more to give, is looked at.
 func (e *Exec) answered(q Queue, term uint64, list []asked, results []raftfsm.Result) {
 	e.mu.Lock()
 	for i, a := range list {
-		if a.owed.Record != nil && results[i].Code == raftfsm.OK {
+		if a.unsent.Record != nil && results[i].Code == raftfsm.OK {
 			l := e.aheadOf(q)
-			l.owed = append(l.owed, a.owed)
-			e.owing.Add(1)
+			l.unsent = append(l.unsent, a.unsent)
+			e.unsent.Add(1)
 		}
 	}
-	if e.term == term || e.owing.Load() > 0 {
+	if e.term == term || e.unsent.Load() > 0 {
 		e.news = append(e.news, q)
 	}
 	e.mu.Unlock()
@@ -120,27 +120,27 @@ func (e *Exec) aheadOf(q Queue) *aheadList {
 	return l
 }
 
-// pay hands out what the queue is owed, at most so much. Nothing else needs to be looked at: it was due, its completion is on a
+// takeUnsent hands out what is unsent of the queue, at most so much. Nothing else needs to be looked at: it was due, its completion is on a
 // majority, and nobody else has it. The caller holds mu.
-func (e *Exec) pay(q Queue, max int, now reading) (out []Delivery) {
+func (e *Exec) takeUnsent(q Queue, max int, now reading) (out []Delivery) {
 	l := e.ahead[q]
-	if l == nil || len(l.owed) == 0 {
+	if l == nil || len(l.unsent) == 0 {
 		return nil
 	}
-	n := min(max, len(l.owed))
-	for _, o := range l.owed[:n] {
+	n := min(max, len(l.unsent))
+	for _, o := range l.unsent[:n] {
 		o.HandedOut, o.Token.HandedOut = now.millis, now.millis
 		e.observe(o.entry, o.Record, now)
 		out = append(out, o.Delivery)
 	}
-	l.owed = append([]owed(nil), l.owed[n:]...)
-	e.owing.Add(int64(-n))
+	l.unsent = append([]unsent(nil), l.unsent[n:]...)
+	e.unsent.Add(int64(-n))
 	e.dropAhead(q, l)
 	return out
 }
 
 func (e *Exec) dropAhead(q Queue, l *aheadList) {
-	if l.asked == 0 && len(l.owed) == 0 {
+	if l.asked == 0 && len(l.unsent) == 0 {
 		delete(e.ahead, q)
 	}
 }
@@ -160,7 +160,7 @@ func (e *Exec) unask(s *slotState) {
 	}
 }
 
-// unaskAll forgets what is asked for, because the slots are forgotten; what is owed stays. The caller holds mu.
+// unaskAll forgets what is asked for, because the slots are forgotten; what is unsent stays. The caller holds mu.
 func (e *Exec) unaskAll() {
 	e.asking = 0
 	for q, l := range e.ahead {

@@ -43,7 +43,7 @@ func TestAheadIsHandedOutOnce(t *testing.T) {
 		b.pass(time.Millisecond)
 		b.apply(none)
 		b.settle()
-		if b.told[q("q")] == told || !b.exec.Waiting(q("q")) || b.exec.Stats().Owed != 1 {
+		if b.told[q("q")] == told || !b.exec.Waiting(q("q")) || b.exec.Stats().Unsent != 1 {
 			t.Fatalf("%q: told %d times, %+v", flip, b.told[q("q")]-told, b.exec.Stats())
 		}
 		if flip == "after" {
@@ -56,13 +56,13 @@ func TestAheadIsHandedOutOnce(t *testing.T) {
 		}
 		b.pass(time.Hour)
 		b.settle()
-		if again := b.exec.Take(q("q"), 10); len(again) != 0 || len(b.calls) != 0 || b.exec.Stats().Owed != 0 || len(b.exec.ahead) != 0 {
+		if again := b.exec.Take(q("q"), 10); len(again) != 0 || len(b.calls) != 0 || b.exec.Stats().Unsent != 0 || len(b.exec.ahead) != 0 {
 			t.Fatalf("%q: took %v again, proposed %v", flip, ids(again), b.settled)
 		}
 	}
 }
 
-// Completions on their way take room, as what is owed does: no more are completed than were asked for.
+// Completions on their way take room, as what is unsent does: no more are completed than were asked for.
 func TestAheadTakesRoom(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)

@@ -104,7 +104,7 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 // hasFor says whether a Take of the queue may find something. The caller holds mu.
 func (e *Exec) hasFor(q Queue) bool {
 	a := e.ahead[q]
-	return e.lists[q] != nil || a != nil && len(a.owed) > 0
+	return e.lists[q] != nil || a != nil && len(a.unsent) > 0
 }
 
 // tell calls the Deliverer. If it panics nothing is lost: what is ready stays so, and it is told again in a while.

@@ -27,7 +27,7 @@ type Entry[C, R any] struct {
 
 // place is where the result of one command belongs.
 type place[C, R any] struct {
-	call *call[C, R]
+	call *submission[C, R]
 	at   int
 }
 

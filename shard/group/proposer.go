@@ -24,9 +24,9 @@ const (
 	stopped
 )
 
-// call is one Submit: its commands wait in a line, then travel in one entry or several. Guarded by proposer.mu, but for
+// submission is one Submit: its commands wait in a line, then travel in one entry or several. Guarded by proposer.mu, but for
 // done.
-type call[C, R any] struct {
+type submission[C, R any] struct {
 	cmds    []C
 	sizes   []int
 	results []R
@@ -47,7 +47,7 @@ type call[C, R any] struct {
 
 // line is a queue of calls, in the order in which they came. Guarded by proposer.mu.
 type line[C, R any] struct {
-	calls []*call[C, R] // nothing of some may wait any more
+	calls []*submission[C, R] // nothing of some may wait any more
 	// cmds commands, of about bytes, wait in it; patient of them in no hurry.
 	cmds, bytes, patient int
 }
@@ -105,7 +105,7 @@ type proposer[C, R any] struct {
 	// patience is of the patient calls, all in the settling line.
 	patience patience
 	// finished are calls whose done is to be called by who gives mu back.
-	finished []*call[C, R]
+	finished []*submission[C, R]
 	counts   ProposerStats
 }
 
@@ -131,16 +131,16 @@ func newProposer[C, R any](r *replica, m Machine[C, R]) *proposer[C, R] {
 // ErrUnknown (some or all may have been, or will be), or the context's error (nothing was sent). The commands belong to the
 // group from the call on; to repeat them after ErrUnknown, propose copies with the same request IDs.
 func (g *Group[C, R]) Propose(ctx context.Context, cmds []C) ([]R, error) {
-	return g.proposer.propose(ctx, &call[C, R]{cmds: cmds})
+	return g.proposer.propose(ctx, &submission[C, R]{cmds: cmds})
 }
 
 // ProposePatiently is Propose for what nobody waits for: it may wait for company, up to Config.Patience. Nothing that comes later
 // overtakes it for that.
 func (g *Group[C, R]) ProposePatiently(ctx context.Context, cmds []C) ([]R, error) {
-	return g.proposer.propose(ctx, &call[C, R]{cmds: cmds, patient: true})
+	return g.proposer.propose(ctx, &submission[C, R]{cmds: cmds, patient: true})
 }
 
-func (p *proposer[C, R]) propose(ctx context.Context, c *call[C, R]) ([]R, error) {
+func (p *proposer[C, R]) propose(ctx context.Context, c *submission[C, R]) ([]R, error) {
 	if len(c.cmds) == 0 {
 		return nil, nil
 	}
@@ -169,7 +169,7 @@ func (p *proposer[C, R]) propose(ctx context.Context, c *call[C, R]) ([]R, error
 // something of it was sent; done is called then too, soon.
 func (g *Group[C, R]) Submit(cmds []C, done func([]R, error)) (abandon func(why error), err error) {
 	p := g.proposer
-	c := &call[C, R]{cmds: cmds, done: done}
+	c := &submission[C, R]{cmds: cmds, done: done}
 	if err := p.enqueue(c); err != nil {
 		return nil, err
 	}
@@ -178,11 +178,11 @@ func (g *Group[C, R]) Submit(cmds []C, done func([]R, error)) (abandon func(why 
 
 // SubmitOwn is Submit for what the state itself wants, and asks for again if it is refused (false) or lost. It has no time-out. done may be nil.
 func (g *Group[C, R]) SubmitOwn(cmds []C, done func([]R, error)) bool {
-	return g.proposer.enqueue(&call[C, R]{cmds: cmds, done: done, own: true}) == nil
+	return g.proposer.enqueue(&submission[C, R]{cmds: cmds, done: done, own: true}) == nil
 }
 
 // enqueue puts the call at the end of its line, unless the role or a limit forbids it.
-func (p *proposer[C, R]) enqueue(c *call[C, R]) error {
+func (p *proposer[C, R]) enqueue(c *submission[C, R]) error {
 	c.sizes, c.results = make([]int, len(c.cmds)), make([]R, len(c.cmds))
 	c.line = &p.lines[settling]
 	adds, only, err := p.m.Measure(c.cmds, c.sizes)
@@ -225,7 +225,7 @@ func (p *proposer[C, R]) enqueue(c *call[C, R]) error {
 }
 
 // admit checks the limits. Called with mu held.
-func (p *proposer[C, R]) admit(c *call[C, R], adds, bytes int) error {
+func (p *proposer[C, R]) admit(c *submission[C, R], adds, bytes int) error {
 	l, config := c.line, &p.r.c
 	// Waiting empties the queue one window after the other; this is about what one takes.
 	retry := config.CommitTimeout / 20
@@ -256,7 +256,7 @@ func (p *proposer[C, R]) unlock() {
 
 // abandon ends a wait: what was not sent is taken out of the queue and fails with why; if something was sent the outcome is
 // unknown.
-func (p *proposer[C, R]) abandon(c *call[C, R], why error) {
+func (p *proposer[C, R]) abandon(c *submission[C, R], why error) {
 	p.mu.Lock()
 	defer p.unlock()
 	p.fail(c, why)
@@ -269,7 +269,7 @@ func (p *proposer[C, R]) expire() {
 	p.mu.Lock()
 	defer p.unlock()
 	now := p.r.d.Monotonic()
-	old := func(c *call[C, R]) bool {
+	old := func(c *submission[C, R]) bool {
 		if now.Sub(c.since) < limit {
 			return false
 		}
@@ -293,7 +293,7 @@ func (p *proposer[C, R]) expire() {
 }
 
 // left notes that the next command of a call waits no more. Called with mu held.
-func (l *line[C, R]) left(c *call[C, R]) {
+func (l *line[C, R]) left(c *submission[C, R]) {
 	l.cmds--
 	l.bytes -= c.sizes[c.next]
 	if c.patient {
@@ -303,7 +303,7 @@ func (l *line[C, R]) left(c *call[C, R]) {
 
 // fail settles a call that will not get all its results: with why if nothing of it can have been applied, else with
 // ErrUnknown. Called with mu held.
-func (p *proposer[C, R]) fail(c *call[C, R], why error) {
+func (p *proposer[C, R]) fail(c *submission[C, R], why error) {
 	for ; c.next < len(c.cmds); c.next++ {
 		c.line.left(c)
 	}
@@ -314,7 +314,7 @@ func (p *proposer[C, R]) fail(c *call[C, R], why error) {
 }
 
 // finish has done called when mu is given back. Called with mu held.
-func (p *proposer[C, R]) finish(c *call[C, R], err error) {
+func (p *proposer[C, R]) finish(c *submission[C, R], err error) {
 	if c.finished {
 		return
 	}

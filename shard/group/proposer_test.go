@@ -69,7 +69,7 @@ func TestRefusedEntry(t *testing.T) {
 		leader := c.leader()
 		p := leader.group.proposer
 		answer := make(chan error, 1)
-		lost := &call[string, int]{
+		lost := &submission[string, int]{
 			cmds: []string{"lost"}, results: make([]int, 1), since: time.Now(), open: 1, next: 1, sent: 1,
 			done: func(_ []int, err error) { answer <- err },
 		}

@@ -156,7 +156,7 @@ func (p *proposer[C, R]) formed(e *Entry[C, R], wanted bool) bool {
 }
 
 // answered notes that one command of a call has its result. Called with mu held.
-func (p *proposer[C, R]) answered(c *call[C, R]) {
+func (p *proposer[C, R]) answered(c *submission[C, R]) {
 	switch c.open--; {
 	case c.open > 0 || c.next < len(c.cmds):
 	case c.stale:

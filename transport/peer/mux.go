@@ -18,12 +18,12 @@ import (
 
 // Mux carries all groups of one node. Make it with New, start it with Run.
 type Mux struct {
-	c     config       // set before sharing
-	log   *slog.Logger // set before sharing
-	stats counters
-	gate  gate
-	pacer pacer
-	sends chan struct{} // holds a token per snapshot being sent
+	c       config       // set before sharing
+	log     *slog.Logger // set before sharing
+	stats   counters
+	limiter limiter
+	pacer   pacer
+	sends   chan struct{} // holds a token per snapshot being sent
 	// handlers is set before Run.
 	handlers   [256]route
 	handshakes atomic.Int32
@@ -44,7 +44,7 @@ func New(c Config) *Mux { return newMux(config{c, defaults}) }
 func newMux(c config) *Mux {
 	c.Config = c.withDefaults()
 	return &Mux{
-		c: c, log: c.Logger, gate: newGate(c.Handlers, c.GroupHandlers), pacer: pacer{rate: c.SnapshotRate},
+		c: c, log: c.Logger, limiter: newLimiter(c.Handlers, c.GroupHandlers), pacer: pacer{rate: c.SnapshotRate},
 		sends: make(chan struct{}, c.SnapshotSends), links: map[string]*link{},
 		groups: map[uint32]*groupTransport{}, conns: map[*conn]struct{}{},
 	}

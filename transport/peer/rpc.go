@@ -202,7 +202,7 @@ func (c *conn) serveCall(h header, timeout time.Duration, body []byte) error {
 		answer, err := m.runHandler(c.ctx, r.handler, c.remote.node, h.group, body[1:])
 		c.respondCall(h, r, answer, err)
 		return nil
-	case !m.gate.enter(h.group):
+	case !m.limiter.enter(h.group):
 		m.stats.busy.Add(1)
 		c.respondError(h, &RemoteError{Kind: KindBusy, Message: fmt.Sprintf(
 			"calls served at once are at their limit: %d, or %d for group %d", m.c.Handlers, m.c.GroupHandlers, h.group)})
@@ -216,7 +216,7 @@ func (c *conn) serveCall(h header, timeout time.Duration, body []byte) error {
 	c.mu.Unlock()
 	ok := m.spawn(func() {
 		answer, err := m.runHandler(ctx, r.handler, c.remote.node, h.group, body[1:])
-		m.gate.leave(h.group) // before the answer: who has it may call again
+		m.limiter.leave(h.group) // before the answer: who has it may call again
 		c.mu.Lock()
 		delete(c.serving, h.id)
 		c.mu.Unlock()
@@ -228,7 +228,7 @@ func (c *conn) serveCall(h header, timeout time.Duration, body []byte) error {
 	})
 	if !ok {
 		cancel()
-		m.gate.leave(h.group)
+		m.limiter.leave(h.group)
 		return ErrClosed
 	}
 	return nil
@@ -324,8 +324,8 @@ func parseResponse(b []byte) ([]byte, error) {
 	return nil, d.err
 }
 
-// gate bounds what runs at once, in all and per group.
-type gate struct {
+// limiter bounds what runs at once, in all and per group.
+type limiter struct {
 	max, maxGroup int
 
 	mu     *sync.Mutex
@@ -333,32 +333,32 @@ type gate struct {
 	groups map[uint32]int // guarded by mu; only those with something running
 }
 
-func newGate(max, maxGroup int) gate {
-	return gate{max: max, maxGroup: maxGroup, mu: new(sync.Mutex), groups: map[uint32]int{}}
+func newLimiter(max, maxGroup int) limiter {
+	return limiter{max: max, maxGroup: maxGroup, mu: new(sync.Mutex), groups: map[uint32]int{}}
 }
 
-func (g *gate) enter(group uint32) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.total >= g.max || g.groups[group] >= g.maxGroup {
+func (l *limiter) enter(group uint32) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.total >= l.max || l.groups[group] >= l.maxGroup {
 		return false
 	}
-	g.total++
-	g.groups[group]++
+	l.total++
+	l.groups[group]++
 	return true
 }
 
-func (g *gate) leave(group uint32) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.total--
-	if g.groups[group]--; g.groups[group] == 0 {
-		delete(g.groups, group)
+func (l *limiter) leave(group uint32) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.total--
+	if l.groups[group]--; l.groups[group] == 0 {
+		delete(l.groups, group)
 	}
 }
 
-func (g *gate) running() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.total
+func (l *limiter) running() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.total
 }

@@ -177,7 +177,7 @@ func TestHandlerLimits(t *testing.T) {
 			t.Error("all handlers are free")
 		}
 		synctest.Wait()
-		if s := b.m.Stats(); s.Busy != 2 || s.Handlers != 0 || len(b.m.gate.groups) != 0 {
+		if s := b.m.Stats(); s.Busy != 2 || s.Handlers != 0 || len(b.m.limiter.groups) != 0 {
 			t.Errorf("stats %+v", s)
 		}
 	})

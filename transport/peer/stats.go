@@ -51,7 +51,7 @@ func (m *Mux) Stats() Stats {
 		Panics: c.panics.Load(), SnapshotsSent: c.snapshotsSent.Load(), SnapshotsReceived: c.snapshotsReceived.Load(),
 		SnapshotErrors: c.snapshotErrors.Load(), SnapshotBytes: c.snapshotBytes.Load(),
 	}
-	s.Handlers = m.gate.running()
+	s.Handlers = m.limiter.running()
 	m.mu.Lock()
 	conns := slices.Collect(maps.Keys(m.conns))
 	groups := slices.Collect(maps.Values(m.groups))

@@ -3114,8 +3114,8 @@ func (x *Finished) GetFailures() []*Failure {
 	return nil
 }
 
-// Reign is an epoch and who led it; a snapshot keeps the last 64.
-type Reign struct {
+// EpochStart is an epoch and who led it; a snapshot keeps the last 64.
+type EpochStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
@@ -3124,20 +3124,20 @@ type Reign struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Reign) Reset() {
-	*x = Reign{}
+func (x *EpochStart) Reset() {
+	*x = EpochStart{}
 	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Reign) String() string {
+func (x *EpochStart) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Reign) ProtoMessage() {}
+func (*EpochStart) ProtoMessage() {}
 
-func (x *Reign) ProtoReflect() protoreflect.Message {
+func (x *EpochStart) ProtoReflect() protoreflect.Message {
 	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3149,26 +3149,26 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Reign.ProtoReflect.Descriptor instead.
-func (*Reign) Descriptor() ([]byte, []int) {
+// Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
+func (*EpochStart) Descriptor() ([]byte, []int) {
 	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
-func (x *Reign) GetEpoch() uint64 {
+func (x *EpochStart) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
 	}
 	return 0
 }
 
-func (x *Reign) GetNode() string {
+func (x *EpochStart) GetNode() string {
 	if x != nil {
 		return x.Node
 	}
 	return ""
 }
 
-func (x *Reign) GetBegunMs() int64 {
+func (x *EpochStart) GetBegunMs() int64 {
 	if x != nil {
 		return x.BegunMs
 	}
@@ -3267,8 +3267,8 @@ type SnapshotHeader struct {
 	// The sequences of the last finished timer and of the last remembered write; those of the writes have no gap.
 	FinishedSequence uint64 `protobuf:"varint,9,opt,name=finished_sequence,json=finishedSequence,proto3" json:"finished_sequence,omitempty"`
 	RequestSequence  uint64 `protobuf:"varint,10,opt,name=request_sequence,json=requestSequence,proto3" json:"request_sequence,omitempty"`
-	// Reigns are in the order of their epochs.
-	Reigns []*Reign `protobuf:"bytes,11,rep,name=reigns,proto3" json:"reigns,omitempty"`
+	// Epochs are in their order.
+	Epochs []*EpochStart `protobuf:"bytes,11,rep,name=epochs,proto3" json:"epochs,omitempty"`
 	// Level is the feature level; revision is the last that was given.
 	Level         uint32     `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`
 	Revision      uint64     `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -3377,9 +3377,9 @@ func (x *SnapshotHeader) GetRequestSequence() uint64 {
 	return 0
 }
 
-func (x *SnapshotHeader) GetReigns() []*Reign {
+func (x *SnapshotHeader) GetEpochs() []*EpochStart {
 	if x != nil {
-		return x.Reigns
+		return x.Epochs
 	}
 	return nil
 }
@@ -4092,8 +4092,9 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\thanded_ms\x18\f \x01(\x03R\bhandedMs\x12\x14\n" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05fired\x18\x0e \x01(\x03R\x05fired\x123\n" +
-	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\"L\n" +
-	"\x05Reign\x12\x14\n" +
+	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\"Q\n" +
+	"\n" +
+	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x19\n" +
 	"\bbegun_ms\x18\x03 \x01(\x03R\abegunMs\"{\n" +
@@ -4102,7 +4103,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xe9\x03\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xee\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -4114,8 +4115,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\brequests\x18\b \x01(\x04R\brequests\x12+\n" +
 	"\x11finished_sequence\x18\t \x01(\x04R\x10finishedSequence\x12)\n" +
 	"\x10request_sequence\x18\n" +
-	" \x01(\x04R\x0frequestSequence\x12-\n" +
-	"\x06reigns\x18\v \x03(\v2\x15.carillonlog.v1.ReignR\x06reigns\x12\x14\n" +
+	" \x01(\x04R\x0frequestSequence\x122\n" +
+	"\x06epochs\x18\v \x03(\v2\x1a.carillonlog.v1.EpochStartR\x06epochs\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12 \n" +
 	"\brevision\x18\r \x01(\x04B\x04\x88\xb5\x18\x01R\brevision\x12=\n" +
 	"\townership\x18\x0e \x01(\v2\x19.carillonlog.v1.OwnershipB\x04\x88\xb5\x18\x02R\townership\"L\n" +
@@ -4193,7 +4194,7 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Ownership)(nil),                 // 27: carillonlog.v1.Ownership
 	(*Record)(nil),                    // 28: carillonlog.v1.Record
 	(*Finished)(nil),                  // 29: carillonlog.v1.Finished
-	(*Reign)(nil),                     // 30: carillonlog.v1.Reign
+	(*EpochStart)(nil),                // 30: carillonlog.v1.EpochStart
 	(*Request)(nil),                   // 31: carillonlog.v1.Request
 	(*SnapshotHeader)(nil),            // 32: carillonlog.v1.SnapshotHeader
 	(*SnapshotTrailer)(nil),           // 33: carillonlog.v1.SnapshotTrailer
@@ -4244,7 +4245,7 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	31, // 36: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
 	5,  // 37: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
 	9,  // 38: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	30, // 39: carillonlog.v1.SnapshotHeader.reigns:type_name -> carillonlog.v1.Reign
+	30, // 39: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
 	27, // 40: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
 	35, // 41: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
 	28, // 42: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record

@@ -380,7 +380,7 @@ func (m *Finished) HasUnknown() bool {
 }
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
-func (m *Reign) HasUnknown() bool {
+func (m *EpochStart) HasUnknown() bool {
 	if m == nil {
 		return false
 	}
@@ -400,7 +400,7 @@ func (m *SnapshotHeader) HasUnknown() bool {
 	if m == nil {
 		return false
 	}
-	for _, x := range m.Reigns {
+	for _, x := range m.Epochs {
 		if x.HasUnknown() {
 			return true
 		}

@@ -2818,7 +2818,7 @@ func (m *Finished) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
-func (m *Reign) MarshalVT() (dAtA []byte, err error) {
+func (m *EpochStart) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
@@ -2831,12 +2831,12 @@ func (m *Reign) MarshalVT() (dAtA []byte, err error) {
 	return dAtA[:n], nil
 }
 
-func (m *Reign) MarshalToVT(dAtA []byte) (int, error) {
+func (m *EpochStart) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
 }
 
-func (m *Reign) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+func (m *EpochStart) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m == nil {
 		return 0, nil
 	}
@@ -2978,9 +2978,9 @@ func (m *SnapshotHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x60
 	}
-	if len(m.Reigns) > 0 {
-		for iNdEx := len(m.Reigns) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Reigns[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+	if len(m.Epochs) > 0 {
+		for iNdEx := len(m.Epochs) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Epochs[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
 			if err != nil {
 				return 0, err
 			}
@@ -4767,7 +4767,7 @@ func (m *Finished) SizeVT() (n int) {
 	return n
 }
 
-func (m *Reign) SizeVT() (n int) {
+func (m *EpochStart) SizeVT() (n int) {
 	if m == nil {
 		return 0
 	}
@@ -4849,8 +4849,8 @@ func (m *SnapshotHeader) SizeVT() (n int) {
 	if m.RequestSequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.RequestSequence))
 	}
-	if len(m.Reigns) > 0 {
-		for _, e := range m.Reigns {
+	if len(m.Epochs) > 0 {
+		for _, e := range m.Epochs {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -12251,7 +12251,7 @@ func (m *Finished) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-func (m *Reign) UnmarshalVT(dAtA []byte) error {
+func (m *EpochStart) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -12274,10 +12274,10 @@ func (m *Reign) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Reign: wiretype end group for non-group")
+			return fmt.Errorf("proto: EpochStart: wiretype end group for non-group")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Reign: illegal tag %d (wire type %d)", fieldNum, wire)
+			return fmt.Errorf("proto: EpochStart: illegal tag %d (wire type %d)", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12754,7 +12754,7 @@ func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reigns", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Epochs", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12781,8 +12781,8 @@ func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Reigns = append(m.Reigns, &Reign{})
-			if err := m.Reigns[len(m.Reigns)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			m.Epochs = append(m.Epochs, &EpochStart{})
+			if err := m.Epochs[len(m.Epochs)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -21055,7 +21055,7 @@ func (m *Finished) UnmarshalVTUnsafe(dAtA []byte) error {
 	}
 	return nil
 }
-func (m *Reign) UnmarshalVTUnsafe(dAtA []byte) error {
+func (m *EpochStart) UnmarshalVTUnsafe(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -21078,10 +21078,10 @@ func (m *Reign) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Reign: wiretype end group for non-group")
+			return fmt.Errorf("proto: EpochStart: wiretype end group for non-group")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Reign: illegal tag %d (wire type %d)", fieldNum, wire)
+			return fmt.Errorf("proto: EpochStart: illegal tag %d (wire type %d)", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -21559,7 +21559,7 @@ func (m *SnapshotHeader) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reigns", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Epochs", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21586,8 +21586,8 @@ func (m *SnapshotHeader) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Reigns = append(m.Reigns, &Reign{})
-			if err := m.Reigns[len(m.Reigns)-1].UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
+			m.Epochs = append(m.Epochs, &EpochStart{})
+			if err := m.Epochs[len(m.Epochs)-1].UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

@@ -288,10 +288,10 @@ type TimerRead struct {
 	State      uint32 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
 	FinishedMs int64  `protobuf:"varint,3,opt,name=finished_ms,json=finishedMs,proto3" json:"finished_ms,omitempty"`
 	// What Explain needs of a timer that is finished, and who led when.
-	HandedMs    int64    `protobuf:"varint,4,opt,name=handed_ms,json=handedMs,proto3" json:"handed_ms,omitempty"`
-	HandedEpoch uint64   `protobuf:"varint,5,opt,name=handed_epoch,json=handedEpoch,proto3" json:"handed_epoch,omitempty"`
-	Fired       int64    `protobuf:"varint,6,opt,name=fired,proto3" json:"fired,omitempty"`
-	Reigns      []*Reign `protobuf:"bytes,7,rep,name=reigns,proto3" json:"reigns,omitempty"`
+	HandedMs    int64         `protobuf:"varint,4,opt,name=handed_ms,json=handedMs,proto3" json:"handed_ms,omitempty"`
+	HandedEpoch uint64        `protobuf:"varint,5,opt,name=handed_epoch,json=handedEpoch,proto3" json:"handed_epoch,omitempty"`
+	Fired       int64         `protobuf:"varint,6,opt,name=fired,proto3" json:"fired,omitempty"`
+	Epochs      []*EpochStart `protobuf:"bytes,7,rep,name=epochs,proto3" json:"epochs,omitempty"`
 	// Waits says why a timer that is due is not posted to its webhook, in words.
 	Waits string `protobuf:"bytes,8,opt,name=waits,proto3" json:"waits,omitempty"`
 	// Returned is the last delivery that came back without having failed.
@@ -372,9 +372,9 @@ func (x *TimerRead) GetFired() int64 {
 	return 0
 }
 
-func (x *TimerRead) GetReigns() []*Reign {
+func (x *TimerRead) GetEpochs() []*EpochStart {
 	if x != nil {
-		return x.Reigns
+		return x.Epochs
 	}
 	return nil
 }
@@ -2054,7 +2054,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"diskNumber\"4\n" +
 	"\x04Read\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xc3\x02\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xc8\x02\n" +
 	"\tTimerRead\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.carillonlog.v1.RecordR\x06record\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1f\n" +
@@ -2062,8 +2062,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"finishedMs\x12\x1b\n" +
 	"\thanded_ms\x18\x04 \x01(\x03R\bhandedMs\x12!\n" +
 	"\fhanded_epoch\x18\x05 \x01(\x04R\vhandedEpoch\x12\x14\n" +
-	"\x05fired\x18\x06 \x01(\x03R\x05fired\x12-\n" +
-	"\x06reigns\x18\a \x03(\v2\x15.carillonlog.v1.ReignR\x06reigns\x12\x14\n" +
+	"\x05fired\x18\x06 \x01(\x03R\x05fired\x122\n" +
+	"\x06epochs\x18\a \x03(\v2\x1a.carillonlog.v1.EpochStartR\x06epochs\x12\x14\n" +
 	"\x05waits\x18\b \x01(\tR\x05waits\x124\n" +
 	"\breturned\x18\t \x01(\v2\x18.carillonlog.v1.ReturnedR\breturned\"\x94\x01\n" +
 	"\bReturned\x12\x13\n" +
@@ -2257,13 +2257,13 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	nil,                     // 26: carillonlog.v1.NodeReport.SeenEntry
 	(*DirectoryMember)(nil), // 27: carillonlog.v1.DirectoryMember
 	(*Record)(nil),          // 28: carillonlog.v1.Record
-	(*Reign)(nil),           // 29: carillonlog.v1.Reign
+	(*EpochStart)(nil),      // 29: carillonlog.v1.EpochStart
 	(*Pair)(nil),            // 30: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
 	27, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
 	28, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	29, // 2: carillonlog.v1.TimerRead.reigns:type_name -> carillonlog.v1.Reign
+	29, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
 	7,  // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
 	30, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair

@@ -282,9 +282,9 @@ func (m *TimerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x42
 	}
-	if len(m.Reigns) > 0 {
-		for iNdEx := len(m.Reigns) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Reigns[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+	if len(m.Epochs) > 0 {
+		for iNdEx := len(m.Epochs) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Epochs[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
 			if err != nil {
 				return 0, err
 			}
@@ -1961,8 +1961,8 @@ func (m *TimerRead) SizeVT() (n int) {
 	if m.Fired != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Fired))
 	}
-	if len(m.Reigns) > 0 {
-		for _, e := range m.Reigns {
+	if len(m.Epochs) > 0 {
+		for _, e := range m.Epochs {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -3303,7 +3303,7 @@ func (m *TimerRead) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reigns", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Epochs", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3330,8 +3330,8 @@ func (m *TimerRead) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Reigns = append(m.Reigns, &Reign{})
-			if err := m.Reigns[len(m.Reigns)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			m.Epochs = append(m.Epochs, &EpochStart{})
+			if err := m.Epochs[len(m.Epochs)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex
