@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "write what the scripts in testdata give
 // A script is blocks divided by empty lines: a directive, command lines, "----", and what comes out. Directives:
 //
 //	new retention=MS finished=N requests=N   an empty replica
-//	apply epoch=E clock=MS [begin=NODE] [atomic=1]  the commands as one entry, as they stand, or as one batch in it
+//	apply epoch=E clock=MS [begin=NODE] [level=N] [atomic=1]  the commands as one entry, as they stand, or as one batch in it
 //	stamp epoch=E now=MS                     the commands are made ready; they wait for propose or release
 //	propose epoch=E                          what waits, as one entry
 //	release                                  what waits will not be applied
@@ -129,7 +129,7 @@ func (s *script) run(input string) {
 			Repeats: grid{},
 		})
 	case "apply":
-		e := &logv1.Entry{Epoch: epoch, ClockMs: w.number("clock"), Commands: cmds}
+		e := &logv1.Entry{Epoch: epoch, ClockMs: w.number("clock"), Level: uint32(w.number("level")), Commands: cmds}
 		if w.has("begin") {
 			e.Begin = &logv1.Begin{Node: w.value["begin"]}
 		}

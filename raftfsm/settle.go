@@ -123,6 +123,9 @@ func (f *FSM) retry(t *target, m *logv1.Retry) Result {
 	e.extra.OutRevision = 0
 	if m.Returned {
 		f.noteReturned(t, e, m)
+		if r := e.extra.Repeat; s.level >= 2 && r.GetMisfire() == misfireOne && r.MaxLateMs == 0 && e.body.due >= r.TickMs {
+			r.BacklogMs = max(r.BacklogMs, r.TickMs) // a handler may have begun it, so no later due time stands in for it
+		}
 		return f.put(t, e)
 	}
 	if e.record.attempt < 1<<32-1 {
