@@ -10,8 +10,8 @@ FUZZTIME   ?= 20000x
 # Tests of clusters mostly wait, so more of them run at once than a small machine has processors.
 PARALLEL   ?= 4
 KILLS      ?= 20
-SCENARIO   ?= kills
-SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs)
+SCENARIO   ?= kills replace wipe
+SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs ailing)
 DRILLS     ?= grow replace copies wipe backup split majority besieged
 BENCHFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
@@ -67,10 +67,10 @@ bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against
 bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, in one table (15 min)
 	cd jepsen-lite/compare && go run . -binary ../../$(BIN) -json ../out/bench-compare.json $(BENCHFLAGS)
 
-jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO is one of jepsen-lite/DESIGN.md
-	go run ./jepsen-lite -binary $(BIN) -scenario $(SCENARIO) -kills $(KILLS)
+jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of jepsen-lite/DESIGN.md
+	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build ## every scenario, under 300 timers a second (half an hour); full and hangs only as root
+jepsen-all: build ## every scenario, under 300 timers a second (half an hour); those of disks that fill or hang only as root
 	@red=; for s in $(SCENARIOS) $(DRILLS); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills 8 -rate 300 || red="$$red $$s"; done; \
 	if [ -n "$$red" ]; then echo "failed:$$red"; exit 1; fi
 

@@ -19,7 +19,8 @@ import (
 type drill func(o *operator)
 
 var drills = map[string]drill{
-	"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority, "besieged": besiege,
+	"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority,
+	"besieged": besiege, "ailing": ail,
 }
 
 // operator is one round of a drill. After its first error it does nothing.

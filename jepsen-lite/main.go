@@ -17,7 +17,7 @@ func main() {
 	var o Options
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
 	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for the scenario clock; built if empty")
-	flag.StringVar(&o.Scenario, "scenario", "kills", "kills, terms, freezes, slow, cuts, clock, rot, disks: SIGKILL, SIGTERM, SIGSTOP, SIGSTOP and SIGCONT in turn, broken connections to the other nodes, a wrong clock, SIGKILL and bits that change in its files, or SIGKILL and the loss of its disk, for the leader of a random shard, again and again; rolling: SIGTERM to one node after the other, with work in hand; guards: SIGKILL to leaders while callers race for changes guarded by a revision; busiest: SIGKILL to the node that leads most shards, once; all: to all nodes at once; the drills of an operator are in DESIGN.md")
+	flag.StringVar(&o.Scenario, "scenario", "kills", "one of those in jepsen-lite/DESIGN.md: "+scenarios())
 	flag.IntVar(&o.Rounds, "rounds", 3, "how often a drill is done")
 	flag.IntVar(&o.Kills, "kills", 20, "how often a leader is hit (all scenarios but busiest and all)")
 	flag.IntVar(&o.Rate, "rate", 200, "timers a second")

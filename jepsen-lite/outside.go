@@ -43,8 +43,8 @@ var hungDisk = blow{"freeze the disk of", func(_ *Nemesis, ctx context.Context, 
 	return errors.Join(local.Pause(ctx, outsideFor), command("fsfreeze", "--unfreeze", diskOf(p)))
 }, nil}
 
-// fullDisk fills a node's disk, and fails unless a new timer is refused for that.
-var fullDisk = blow{"fill the disk of", func(n *Nemesis, ctx context.Context, p *local.Node) error {
+// whileFull does something while a node's disk is nearly full.
+func whileFull(ctx context.Context, p *local.Node, do func() error) error {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(diskOf(p), &disk); err != nil {
 		return err
@@ -57,14 +57,33 @@ var fullDisk = blow{"fill the disk of", func(n *Nemesis, ctx context.Context, p 
 	if err := local.Pause(ctx, time.Second); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, outsideFor-time.Second)
-	defer cancel()
-	_, err := n.Client.Schedule(ctx, client.Timer{ID: "no-room", After: time.Hour, Queue: "nobody"})
-	if !strings.Contains(fmt.Sprint(err), "the disk of node "+p.Name+" is nearly full") {
-		return fmt.Errorf("a new timer for a full disk came to: %v", err)
-	}
-	return nil
+	return do()
+}
+
+// fullDisk fills a node's disk, and fails unless a new timer is refused for that.
+var fullDisk = blow{"fill the disk of", func(n *Nemesis, ctx context.Context, p *local.Node) error {
+	return whileFull(ctx, p, func() error {
+		ctx, cancel := context.WithTimeout(ctx, outsideFor-time.Second)
+		defer cancel()
+		_, err := n.Client.Schedule(ctx, client.Timer{ID: "no-room", After: time.Hour, Queue: "nobody"})
+		if !strings.Contains(fmt.Sprint(err), "the disk of node "+p.Name+" is nearly full") {
+			return fmt.Errorf("a new timer for a full disk came to: %v", err)
+		}
+		return nil
+	})
 }, nil}
+
+// ail is a drill: a leader dies while a disk is full, and another while that disk hangs.
+func ail(o *operator) {
+	p := o.cluster.Nodes[o.nemesis.Random.IntN(len(o.cluster.Nodes))]
+	o.nemesis.fault("fill the disk of %s", p.Name)
+	o.do(func() error { return whileFull(o.ctx, p, func() error { o.disturb(); return o.err }) })
+	o.nemesis.fault("freeze the disk of %s", p.Name)
+	thawed := make(chan error)
+	go func() { thawed <- hungDisk.strike(o.nemesis, o.ctx, p) }()
+	o.disturb()
+	o.err = errors.Join(o.err, <-thawed)
+}
 
 func diskOf(p *local.Node) string { return filepath.Join(filepath.Dir(p.Log), p.Name) }
 
@@ -78,7 +97,7 @@ func (r *run) mountDisks() (unmount func(), err error) {
 			}
 		}
 	}
-	if r.Scenario != "full" && r.Scenario != "hangs" {
+	if r.Scenario != "full" && r.Scenario != "hangs" && r.Scenario != "ailing" {
 		return unmount, nil
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {

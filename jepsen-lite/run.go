@@ -196,7 +196,11 @@ func (r *run) attack(ctx context.Context) error {
 	case "all":
 		return r.nemesis.KillAll(ctx, 10*time.Second, 3*time.Second)
 	}
-	return fmt.Errorf("scenario %q is none of kills, terms, rolling, freezes, slow, cuts, guards, clock, rot, disks, busiest, all, %s", r.Scenario, strings.Join(slices.Sorted(maps.Keys(drills)), ", "))
+	return fmt.Errorf("scenario %q is none of %s", r.Scenario, scenarios())
+}
+
+func scenarios() string {
+	return strings.Join(slices.Concat(slices.Sorted(maps.Keys(blows)), []string{"guards", "busiest", "all"}, slices.Sorted(maps.Keys(drills))), ", ")
 }
 
 // drain waits until the cluster keeps no pending timer, for at most a minute after the last one was due.
