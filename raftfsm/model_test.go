@@ -41,7 +41,7 @@ type modelTimer struct {
 
 type modelRepeat struct {
 	tick, fired, backlog, end, count int64
-	hasEnd, allow                    bool
+	hasEnd, allow, merges            bool
 }
 
 type modelEnd struct {
@@ -222,7 +222,7 @@ func (m *model) schedule(c *logv1.Schedule, dry bool) Result {
 	t := modelTimer{most: c.Retry.GetMaxAttempts(), expiry: c.Extra.GetExpiryMs(), once: c.Extra.GetAtMostOnce()}
 	if r := c.Extra.GetRepeat(); r != nil {
 		t.repeats = true
-		t.repeat = modelRepeat{tick: r.TickMs, end: r.EndMs, count: r.MaxCount, hasEnd: r.HasEnd, allow: r.Overlap == overlapAllow}
+		t.repeat = modelRepeat{tick: r.TickMs, end: r.EndMs, count: r.MaxCount, hasEnd: r.HasEnd, allow: r.Overlap == overlapAllow, merges: r.Misfire == misfireOne && r.MaxLateMs == 0}
 	}
 	r := m.add(c.Id, t, c.DueMs)
 	if exists {

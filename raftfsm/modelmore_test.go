@@ -115,6 +115,9 @@ func (m *model) retry(c *logv1.Retry) Result {
 	}
 	t.out = 0
 	if c.Returned {
+		if m.level >= 2 && t.repeat.merges && t.due >= t.repeat.tick {
+			t.repeat.backlog = max(t.repeat.backlog, t.repeat.tick)
+		}
 		return m.put(c.Id, t)
 	}
 	t.attempt++

@@ -322,7 +322,7 @@ func seen(rec *Record) modelTimer {
 		left: x.GetLeftMs(), out: x.GetOutRevision(), failures: len(x.GetFailures()),
 	}
 	if r := x.GetRepeat(); r != nil {
-		t.repeat = modelRepeat{r.TickMs, r.Fired, r.BacklogMs, r.EndMs, r.MaxCount, r.HasEnd, r.Overlap == overlapAllow}
+		t.repeat = modelRepeat{r.TickMs, r.Fired, r.BacklogMs, r.EndMs, r.MaxCount, r.HasEnd, r.Overlap == overlapAllow, r.Misfire == misfireOne && r.MaxLateMs == 0}
 	}
 	return t
 }
