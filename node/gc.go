@@ -43,6 +43,7 @@ type gcPacer struct {
 	read   func() gcSample
 	set    func(percent int) // debug.SetGCPercent
 	chosen func() bool       // whether GOGC was set from outside
+	clean  func()            // collects
 
 	mu sync.Mutex
 	// What follows is guarded by mu. holders is how many nodes run; off says that somebody else has chosen.
@@ -52,11 +53,13 @@ type gcPacer struct {
 	last    gcSample
 	lastAt  time.Time
 	share   float64
+	// busy says that the collector had work since the last quiet time.
+	busy bool
 }
 
 // processGC is the pacer of this process.
 var processGC = &gcPacer{
-	read: readCollector, set: func(percent int) { debug.SetGCPercent(percent) },
+	read: readCollector, set: func(percent int) { debug.SetGCPercent(percent) }, clean: func() { runtime.GC(); runtime.GC() },
 	chosen: func() bool { return os.Getenv("GOGC") != "" },
 }
 
@@ -67,7 +70,9 @@ func (n *Node) pace(ctx context.Context) error {
 		if sleep(ctx, gcEvery); ctx.Err() != nil {
 			return nil
 		}
-		processGC.look(n.mono())
+		if processGC.look(n.mono()) {
+			processGC.tidy()
+		}
 	}
 }
 
@@ -90,28 +95,41 @@ func (p *gcPacer) release() {
 	}
 }
 
-// look sets the room anew if it should be another by more than a tenth: to set it stops the world for a moment.
-func (p *gcPacer) look(now time.Time) {
+// look sets the room anew if it should be another by more than a tenth: to set it stops the world for a moment. It says whether a
+// quiet time has begun.
+func (p *gcPacer) look(now time.Time) (quiet bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	elapsed := now.Sub(p.lastAt)
 	if p.off || elapsed < gcEvery*9/10 {
-		return // another node of this process has just looked
+		return false // another node of this process has just looked
 	}
 	s := p.read()
 	if p.off = s.percent != p.percent; p.off {
-		return // the program around has chosen meanwhile
+		return false // the program around has chosen meanwhile
 	}
 	share := (s.spent - p.last.spent) / (elapsed.Seconds() * float64(s.procs))
 	p.share += (share - p.share) * min(1, elapsed.Seconds()/gcSmooth.Seconds())
 	p.last, p.lastAt = s, now
 	if s.live == 0 {
-		return
+		return false
 	}
 	if percent := nextPercent(p.percent, s.live, p.share); math.Abs(float64(percent-p.percent))*10 > float64(p.percent) {
 		p.set(percent)
 		p.percent = percent
 	}
+	quiet = p.busy && p.share < gcShare/4
+	p.busy = !quiet && (p.busy || p.share > gcShare/2)
+	return quiet
+}
+
+// tidy has the scavenger give back what the load has left. That goes by what was in use at the last collection, garbage too, so it takes two. They are
+// not counted as work of the collector, or more would follow.
+func (p *gcPacer) tidy() {
+	p.clean()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last.spent = p.read().spent
 }
 
 // nextPercent is the room in percent of what lives, after one of which the collector took a share of the processors.
