@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/RussellLuo/timingwheel"
+
+	"github.com/carillon-timers/carillon/wheel/timeout"
 )
 
 // The engines in this file read the clock themselves. They are loaded in real time, with deadlines far enough away
@@ -54,6 +56,37 @@ func (g *goTimers) close() {
 }
 
 func (g *goTimers) expire() int { return -1 }
+
+// timeouts are our wheel as a library.
+type timeouts struct {
+	w    *timeout.Wheel
+	byID []timeout.Timer
+}
+
+func newTimeouts(n int) engine {
+	return &timeouts{timeout.New(timeout.Config{}), make([]timeout.Timer, n)}
+}
+
+func (t *timeouts) add(ids []uint32, whens []int64) {
+	for k, id := range ids {
+		t.byID[id], _ = t.w.AfterFunc(delay(whens[k]), fire) // it has no cap
+	}
+}
+
+func (t *timeouts) move(ids []uint32, whens []int64) {
+	for k, id := range ids {
+		t.byID[id].Reset(delay(whens[k]))
+	}
+}
+
+func (t *timeouts) remove(ids []uint32) {
+	for _, id := range ids {
+		t.byID[id].Stop()
+	}
+}
+
+func (t *timeouts) close()      { t.w.Stop() }
+func (t *timeouts) expire() int { return -1 }
 
 // russell is github.com/RussellLuo/timingwheel, a port of Kafka's wheel.
 type russell struct {

@@ -1,12 +1,16 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // results are the figures that the targets are about.
 var results struct {
 	million, tenThousand map[string]figures // by engine, deadlines uniform over an hour
 	big                  figures            // the wheel with ten million
 	stall                float64            // us; the longest Advance with a million timers in one tick
+	timeouts             []target
 	late                 realTime
 }
 
@@ -51,7 +55,7 @@ func printVerdict() {
 	fmt.Print("\nTargets, for two cores, and what would be ideal\n\n")
 	fmt.Println("| figure | measured | target | met | ideal | met |\n|---|---|---|---|---|---|")
 	missed := 0
-	for _, t := range append(append(wheelTargets(), memoryTargets()...), lateTargets()...) {
+	for _, t := range slices.Concat(wheelTargets(), results.timeouts, memoryTargets(), lateTargets()) {
 		fmt.Println(t.row())
 		if t.value == 0 || t.met(t.limit) != "yes" {
 			missed++
