@@ -38,7 +38,7 @@ func TestEvery(t *testing.T) {
 		{period: 1, start: math.MaxInt64, end: math.MinInt64, after: 0},
 		{period: 7, start: 0, end: math.MaxInt64, after: MaxMillis - 1},
 	} {
-		s := Series{every(t, c.period), c.start, c.end}
+		s := Series{every(t, c.period), c.start, c.end, nil}
 		if got, ok := s.Next(c.after); got != c.want && ok || ok != c.ok {
 			t.Errorf("%+v: got %d, %v", c, got, ok)
 		}
@@ -49,7 +49,7 @@ func TestEvery(t *testing.T) {
 		}
 	}
 	// A period of 1,500 ms is not 1 s, also in a cron expression.
-	if got, want := (Series{series(t, "@every 1500ms", "Asia/Tokyo").Rule, 500, MaxMillis}).list(500, 3), []string{
+	if got, want := (Series{series(t, "@every 1500ms", "Asia/Tokyo").Rule, 500, MaxMillis, nil}).list(500, 3), []string{
 		"1970-01-01T00:00:02Z", "1970-01-01T00:00:03.5Z", "1970-01-01T00:00:05Z"}; !slices.Equal(got, want) {
 		t.Errorf("@every: %v", got)
 	}
@@ -74,7 +74,7 @@ func (s Series) turn(p Policy, a Armed) counted {
 func TestTurn(t *testing.T) {
 	t.Parallel()
 	const s, m = 1000, 60_000
-	grid := Series{every(t, 15*s), 0, MaxMillis}
+	grid := Series{every(t, 15*s), 0, MaxMillis, nil}
 	for _, c := range []struct {
 		name   string
 		policy Policy
@@ -103,7 +103,7 @@ func TestTurn(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}
-	ending := Series{every(t, 15*s), 0, 40 * s}
+	ending := Series{every(t, 15*s), 0, 40 * s, nil}
 	if got := ending.turn(Policy{}, Armed{30 * s, 5 * m}); !reflect.DeepEqual(got, counted{Fire: []int64{30 * s}, Ended: true}) {
 		t.Errorf("at its end: %+v", got)
 	}

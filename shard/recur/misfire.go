@@ -35,6 +35,12 @@ type Turn struct {
 // one due time has passed, and that costs one Next.
 func (s Series) CatchUp(p Policy, a Armed) Turn {
 	a.Due, a.Now = within(a.Due), within(a.Now)
+	if _, out := s.LeftOut(a.Due); out { // since it was armed
+		var ok bool
+		if a.Due, ok = s.Next(a.Due); !ok {
+			return Turn{Ended: true}
+		}
+	}
 	if a.Due > a.Now {
 		return Turn{Next: a.Due}
 	}
@@ -121,8 +127,11 @@ const maxForward = 3
 // Count counts the due times from a.Due to a.Now, of a cron rule no more than 2,000.
 func (s Series) Count(a Armed) int64 {
 	n := int64(1)
+	if _, out := s.LeftOut(a.Due); out {
+		n = 0
+	}
 	due, ok := s.Next(a.Due)
-	if period := s.Rule.period; period > 0 {
+	if period := s.Rule.period; period > 0 && len(s.Except) == 0 {
 		if end := min(a.Now, s.End); ok && due <= end {
 			n += (end-due)/period + 1
 		}

@@ -20,11 +20,20 @@ type Local struct {
 func (r *Rule) Local(due int64) Local {
 	at := time.UnixMilli(within(due)).In(r.zone.location)
 	name, _ := at.Zone()
-	return Local{Time: at.Format("2006-01-02T15:04:05.999Z07:00"), Zone: name, Note: r.note(at)}
+	local := Local{Time: r.zone.Show(due), Zone: name}
+	for ; r != nil && local.Note == ""; r = r.next {
+		local.Note = r.note(at)
+	}
+	return local
+}
+
+// Show writes an instant, in Unix milliseconds, in RFC 3339 with the offset of the zone.
+func (z *Zone) Show(at int64) string {
+	return time.UnixMilli(within(at)).In(z.location).Format("2006-01-02T15:04:05.999Z07:00")
 }
 
 func (r *Rule) note(at time.Time) string {
-	if r.period > 0 {
+	if r.period > 0 || r.byCalendar() {
 		return ""
 	}
 	t := at.Unix()

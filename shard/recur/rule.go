@@ -26,14 +26,18 @@ const (
 
 // Rule says when something is due again. It is immutable.
 type Rule struct {
-	period int64 // milliseconds; 0 for a cron rule
+	period int64 // milliseconds; 0 for a rule by the calendar
 	cron   spec
-	zone   *Zone
-	expr   string
+	// next is the rule of the expressions behind the first; nil if there is one.
+	next *Rule
+	// days or months is a period by the calendar.
+	days, months int
+	zone         *Zone
+	expr         string
 }
 
 // Cron reads a cron expression: five fields (minute, hour, day of month, month, day of week), six with seconds in
-// front, a macro (@hourly and its like), or "@every" with a duration of whole milliseconds. The zone is an IANA name;
+// front, a macro (@hourly and its like), or "@every" with a duration of whole milliseconds; or several, parted by ";". The zone is an IANA name;
 // an empty one is UTC. The zone of @every has no influence on its times. Errors are of type *Error.
 func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 	in, err := z.Zone(zone)
@@ -42,6 +46,9 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 	}
 	if len(expr) > MaxExprBytes {
 		return nil, &Error{"cron", expr, "at most 256 bytes"}
+	}
+	if first, rest, several := strings.Cut(expr, ";"); several {
+		return z.several(first, rest, zone)
 	}
 	text := strings.Trim(expr, blanks)
 	if period, ok := strings.CutPrefix(text, "@every"); ok {
@@ -62,6 +69,33 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 		return nil, &Error{"cron", expr, "at most 254 bytes"}
 	}
 	return &Rule{cron: c, zone: in, expr: plain}, nil
+}
+
+func (z *Zones) several(first, rest, zone string) (*Rule, error) {
+	r, err := z.Cron(first, zone)
+	if err == nil {
+		r.next, err = z.Cron(rest, zone)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.expr = first + ";" + rest; r.period > 0 || r.next.period > 0 {
+		return nil, &Error{"cron", r.expr, "@every stands alone"}
+	}
+	return r, nil
+}
+
+// Extended says that the expression has what the first versions of Carillon do not read.
+func (r *Rule) Extended() bool { return r.next != nil || r.cron.special.any() }
+
+// Warning says what is valid in the rule, and likely not meant; mostly empty.
+func (r *Rule) Warning() string {
+	for ; r != nil; r = r.next {
+		if c := &r.cron; c.month != 0 && !c.starDay && !c.starWeekday {
+			return `both day fields are set, so it is due on each day that fits either; the first Monday of a month is "* * MON#1", not "1-7 * 1"`
+		}
+	}
+	return ""
 }
 
 // Every makes a rule of a fixed period in milliseconds, 1 to MaxPeriodMillis. The zone, as of Cron, only says how its
@@ -96,8 +130,8 @@ func parsePeriod(text string) (ms int64, limit string) {
 // Period is the fixed period in milliseconds, 0 for a rule by the calendar.
 func (r *Rule) Period() int64 { return r.period }
 
-// Expr is the cron expression as every version of Carillon reads it: as it was given, but for "?" and steps that leave one value. It is
-// empty for a period.
+// Expr is the cron expression as every version of Carillon reads it: as it was given, but for "?" and steps that leave one value. Of a period
+// by the calendar it is that, of a fixed one empty.
 func (r *Rule) Expr() string { return r.expr }
 
 // Zone is the zone that the rule follows, or whose clock shows its times.
@@ -110,10 +144,25 @@ type Series struct {
 	Start int64
 	// End is the latest due time; MaxMillis for none.
 	End int64
+	// Except are days of the rule's zone on which nothing is due.
+	Except []Days
 }
 
 // Next returns the first due time later than after, in Unix milliseconds; false if there is none.
 func (s Series) Next(after int64) (due int64, ok bool) {
+	for {
+		due, ok = s.next(after)
+		if !ok || len(s.Except) == 0 {
+			return due, ok
+		}
+		if after, ok = s.LeftOut(due); !ok {
+			return due, true
+		}
+	}
+}
+
+// next is Next whatever is left out.
+func (s Series) next(after int64) (due int64, ok bool) {
 	start, end := max(s.Start, MinMillis), min(s.End, MaxMillis)
 	after = max(after, start-1)
 	if after >= end {
@@ -125,11 +174,16 @@ func (s Series) Next(after int64) (due int64, ok bool) {
 		}
 		return due, due <= end
 	}
-	at, ok := s.Rule.nextCron(floorDiv(after, millisPerSecond))
-	if !ok || at > floorDiv(end, millisPerSecond) {
-		return 0, false
+	if s.Rule.byCalendar() {
+		due = s.Rule.nextPeriod(start, after)
+		return due, due <= end
 	}
-	return at * millisPerSecond, true
+	for r := s.Rule; r != nil; r = r.next {
+		if at, found := r.nextCron(floorDiv(after, millisPerSecond)); found && at*millisPerSecond <= end {
+			due, end, ok = at*millisPerSecond, at*millisPerSecond, true
+		}
+	}
+	return due, ok
 }
 
 const millisPerSecond = 1000
@@ -142,7 +196,7 @@ func floorDiv(a, b int64) int64 {
 	return q
 }
 
-// Error says which field of a rule is not valid: "cron", "zone" or "every".
+// Error says which field of a rule is not valid: "cron", "zone", "every", "period" or "except".
 type Error struct {
 	Field string
 	// Value is what was given, as it came: it may be long and may be no text.

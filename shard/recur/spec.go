@@ -14,6 +14,7 @@ type spec struct {
 	day, month, weekday  uint64
 	starHour             bool // the hour field begins with "*": real time, not the clock on the wall
 	starDay, starWeekday bool // the field begins with "*": both must match then, else one of them
+	special              specialDays
 }
 
 const blanks = " \t"
@@ -30,16 +31,17 @@ type fieldKind struct {
 	star      int      // the highest value that "*" stands for
 	names     []string // of the values from low on
 	mayBeOpen bool     // "?" is "*"
+	also      string   // what else it takes
 }
 
 var fieldKinds = [6]fieldKind{
 	{name: "second", low: 0, high: 59, star: 59},
 	{name: "minute", low: 0, high: 59, star: 59},
 	{name: "hour", low: 0, high: 23, star: 23},
-	{name: "day of month", low: 1, high: 31, star: 31, mayBeOpen: true},
+	{name: "day of month", low: 1, high: 31, star: 31, mayBeOpen: true, also: "; also L, L-2, 15W and LW"},
 	{name: "month", low: 1, high: 12, star: 12, names: []string{
 		"JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"}},
-	{name: "day of week", low: 0, high: 7, star: 6, mayBeOpen: true, names: []string{"SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"}},
+	{name: "day of week", low: 0, high: 7, star: 6, mayBeOpen: true, also: "; also MON#1 to MON#5, and FRIL", names: []string{"SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"}},
 }
 
 // parseSpec reads an expression that is not @every; limit says what is wrong with it. plain is another expression of the same meaning, if it
@@ -64,7 +66,7 @@ func parseSpec(text string) (c spec, plain, limit string) {
 	var sets [6]uint64
 	for i, field := range fields {
 		kind := &fieldKinds[i]
-		if sets[i], fields[i], limit = kind.parse(field); limit != "" {
+		if sets[i], fields[i], limit = kind.parse(field, &c.special); limit != "" {
 			return c, "", kind.name + " " + limit
 		}
 		if fields[i] != field {
@@ -75,7 +77,7 @@ func parseSpec(text string) (c spec, plain, limit string) {
 		plain = strings.Join(fields, " ")
 	}
 	c = spec{
-		second: sets[0], minute: sets[1], hour: sets[2], day: sets[3], month: sets[4], weekday: sets[5],
+		second: sets[0], minute: sets[1], hour: sets[2], day: sets[3], month: sets[4], weekday: sets[5], special: c.special,
 		starHour: fields[2][0] == '*', starDay: fields[3][0] == '*', starWeekday: fields[5][0] == '*',
 	}
 	if c.weekday&(1<<7) != 0 { // 7 is Sunday, too
@@ -104,12 +106,15 @@ func misplaced(text string) string {
 }
 
 // parse reads a field, a list of items, and gives it as plain as it can be written.
-func (k *fieldKind) parse(field string) (set uint64, plain, limit string) {
+func (k *fieldKind) parse(field string, special *specialDays) (set uint64, plain, limit string) {
 	if field == "?" && k.mayBeOpen {
 		field = "*"
 	}
 	items := strings.Split(field, ",")
 	for i, item := range items {
+		if special.add(k, strings.ToUpper(item)) {
+			continue
+		}
 		low, high, step, limit := k.parseItem(item)
 		if limit != "" {
 			return 0, "", quote(item) + ": " + limit
@@ -147,7 +152,7 @@ func (k *fieldKind) parseItem(item string) (low, high, step int, limit string) {
 	}
 	switch values := k.star - k.low + 1; {
 	case !known:
-		limit = k.values()
+		limit = k.values() + k.also
 	case high < low:
 		limit = "the range runs backwards"
 	case !counts || step < 1:
@@ -184,24 +189,18 @@ func number(text string) (int, bool) {
 	return int(n), err == nil
 }
 
-// possible tells whether any day matches, ever. Within 400 years each weekday falls on each day of each month, also on
-// February 29.
+// possible tells whether any day matches, ever. The calendar comes round in 400 years.
 func (c *spec) possible() bool {
-	if !c.starDay && !c.starWeekday {
-		return true // a day of the week is enough
-	}
-	for month := 1; month <= 12; month++ {
-		longest := daysBefore(4, month+1) - daysBefore(4, month) // a leap year
-		if c.month&(1<<month) != 0 && c.day&(1<<(longest+1)-1) != 0 {
-			return true
-		}
-	}
-	return false
+	_, ok := c.nextDay(daysBefore(maxYear-400, 1))
+	return ok
 }
 
-// onDay tells whether a day matches, by its number in the month and its weekday (0 is Sunday).
-func (c *spec) onDay(day, weekday int) bool {
+// onDay tells whether a day matches, by its number in a month of so many days and its weekday (0 is Sunday).
+func (c *spec) onDay(day, days, weekday int) bool {
 	byDay, byWeekday := c.day&(1<<day) != 0, c.weekday&(1<<weekday) != 0
+	if c.special.any() {
+		byDay, byWeekday = byDay || c.special.ofMonth(day, days, weekday), byWeekday || c.special.ofWeek(day, days, weekday)
+	}
 	if c.starDay || c.starWeekday {
 		return byDay && byWeekday
 	}
@@ -243,7 +242,7 @@ func (c *spec) nextDay(from int64) (int64, bool) {
 		next := daysBefore(year, month+1)
 		if c.month&(1<<month) != 0 {
 			for day := max(from, first); day < next; day++ {
-				if c.onDay(int(day-first)+1, int((day+weekdayShift)%7)) {
+				if c.onDay(int(day-first)+1, int(next-first), int((day+weekdayShift)%7)) {
 					return day, true
 				}
 			}

@@ -1,0 +1,54 @@
+package recur
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var periods = regexp.MustCompile(`^(\d{1,5}) ?(d|days?|w|weeks?|mo|months?|y|years?)$`)
+
+// Period reads one by the calendar, "3d", "2w", "1mo" or "1y", which keeps the local time of its series' start. Errors are of type *Error.
+func (z *Zones) Period(text, zone string) (*Rule, error) {
+	in, err := z.Zone(zone)
+	if err != nil {
+		return nil, err
+	}
+	r := &Rule{zone: in}
+	if m := periods.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text))); m != nil {
+		n, _ := strconv.Atoi(m[1]) // digits
+		unit := map[byte]struct {
+			name         string
+			days, months int
+		}{'d': {"d", 1, 0}, 'w': {"w", 7, 0}, 'm': {"mo", 0, 1}, 'y': {"y", 0, 12}}[m[2][0]]
+		r.days, r.months, r.expr = n*unit.days, n*unit.months, strconv.Itoa(n)+unit.name
+	}
+	if !r.byCalendar() || r.days > 36525 || r.months > 1200 {
+		return nil, &Error{"period", text, "whole days, weeks, months or years up to 100 years, as 3d, 2w, 1mo or 1y"}
+	}
+	return r, nil
+}
+
+func (r *Rule) byCalendar() bool { return r.days+r.months > 0 }
+
+// nextPeriod is the first due time after an instant, in Unix milliseconds. Each counts from the start, so a short month does not move the later ones.
+func (r *Rule) nextPeriod(start, after int64) int64 {
+	if after < start {
+		return start
+	}
+	from, to := time.UnixMilli(start).In(r.zone.location), time.UnixMilli(after).In(r.zone.location)
+	year, month, day := from.Date()
+	n := ((to.Year()-year)*12 + int(to.Month()-month)) / max(r.months, 1)
+	if r.days > 0 {
+		n = int((after-start)/(secondsPerDay*millisPerSecond)) / r.days
+	}
+	for n = max(1, n-1); ; n++ {
+		first, next := daysBefore(year, int(month)+n*r.months), daysBefore(year, int(month)+n*r.months+1)
+		date := min(first+int64(day), next) - 1 + int64(n*r.days)
+		at := r.zone.first(date*secondsPerDay + int64(from.Hour()*3600+from.Minute()*60+from.Second()))
+		if due := at*millisPerSecond + int64(from.Nanosecond()/1e6); due > after {
+			return due
+		}
+	}
+}
