@@ -39,6 +39,14 @@ func once[Q, A any](ctx context.Context, c *Client, name string, o *op,
 	return pb, nil
 }
 
+// through makes a method for read and write of one of a service that an endpoint cannot embed, since others have its names.
+func through[S, Q, A any](service func(grpc.ClientConnInterface) S, method func(S, context.Context, *Q, ...grpc.CallOption) (*A, error),
+) func(*endpoint, context.Context, *Q, ...grpc.CallOption) (*A, error) {
+	return func(e *endpoint, ctx context.Context, request *Q, options ...grpc.CallOption) (*A, error) {
+		return method(service(e.conn), ctx, request, options...)
+	}
+}
+
 // each converts a list of an answer; none stays none.
 func each[A, B any](list []A, of func(A) B) []B {
 	if list == nil {

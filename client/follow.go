@@ -14,8 +14,12 @@ import (
 // relayAfter is how long a worker tries a node in vain until it asks another to relay.
 const relayAfter = 300 * time.Millisecond
 
+// feed is what one node has of one queue.
+type feed struct{ node, queue string }
+
 // route is how a stream reaches its node.
 type route struct {
+	queue  string
 	via    *endpoint
 	header []string // keys and values
 	// wanted ends when the stream is to end in good order; opened is called when the node has answered.
@@ -24,7 +28,8 @@ type route struct {
 }
 
 // follow keeps a stream to the node open until the work is done or the node is no live member any more. While that fails, one is relayed beside it.
-func (w *worker) follow(node string) {
+func (w *worker) follow(f feed) {
+	node := f.node
 	var relays sync.WaitGroup
 	defer relays.Wait()
 	var endRelay context.CancelFunc // nil while there is none
@@ -38,7 +43,7 @@ func (w *worker) follow(node string) {
 	o, last := &op{stream: true}, ""
 	for w.working.Err() == nil && slices.Contains(w.c.router.alive(), node) {
 		changed, name := w.c.router.wait(), rand.Text()
-		if !w.attempt(o, route{w.c.router.node(node), []string{carillonv1.HeaderStream, name}, w.life, func() { last = name; direct() }}) {
+		if !w.attempt(o, route{f.queue, w.c.router.node(node), []string{carillonv1.HeaderStream, name}, w.life, func() { last = name; direct() }}) {
 			return
 		}
 		if o.failures == 1 {
@@ -48,7 +53,7 @@ func (w *worker) follow(node string) {
 			wanted, cancel := context.WithCancel(w.life)
 			replaces := last
 			endRelay = cancel
-			relays.Go(func() { w.relay(wanted, node, replaces) })
+			relays.Go(func() { w.relay(wanted, f, replaces) })
 		}
 		if o.failures == 10 {
 			w.c.cfg.Logger.Warn("carillon: no way to a node; its deliveries have to come through another", "node", node)
@@ -61,10 +66,11 @@ func (w *worker) follow(node string) {
 }
 
 // relay keeps a stream to the node open through any other, as long as that is wanted.
-func (w *worker) relay(wanted context.Context, node, replaces string) {
+func (w *worker) relay(wanted context.Context, f feed, replaces string) {
+	node := f.node
 	header := []string{carillonv1.HeaderNode, node, carillonv1.HeaderReplaces, replaces}
 	opened := func() { w.c.cfg.Logger.Info("carillon: a node is reached through another", "node", node) }
-	for o := (&op{stream: true}); wanted.Err() == nil && w.attempt(o, route{w.c.router.other(w.c.router.node(node)), header, wanted, opened}); {
+	for o := (&op{stream: true}); wanted.Err() == nil && w.attempt(o, route{f.queue, w.c.router.other(w.c.router.node(node)), header, wanted, opened}); {
 		_ = w.c.sleep(wanted, o.notBefore.Sub(w.c.cfg.Now()), nil)
 	}
 }

@@ -24,6 +24,8 @@ type Preview struct {
 	More bool
 	// Zone is the time zone of the local times, ZoneVersion the release of the IANA database that the node uses.
 	Zone, ZoneVersion string
+	// Warnings say what is valid, and likely not meant.
+	Warnings []string
 }
 
 // PreviewTime is one due time.
@@ -38,11 +40,13 @@ type PreviewTime struct {
 // Preview returns when a repeat would be due. Nothing is scheduled. Errors: *InvalidError with the field cron, zone, every
 // or another of Repeat, *NotSupportedError if the node's version has no preview, ErrUnavailable, ErrClosed.
 func (c *Client) Preview(ctx context.Context, q PreviewQuery) (Preview, error) {
-	pb, err := read(ctx, c, "preview", "", (*endpoint).Preview, &carillonv1.PreviewRequest{
-		Repeat: q.Repeat.proto(), From: optionalTime(q.From), Count: int32Of(q.Count),
-	}, q.Repeat.check())
+	request := &carillonv1.PreviewRequest{Repeat: q.Repeat.proto(), From: optionalTime(q.From), Count: int32Of(q.Count)}
+	if q.Except != "" { // older nodes would refuse it
+		request.Namespace = c.cfg.Namespace
+	}
+	pb, err := once(ctx, c, "preview", &op{asked: true}, (*endpoint).Preview, request, []error{q.Repeat.check()})
 	times := each(pb.GetTimes(), func(t *carillonv1.PreviewTime) PreviewTime {
 		return PreviewTime{timeOf(t.GetDue()), t.GetLocal(), t.GetZoneName(), t.GetNotes()}
 	})
-	return Preview{times, pb.GetMore(), pb.GetZone(), pb.GetZoneVersion()}, err
+	return Preview{times, pb.GetMore(), pb.GetZone(), pb.GetZoneVersion(), pb.GetWarnings()}, err
 }

@@ -11,7 +11,7 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
-// Repeat says when something is due again and again: exactly one of Every and Cron is set. The zero value is no repeat.
+// Repeat says when something is due again and again: exactly one of Every, Cron and Period is set. The zero value is no repeat.
 type Repeat struct {
 	// Every is a fixed period of whole milliseconds, 1 ms to 100 years: due at Start, Start + Every, Start + 2 Every, ...
 	// Without a Start it counts from the first due time.
@@ -19,8 +19,14 @@ type Repeat struct {
 	// Cron is an expression of five fields, of six with seconds in front, a macro as @daily, or @every with a duration.
 	// If its hour field begins with "*" it follows real time, else the clock on the wall: local times that a change of the
 	// clock skips are due once, together, right afterwards; a local time that occurs twice is due the first time.
+	// Days may be L, L-2, 15W, LW, MON#1 and FRIL. Several expressions are parted by ";".
 	Cron string
-	// Zone is the IANA name of the time zone that Cron follows; empty means UTC.
+	// Period is so many days, weeks, months or years, "3d", "2w", "1mo", "1y", at the local time of Start, or of the first due time.
+	Period string
+	// Except has the days on which nothing is due, parted by commas: dates, ranges and names of calendars (PutCalendar), as
+	// "2030-05-01, 2030-08-01..2030-08-15, holidays".
+	Except string
+	// Zone is the IANA name of the time zone that Cron, Period and Except follow; empty means UTC.
 	Zone string
 	// FixedDelay counts Every from the ack of one delivery to the next due time.
 	FixedDelay bool
@@ -79,7 +85,9 @@ func (r Repeat) set() bool { return r != Repeat{} }
 
 func (r Repeat) check() error {
 	switch {
-	case r.Every == 0 && r.Cron == "":
+	case r.Period != "" && (r.Every != 0 || r.Cron != ""):
+		return &InvalidError{"period", quote(r.Period), "must not be set beside every or cron"}
+	case r.Every == 0 && r.Cron == "" && r.Period == "":
 		return &InvalidError{"repeat", "", "every or cron must be set"}
 	case r.Every != 0 && r.Cron != "":
 		return &InvalidError{"every", r.Every.String(), "must not be set beside cron"}
@@ -91,11 +99,14 @@ func (r Repeat) proto() *carillonv1.Repeat {
 	pb := &carillonv1.Repeat{
 		Zone: r.Zone, FixedDelay: r.FixedDelay, Start: optionalTime(r.Start), End: optionalTime(r.End), MaxCount: r.MaxCount,
 		Misfire: carillonv1.Misfire(r.Misfire), MaxCatchUp: int32Of(r.MaxCatchUp), MaxLateness: optional(r.MaxLateness),
-		Overlap: carillonv1.Overlap(r.Overlap),
+		Overlap: carillonv1.Overlap(r.Overlap), Except: r.Except,
 	}
-	if r.Cron != "" {
+	switch {
+	case r.Cron != "":
 		pb.Rule = &carillonv1.Repeat_Cron{Cron: r.Cron}
-	} else {
+	case r.Period != "":
+		pb.Rule = &carillonv1.Repeat_Period{Period: r.Period}
+	default:
 		pb.Rule = &carillonv1.Repeat_Every{Every: durationpb.New(r.Every)}
 	}
 	return pb
@@ -109,7 +120,7 @@ func repeatOf(pb *carillonv1.Repeat) Repeat {
 		Every: pb.GetEvery().AsDuration(), Cron: pb.GetCron(), Zone: pb.GetZone(), FixedDelay: pb.GetFixedDelay(),
 		Start: timeOf(pb.GetStart()), End: timeOf(pb.GetEnd()), MaxCount: pb.GetMaxCount(),
 		Misfire: Misfire(pb.GetMisfire()), MaxCatchUp: int(pb.GetMaxCatchUp()), MaxLateness: pb.GetMaxLateness().AsDuration(),
-		Overlap: Overlap(pb.GetOverlap()),
+		Overlap: Overlap(pb.GetOverlap()), Period: pb.GetPeriod(), Except: pb.GetExcept(),
 	}
 }
 

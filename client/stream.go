@@ -163,7 +163,7 @@ func (s *stream) signal() {
 // send is the one sender: each message takes all that has come together.
 func (s *stream) send(ctx context.Context) {
 	err := s.rpc.Send(&carillonv1.WorkRequest{
-		Start: &carillonv1.WorkStart{Namespace: s.w.c.cfg.Namespace, Queue: s.w.queue, Worker: s.w.options.Name},
+		Start: &carillonv1.WorkStart{Namespace: s.w.c.cfg.Namespace, Queue: s.route.queue, Worker: s.w.options.Name},
 	})
 	for err == nil {
 		m, last := s.message()

@@ -24,6 +24,9 @@ type Timer struct {
 	// After is the delay, by the clock of the leader that accepts the timer; not negative. A repeated attempt counts it
 	// from the first one. AtOnce makes a repeat due at once, too.
 	After time.Duration
+	// Local is a due time by the clock of a zone, "2030-03-31 09:00 Europe/Berlin", and stays that when the zone's law changes. It counts in the
+	// place of Due. Not with After, Repeat or Window.
+	Local string
 	// Queue receives the deliveries: 1 to 255 bytes of UTF-8 without NUL. Exactly one of Queue and Webhook is set.
 	Queue string
 	// Webhook is an http or https URL, at most 2,048 bytes, to which each delivery is posted. Its host must be allowed by the
@@ -52,6 +55,8 @@ type Timer struct {
 	AtMostOnce bool
 	// Priority is 0 to 9: of the timers that are due and wait for room, those with the higher go first; one in 16 deliveries goes to the others.
 	Priority int
+	// Key, at most 255 bytes, names the timers of a queue that share its limits for each key (SetQueue): those of one customer.
+	Key string
 	// IfExists says what happens if a pending timer has the ID.
 	IfExists IfExists
 	// ExpectedRevision, if not 0, must be the revision of the timer that is replaced.
@@ -105,12 +110,15 @@ type Scheduled struct {
 	Kept bool
 	// Shard keeps the timer; only Schedule and its batches say it.
 	Shard int
-	// Local is the due time of a repeat by cron in RFC 3339, with the offset of its time zone, and Zone the name of that; only Schedule and
+	// Local is the due time in RFC 3339 with the offset of the time zone that the timer follows, and Zone the name of that; only Schedule and
 	// its batches say them.
 	Local, Zone string
 	// DeliveryUnderWay is true if the timer is, or may be, with a consumer as it was before. Its handler runs on; after a Pause its answer
 	// counts, else it is too late.
 	DeliveryUnderWay bool
+	// Effect is what Touch or Apply has done. Changes names the settings that Apply found to differ.
+	Effect  Effect
+	Changes string
 	// RequestID is the one that was sent.
 	RequestID string
 }
@@ -170,6 +178,10 @@ type TimerStatus struct {
 	TimeLeft time.Duration
 	// Skipped counts the due times of a repeat that were not fired, while it is pending.
 	Skipped Skipped
+	// LocalDue is Due in RFC 3339 with the offset of the time zone that the timer follows; empty if there is none.
+	LocalDue string
+	// Bound is the instant beyond which no touch moves it; zero if there is none.
+	Bound time.Time
 }
 
 // Skipped counts due times by the reason for which they were not fired.
@@ -193,6 +205,8 @@ func (e *encoder) request(t *Timer, namespace string) *carillonv1.ScheduleReques
 		Window:      optional(t.Window),
 		Expiry:      optionalTime(t.Expiry),
 		Priority:    int32Of(t.Priority),
+		Key:         t.Key,
+		Local:       t.Local,
 	}
 	if t.Webhook != "" {
 		pb.Target = &carillonv1.Timer_Webhook{Webhook: t.Webhook}
@@ -211,7 +225,7 @@ func (e *encoder) request(t *Timer, namespace string) *carillonv1.ScheduleReques
 		e.at.Seconds, e.at.Nanos = t.Due.Unix(), int32(t.Due.Nanosecond())
 		e.due.Due = &e.at
 		pb.When = &e.due
-	case t.After != 0 || pb.Repeat == nil:
+	case t.After != 0 || pb.Repeat == nil && t.Local == "":
 		pb.When = &carillonv1.Timer_Delay{Delay: durationpb.New(max(0, t.After))}
 	}
 	e.schedule = carillonv1.ScheduleRequest{
@@ -258,6 +272,8 @@ func statusOf(pb *carillonv1.TimerStatus) TimerStatus {
 		Fired:     pb.GetFired(),
 		Skipped:   Skipped{k.GetOverlap(), k.GetMisfire(), k.GetMerged(), k.GetLate()},
 		TimeLeft:  pb.GetTimeLeft().AsDuration(),
+		LocalDue:  pb.GetLocalDue(),
+		Bound:     timeOf(pb.GetBound()),
 	}
 }
 
@@ -284,6 +300,8 @@ func timerOf(pb *carillonv1.Timer) Timer {
 		Expiry:     timeOf(pb.GetExpiry()),
 		AtMostOnce: pb.GetGuarantee() == carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE,
 		Priority:   int(pb.GetPriority()),
+		Key:        pb.GetKey(),
+		Local:      pb.GetLocal(),
 	}
 }
 

@@ -14,11 +14,14 @@ import (
 // Schedule accepts a timer: when it returns nil, the timer is on the disks of a majority. Errors: *InvalidError,
 // ErrAlreadyExists, *RevisionError, *NotSupportedError, *OverloadedError, ErrUnavailable, ErrUnknown, ErrClosed.
 func (c *Client) Schedule(ctx context.Context, t Timer) (Scheduled, error) {
-	o := c.newOps(1).schedule(&t)
+	return c.runOne(ctx, "schedule", c.newOps(1).schedule(&t))
+}
+
+func (c *Client) runOne(ctx context.Context, name string, o *op) (Scheduled, error) {
 	c.run(ctx, []*op{o})
 	r := o.scheduled()
 	if r.Err != nil {
-		r.Err = wrap("schedule", t.ID, r.Err)
+		r.Err = wrap(name, o.id, r.Err)
 	}
 	return r.Scheduled, r.Err
 }
@@ -96,13 +99,17 @@ func (b *ops) op(id string) *op {
 }
 
 // schedule checks the timer and gives the call a request ID if it has none. What is refused is done.
-func (b *ops) schedule(t *Timer) *op {
+func (b *ops) schedule(t *Timer) *op { return b.scheduleAs(t, func(*carillonv1.ScheduleRequest) {}) }
+
+// scheduleAs is schedule with a request that says more.
+func (b *ops) scheduleAs(t *Timer, more func(*carillonv1.ScheduleRequest)) *op {
 	o := b.op(t.ID)
 	if o.err = t.check(); o.err != nil {
 		o.done = true
 		return o
 	}
 	request := b.encoder.request(t, b.c.cfg.Namespace)
+	more(request)
 	fillRequestID(&request.RequestId)
 	o.requestID, o.delay, o.item = request.RequestId, t.After, b.encoder.item(request)
 	o.err = checkSize(1, len(o.item))
@@ -120,7 +127,7 @@ func (o *op) scheduled() ScheduleResult {
 
 func (s *Scheduled) fill(pb *carillonv1.ScheduleResponse) {
 	s.Due, s.Revision = timeOf(pb.GetDue()), pb.GetRevision()
-	s.Kept, s.Shard = pb.GetKept(), int(pb.GetShard())
+	s.Kept, s.Shard, s.Effect, s.Changes = pb.GetKept(), int(pb.GetShard()), Effect(pb.GetEffect()), pb.GetChanges()
 	s.Local, s.Zone, s.DeliveryUnderWay = pb.GetLocal(), pb.GetZone(), pb.GetDeliveryUnderWay()
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -14,6 +16,7 @@ import (
 const (
 	DefaultConcurrency  = 16
 	DefaultDrainTimeout = 30 * time.Second
+	maxQueues           = 64
 	maxConcurrency      = 10_000
 )
 
@@ -149,20 +152,36 @@ var ErrGiveBack = errors.New("given back")
 // and returns nil. What is AtMostOnce cannot be given back: what has arrived is handed to the handler in that time. Work keeps a stream to every live member and opens broken ones again; only an error that cannot
 // heal ends it: *InvalidError, *NotSupportedError, *StatusError (a permission), ErrClosed.
 func (c *Client) Work(ctx context.Context, queue string, handler Handler, options WorkOptions) error {
-	options = options.withDefaults(c.cfg)
-	err := cmp.Or(checkText("queue", queue, 1, maxQueueBytes), options.validate())
+	return c.WorkQueues(ctx, []string{queue}, handler, options)
+}
+
+// WorkQueues is Work for 1 to 64 queues. They share the Concurrency, in the order in which deliveries arrive; Prefetch is that of each.
+func (c *Client) WorkQueues(ctx context.Context, queues []string, handler Handler, options WorkOptions) error {
+	options, queues = options.withDefaults(c.cfg), slices.Compact(slices.Sorted(slices.Values(queues)))
+	names := strings.Join(queues, ",")
+	err := cmp.Or(checkQueues(queues), options.validate())
 	if err == nil && handler == nil {
 		err = errors.New("no handler")
 	}
 	if err == nil {
 		w := &worker{
-			c: c, queue: queue, handler: handler, options: options, changed: make(chan struct{}, 1),
-			following: make(map[string]bool), open: make(map[*stream]bool),
+			c: c, queues: queues, names: names, handler: handler, options: options, changed: make(chan struct{}, 1),
+			following: make(map[feed]bool), open: make(map[*stream]bool),
 		}
 		err = w.run(ctx)
 	}
 	if err != nil {
-		return wrap("work", queue, err)
+		return wrap("work", names, err)
 	}
 	return nil
+}
+
+func checkQueues(queues []string) (err error) {
+	if len(queues) < 1 || len(queues) > maxQueues {
+		return &InvalidError{"queues", fmt.Sprint(len(queues)), fmt.Sprint("1 to ", maxQueues)}
+	}
+	for _, queue := range queues {
+		err = cmp.Or(err, checkText("queue", queue, 1, maxQueueBytes))
+	}
+	return err
 }

@@ -25,11 +25,12 @@ const (
 
 var errExited = errors.New("the handler's goroutine exited")
 
-// worker is one call of Work. Its goroutines: one for each live member (follow.go, with a sender each), and one per running handler.
+// worker is one call of Work. Its goroutines: one for each live member and queue (follow.go, with a sender each), and one per running handler.
 // run waits for all of them.
 type worker struct {
 	c       *Client // set once, as all before mu
-	queue   string
+	queues  []string
+	names   string // of the queues, for the log
 	handler Handler
 	options WorkOptions
 	fatal   context.CancelCauseFunc // ends user with an error that cannot heal
@@ -46,7 +47,7 @@ type worker struct {
 	mu        sync.Mutex
 	waiting   []*job           // in the order of arrival; guarded by mu
 	running   int              // handlers; guarded by mu
-	following map[string]bool  // node IDs that have a follower; guarded by mu
+	following map[feed]bool    // those that have a follower; guarded by mu
 	open      map[*stream]bool // on which the node has answered, and that take answers; guarded by mu
 	loose     []*answer        // that no open stream can take yet; guarded by mu
 }
@@ -87,15 +88,8 @@ func (w *worker) manage() {
 		changed := w.c.router.wait()
 		w.mu.Lock()
 		for _, node := range w.c.router.alive() {
-			if !w.following[node] {
-				w.following[node] = true
-				w.followers.Go(func() {
-					w.follow(node)
-					w.mu.Lock()
-					defer w.mu.Unlock()
-					delete(w.following, node)
-					w.tell()
-				})
+			for _, queue := range w.queues {
+				w.ensure(feed{node, queue})
 			}
 		}
 		w.mu.Unlock()
@@ -107,6 +101,21 @@ func (w *worker) manage() {
 			w.c.hint()
 		}
 	}
+}
+
+// ensure starts a follower unless there is one. mu is held.
+func (w *worker) ensure(f feed) {
+	if w.following[f] {
+		return
+	}
+	w.following[f] = true
+	w.followers.Go(func() {
+		w.follow(f)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.following, f)
+		w.tell()
+	})
 }
 
 // opened notes that a node hands out to this worker, and takes answers.
@@ -121,7 +130,7 @@ func (w *worker) opened(s *stream) {
 	}
 	w.mu.Unlock()
 	if first {
-		w.c.cfg.Logger.Info("carillon: connected, waits for timers", "queue", w.queue, "namespace", w.c.cfg.Namespace)
+		w.c.cfg.Logger.Info("carillon: connected, waits for timers", "queue", w.names, "namespace", w.c.cfg.Namespace)
 	}
 }
 
@@ -139,7 +148,7 @@ func (w *worker) ended(s *stream, kept bool) {
 	w.tell()
 	w.mu.Unlock()
 	if last && w.user.Err() == nil {
-		w.c.cfg.Logger.Warn("carillon: no node is connected, tries again", "queue", w.queue)
+		w.c.cfg.Logger.Warn("carillon: no node is connected, tries again", "queue", w.names)
 	}
 }
 
@@ -271,7 +280,7 @@ func (w *worker) call(j *job) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
-			w.c.cfg.Logger.Error("carillon: handler panicked", "queue", w.queue, "timer", j.delivery.ID,
+			w.c.cfg.Logger.Error("carillon: handler panicked", "queue", j.delivery.Queue, "timer", j.delivery.ID,
 				"attempt", j.delivery.Attempt, "panic", p, "stack", string(debug.Stack()))
 		}
 		w.mu.Lock()
@@ -343,13 +352,13 @@ func (w *worker) drain(halt, finish func()) {
 		w.mu.Lock()
 		running := w.running
 		w.mu.Unlock()
-		w.c.cfg.Logger.Info("carillon: stops, lets handlers finish", "queue", w.queue, "handlers", running, "at_most", w.options.DrainTimeout)
+		w.c.cfg.Logger.Info("carillon: stops, lets handlers finish", "queue", w.names, "handlers", running, "at_most", w.options.DrainTimeout)
 	}
 	if !w.until(limit, quiet) {
 		w.mu.Lock()
 		running, lost := w.running, len(w.waiting)
 		w.mu.Unlock()
-		w.c.cfg.Logger.Warn("carillon: handlers did not end in time", "queue", w.queue, "handlers", running, "at_most_once_lost", lost)
+		w.c.cfg.Logger.Warn("carillon: handlers did not end in time", "queue", w.names, "handlers", running, "at_most_once_lost", lost)
 		halt()
 		limit.Reset(goodbye) // for those that heed it
 		_ = w.until(limit, quiet)
@@ -358,7 +367,7 @@ func (w *worker) drain(halt, finish func()) {
 	settled := w.until(limit, w.settled)
 	finish()
 	if !settled || !w.until(limit, func() bool { return len(w.following) == 0 && quiet() && w.settled() }) {
-		w.c.cfg.Logger.Warn("carillon: acks were not confirmed in time", "queue", w.queue)
+		w.c.cfg.Logger.Warn("carillon: acks were not confirmed in time", "queue", w.names)
 	}
 }
 

@@ -20,7 +20,7 @@ type drill func(o *operator)
 
 var drills = map[string]drill{
 	"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority,
-	"besieged": besiege, "ailing": ail,
+	"besieged": besiege, "ailing": ail, "travel": travel,
 }
 
 // operator is one round of a drill. After its first error it does nothing.
@@ -196,8 +196,12 @@ func (o *operator) disturb() {
 	began := time.Now()
 	o.pause(o.nemesis.upTo(time.Second))
 	o.strike()
-	o.until("all is whole", func(s client.ClusterStatus) bool { return s.Ready && len(s.Moves) == 0 && s.CopiesWhole == s.Copies })
+	o.whole()
 	o.log("at rest after %v", time.Since(began).Round(time.Millisecond))
+}
+
+func (o *operator) whole() client.ClusterStatus {
+	return o.until("all is whole", func(s client.ClusterStatus) bool { return s.Ready && len(s.Moves) == 0 && s.CopiesWhole == s.Copies })
 }
 
 // strike kills the leader whose round it is, if possible that of a shard that moves, and starts it again.

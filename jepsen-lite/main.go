@@ -17,6 +17,8 @@ func main() {
 	var o Options
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
 	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for the scenario clock; built if empty")
+	flag.StringVar(&o.Older, "older", "bin/carillon-first", "the `carillon` of an earlier feature level, for the scenario old-binary")
+	flag.BoolVar(&o.Mix, "mix", true, "touches, keys, applies, calendars and bulk jobs beside the workload")
 	flag.StringVar(&o.Scenario, "scenario", "kills", "one of those in jepsen-lite/DESIGN.md: "+scenarios())
 	flag.IntVar(&o.Rounds, "rounds", 3, "how often a drill is done")
 	flag.IntVar(&o.Kills, "kills", 20, "how often a leader is hit (all scenarios but busiest and all)")

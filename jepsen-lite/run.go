@@ -20,11 +20,12 @@ import (
 
 // Options of a run.
 type Options struct {
-	Binary, Clocked, Scenario, Out, Pages string
-	Kills, Rounds, Rate, Timers, Shards   int
-	Seed                                  uint64
-	Timeout                               time.Duration
-	Random                                *rand.Rand
+	Binary, Older, Clocked, Scenario, Out, Pages string
+	Kills, Rounds, Rate, Timers, Shards          int
+	Seed                                         uint64
+	Timeout                                      time.Duration
+	Mix                                          bool
+	Random                                       *rand.Rand
 }
 
 // blows are the scenarios that hit leaders again and again.
@@ -46,6 +47,7 @@ type run struct {
 	history  *History
 	started  time.Time
 	wall     local.Wall // between the clients and the nodes
+	mixed    []Violation
 }
 
 func (r *run) log(format string, args ...any) {
@@ -108,7 +110,11 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	if r.Scenario == "rot" || drills[r.Scenario] != nil {
 		extra = []string{"--snapshot-entries", "100"} // so that there are some
 	}
-	if r.cluster, err = local.NewCluster(r.Binary, r.Out, 3, r.Shards, extra...); err != nil {
+	binary := r.Binary
+	if _, ok := traps[r.Scenario]; ok {
+		binary, extra = r.setTrap()
+	}
+	if r.cluster, err = local.NewCluster(binary, r.Out, 3, r.Shards, extra...); err != nil {
 		return err
 	}
 	if r.Scenario == "cuts" {
@@ -136,7 +142,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 		clients = append(clients, c)
 	}
 	r.workload = &Workload{Clients: clients, History: r.history, Random: r.Random, Calls: 4096, Over: make(chan struct{})}
-	if _, again := blows[r.Scenario]; again || drills[r.Scenario] != nil {
+	if _, again := blows[r.Scenario]; again || drills[r.Scenario] != nil || traps[r.Scenario] != nil {
 		r.workload.Rate, r.workload.Spread, r.workload.Delays = r.Rate, 4*time.Second, r.Scenario == "clock"
 		r.workload.Cancels, r.workload.Moves, r.workload.Nacks, r.workload.Silent = 10, 10, 5, 2
 		r.workload.Special = &Special{
@@ -165,7 +171,7 @@ func (r *run) load(ctx context.Context) error {
 	watched := make(chan error, 1)
 	go func() { watched <- pulse(working, r.Out, r.history) }() // received below
 
-	err := r.attack(ctx)
+	err := r.attackMixed(ctx)
 	if r.workload.Most == 0 || err != nil {
 		stopLoading()
 	}
@@ -180,11 +186,27 @@ func (r *run) load(ctx context.Context) error {
 	return errors.Join(err, <-worked, <-watched)
 }
 
+// attackMixed is attack with the mix beside it, where the clocks are right and all servers know of it.
+func (r *run) attackMixed(ctx context.Context) error {
+	if !r.Mix || r.Scenario == "clock" || r.Scenario == "old-binary" {
+		return r.attack(ctx)
+	}
+	end, err := r.startMix(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { r.mixed = end() }()
+	return r.attack(ctx)
+}
+
 func (r *run) attack(ctx context.Context) error {
 	if r.Scenario == "rolling" {
 		return r.roll(ctx)
 	}
 	if s, ok := drills[r.Scenario]; ok {
+		return r.practise(ctx, s)
+	}
+	if s, ok := traps[r.Scenario]; ok {
 		return r.practise(ctx, s)
 	}
 	if b, ok := blows[r.Scenario]; ok {
@@ -200,7 +222,7 @@ func (r *run) attack(ctx context.Context) error {
 }
 
 func scenarios() string {
-	return strings.Join(slices.Concat(slices.Sorted(maps.Keys(blows)), []string{"guards", "busiest", "all"}, slices.Sorted(maps.Keys(drills))), ", ")
+	return strings.Join(slices.Concat(slices.Sorted(maps.Keys(blows)), []string{"guards", "busiest", "all"}, slices.Sorted(maps.Keys(drills)), slices.Sorted(maps.Keys(traps))), ", ")
 }
 
 // drain waits until the cluster keeps no pending timer, for at most a minute after the last one was due.
@@ -222,6 +244,7 @@ func (r *run) drain(ctx context.Context) error {
 func (r *run) judge() bool {
 	report := Judge(r.history.Events())
 	r.judgeLateness(&report)
+	report.Violations = append(report.Violations, r.mixed...)
 	fmt.Println(report.Table())
 	r.writePage(report)
 	for i, v := range report.Violations {

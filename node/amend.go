@@ -83,7 +83,7 @@ func (n *Node) persist(ctx context.Context, do func() error) error {
 
 // amend changes the latest state, and returns one that has the change. change may be given a state that has it already.
 func (n *Node) amend(ctx context.Context, change func(next *clusterState) error) (state *clusterState, err error) {
-	if err := n.mayAmend(); err != nil {
+	if err := n.hasLevel(movesLevel); err != nil {
 		return nil, err
 	}
 	err = n.persist(ctx, func() error {
@@ -99,13 +99,14 @@ func (n *Node) amend(ctx context.Context, change func(next *clusterState) error)
 	return state, err
 }
 
-func (n *Node) mayAmend() error {
+// hasLevel refuses what the cluster lacks the feature level for.
+func (n *Node) hasLevel(level uint32) error {
 	state := n.state()
-	if state.Level >= movesLevel {
+	if state.Level >= level {
 		return nil
 	}
-	if older := n.below(state, movesLevel); len(older) > 0 {
-		return refuse("feature level", state.Level, "this needs %d: upgrade and start %s", movesLevel, strings.Join(older, ", "))
+	if older := n.below(state, level); len(older) > 0 {
+		return refuse("feature level", state.Level, "this needs %d: upgrade and start %s", level, strings.Join(older, ", "))
 	}
 	return errNotFormed // or about to rise
 }

@@ -40,7 +40,7 @@ type backup struct {
 }
 
 func (b *backend) Backup(ctx context.Context, send func(*carillonv1.BackupChunk) error) error {
-	if err := b.n.mayAmend(); err != nil {
+	if err := b.n.hasLevel(movesLevel); err != nil {
 		return err
 	}
 	k := &backup{n: b.n}
@@ -100,6 +100,11 @@ func (k *backup) cut(ctx context.Context) error {
 		return err
 	}
 	k.header = &logv1.BackupHeader{ClusterId: state.ClusterID, TakenMs: n.now().UnixMilli()}
+	if kept := state.Tenancy.kept; state.Level >= ownedLevel {
+		k.header.Level = state.Level
+		namespaces := slices.DeleteFunc(slices.Clone(kept.GetNamespaces()), (*logv1.Namespace).GetDeleting)
+		k.header.Owned, _ = (&logv1.Tenancy{Namespaces: namespaces, Queues: kept.GetQueues(), Calendars: kept.GetCalendars()}).MarshalVT() // it never fails
+	}
 	for _, f := range held {
 		addTo(k.header, f.Header.GetTimers(), f.Header.GetEpoch(), f.Header.GetRevision())
 	}

@@ -139,3 +139,30 @@ func TestDamagedBackups(t *testing.T) {
 		}
 	}
 }
+
+// What a backup brought along was added to what the cluster had, beyond all limits.
+func TestRestoreKeepsTheLimitsOfTheDirectory(t *testing.T) {
+	t.Parallel()
+	for kind, c := range map[string]struct {
+		limit int
+		add   func(*logv1.Tenancy, string)
+	}{
+		"namespace": {maxNamespaces, func(to *logv1.Tenancy, name string) {
+			to.Namespaces = append(to.Namespaces, &logv1.Namespace{Name: name})
+		}},
+		"queue":    {maxOwned, func(to *logv1.Tenancy, name string) { to.Queues = append(to.Queues, &logv1.Queue{Name: name}) }},
+		"calendar": {maxOwned, func(to *logv1.Tenancy, name string) { to.Calendars = append(to.Calendars, &logv1.Calendar{Name: name}) }},
+	} {
+		var l loader
+		for i := range c.limit {
+			c.add(&l.owned, fmt.Sprint(i))
+		}
+		for has, fits := range map[string]bool{"0": true, "another": false} {
+			var all logv1.Tenancy
+			c.add(&all, has)
+			if err := l.addOwned(&all); fits != (err == nil) || !fits && !strings.Contains(err.Error(), kind) {
+				t.Errorf("beside the %s %q: %v", kind, has, err)
+			}
+		}
+	}
+}

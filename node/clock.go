@@ -291,7 +291,7 @@ func (n *Node) watchClock(ctx context.Context) error {
 		case n.clock.right():
 		case !off: // it has not been compared yet
 			wait = compareFirst
-		case slices.ContainsFunc(sortedKeys(n.gossip.peers()), n.right):
+		case slices.ContainsFunc(n.livePeers(), n.right):
 			n.handOver(ctx, n.rightReplica)
 		}
 		sleepUntil(ctx, wait, n.clock.set)
@@ -308,6 +308,7 @@ func (n *Node) compareClocks(ctx context.Context) error {
 	if len(others) < 2 { // gossip has not found them yet
 		others = append(others, sortedKeys(n.identity.get().Members)...)
 	}
+	others = append(others, n.livePeers()...)
 	slices.Sort(others)
 	others = slices.DeleteFunc(slices.Compact(others), func(id string) bool { return id == n.config.ID })
 	_, silent := askAll(others, func(node string) (any, error) { return nil, n.compareClock(ctx, node) })

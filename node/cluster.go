@@ -30,7 +30,7 @@ func (n *Node) report() *logv1.NodeReport {
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
 	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
-	report.MapFloor = n.identity.get().MapVersion
+	report.MapFloor = max(n.identity.get().MapVersion, n.identity.get().RulesVersion)
 	report.Auth, report.Tls = n.config.Auth.Required, n.config.TLS.step()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why
@@ -93,14 +93,11 @@ func askAll[T any](nodes []string, ask func(node string) (T, error)) (map[string
 	return answers, errs
 }
 
-// gather collects the reports of all members that gossip sees, within a short time.
+// gather collects the reports of all members that are seen, within a short time.
 func (n *Node) gather(ctx context.Context, state *clusterState) map[string]*logv1.NodeReport {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	seen := slices.DeleteFunc(state.memberIDs(), func(id string) bool {
-		_, seen := n.gossip.find(id)
-		return !seen && id != n.config.ID
-	})
+	seen := slices.DeleteFunc(state.memberIDs(), func(id string) bool { return !n.seen(id) })
 	reports, errs := askAll(seen, func(node string) (*logv1.NodeReport, error) { return n.askReport(ctx, node) })
 	for node, err := range errs {
 		n.log.Debug("no report", "from", node, "error", err)
@@ -155,11 +152,7 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 	if state.Level < n.knows {
 		status.LevelHeldBackBy = n.below(state, n.knows)
 	}
-	for id := range state.Members {
-		if _, seen := n.gossip.find(id); seen {
-			status.MembersAlive++
-		}
-	}
+	status.MembersAlive = int32(len(n.seenMembers()))
 	firing, reports := 0, n.gather(ctx, state)
 	for _, v := range shardViews(state.count(), reports) {
 		if v.lead != nil {
@@ -171,7 +164,8 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 			firing++
 		}
 	}
-	status.Ready, status.Troubles = firing == state.count() && state.Restore.Phase == 0, troubles(state, reports)
+	status.Ready = firing == state.count() && state.Restore.Phase == 0
+	status.Troubles = append(troubles(state, reports), n.gossipTroubles(state, reports)...)
 	status.Moves = n.moves(state, reports)
 	if d := n.dir.Load(); d != nil {
 		status.DirectoryLeader = d.Leader()
@@ -213,18 +207,17 @@ func (b *backend) Members(ctx context.Context) (*carillonv1.MembersResponse, err
 		leads[v.leader]++
 	}
 	byNode := map[string][]*carillonv1.ReplicaTrouble{}
-	for _, t := range troubles(state, reports) {
+	for _, t := range append(troubles(state, reports), n.gossipTroubles(state, reports)...) {
 		byNode[t.Node] = append(byNode[t.Node], t)
 	}
 	resp := &carillonv1.MembersResponse{MapVersion: int64(state.Version), Shards: int32(state.layout().whole())}
 	for _, id := range state.memberIDs() {
 		m, voter := state.Members[id], state.Members[id].Voter
-		live, alive := n.gossip.find(id)
-		if alive { // gossip is ahead of the directory after a restart
+		if live, found := n.gossip.find(id); found { // gossip is ahead of the directory after a restart
 			m = live.member
 		}
 		resp.Members = append(resp.Members, &carillonv1.Member{
-			Id: id, ClientAddr: m.Client, PeerAddr: m.Peer, GossipAddr: m.Gossip, HttpAddr: m.HTTP, Version: m.Version, BootId: m.Boot, Alive: alive,
+			Id: id, ClientAddr: m.Client, PeerAddr: m.Peer, GossipAddr: m.Gossip, HttpAddr: m.HTTP, Version: m.Version, BootId: m.Boot, Alive: n.seen(id),
 			Leads: leads[id], Replicas: int32(len(state.shardsOf(id))), DirectoryVoter: voter, Troubles: byNode[id], Drained: state.Farewells[id] != staying,
 		})
 	}
@@ -266,6 +259,7 @@ const (
 	notRestored = "has lost what it had, and gets it back from its leader"
 	notCopied   = "has not got its copy yet"
 	noAnswer    = "the node does not answer"
+	notInGossip = "the node answers, but gossip does not see it: open the gossip ports between the nodes, for TCP and UDP"
 )
 
 // trouble says what keeps the replica from doing its part, and whether it has failed for good. A nil replica has not been opened yet.
@@ -331,4 +325,22 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 		}
 	}
 	return slices.Concat(list, zoneTroubles(state, reports), lockTroubles(reports))
+}
+
+// gossipPatience is how long gossip may miss a node that answers, as at a start, until that is a trouble.
+const gossipPatience = 5 * time.Second
+
+// gossipTroubles names the nodes that have reported, and that this node's gossip misses.
+func (n *Node) gossipTroubles(state *clusterState, reports map[string]*logv1.NodeReport) (list []*carillonv1.ReplicaTrouble) {
+	for _, node := range sortedKeys(reports) {
+		if _, found := n.gossip.find(node); !found && n.gossip.quiet(state.Members[node]) > gossipPatience {
+			list = append(list, &carillonv1.ReplicaTrouble{Node: node, Shard: nodeTrouble, Reason: notInGossip})
+		}
+	}
+	return list
+}
+
+func (n *Node) cutOff() bool {
+	d := n.dir.Load()
+	return d == nil || d.Leader() == ""
 }

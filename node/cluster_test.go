@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // testCluster is a cluster in this process, on loopback, on ports that the system chooses.
@@ -25,6 +26,10 @@ type testCluster struct {
 	nodes  map[string]*testNode
 	// old makes the nodes that are started say what those say that know no feature levels.
 	old bool
+	// timeouts is Config.Timeouts: above 1 where a change of leaders that the test did not ask for would spoil it.
+	timeouts float64
+	// ports of a stopped node go to no other test: it may come back to them, and its cluster goes on calling there.
+	ports local.Ports
 }
 
 // testNode is one run of a node.
@@ -36,7 +41,9 @@ type testNode struct {
 }
 
 func newTestCluster(t *testing.T, shards int) *testCluster {
-	return &testCluster{t: t, dir: t.TempDir(), shards: shards, nodes: map[string]*testNode{}}
+	c := &testCluster{t: t, dir: t.TempDir(), shards: shards, nodes: map[string]*testNode{}, timeouts: 1}
+	t.Cleanup(c.ports.Release)
+	return c
 }
 
 const testWait = time.Minute // far beyond what anything here takes
@@ -48,7 +55,7 @@ func (c *testCluster) config(id string, expect int) Config {
 	config.BootstrapExpect, config.Shards = expect, c.shards
 	// A busy machine holds a process up for long; what is tested here is not how fast a failover is.
 	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaseTimeout = time.Second, time.Second, 900*time.Millisecond
-	config.BalanceAfter = 2 * time.Second
+	config.Timeouts, config.BalanceAfter = c.timeouts, 2*time.Second
 	for _, n := range c.nodes {
 		config.Join = append(config.Join, n.Addrs().Gossip)
 	}
@@ -65,6 +72,11 @@ func (c *testCluster) startWith(config Config, deps Deps) *testNode {
 	c.t.Helper()
 	if deps.Logger == nil {
 		deps.Logger = testLogger(c.t)
+	}
+	for _, addr := range []*string{&config.ClientAddr, &config.PeerAddr, &config.GossipAddr, &config.HTTPAddr} {
+		if *addr == "127.0.0.1:0" {
+			*addr = fmt.Sprint("127.0.0.1:", sure(c.ports.Reserve()))
+		}
 	}
 	n, err := New(config, deps)
 	if err != nil {
@@ -124,6 +136,20 @@ func (c *testCluster) stop(id string) time.Duration {
 		c.t.Errorf("%s: %v", id, n.err)
 	}
 	return time.Since(began)
+}
+
+// stopWithSnapshots stops a node once each of its replicas has written one.
+func (c *testCluster) stopWithSnapshots(id string) {
+	c.t.Helper()
+	eventually(c.t, func() error {
+		for s := range c.shards {
+			if r := c.nodes[id].replicas.opened(s); r == nil || r.Status().Snapshot.Index == 0 {
+				return fmt.Errorf("%s has no snapshot of shard %d", id, s)
+			}
+		}
+		return nil
+	})
+	c.stop(id)
 }
 
 func (c *testCluster) stopAll() {

@@ -50,7 +50,7 @@ func TestAReplicaThatDiffersIsBuiltAnew(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.stop("n1")
+	c.stopWithSnapshots("n1")
 	shards := filepath.Join(first.Dir, shardsFolder)
 	theirs, ours := filepath.Join(shards, "1", "snapshots"), filepath.Join(shards, "0", "snapshots")
 	if err := errors.Join(os.RemoveAll(ours), os.CopyFS(ours, os.DirFS(theirs))); err != nil {

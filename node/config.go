@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -34,8 +35,11 @@ const (
 
 // Config says who a node is, where it listens and what it joins. It is copied in New.
 type Config struct {
-	ID  string // names the node in the cluster, for ever: 1 to 63 bytes of [A-Za-z0-9._-]; no default
-	Dir string // holds all that the node keeps; it is created if it is not there; no default
+	// TestClock makes a server for tests: each namespace has a clock that begins at this instant, within 50 years of today, and stands still until a
+	// client advances it. Such a server is a cluster by itself, and its folder serves no other. Default: none.
+	TestClock time.Time
+	ID        string // names the node in the cluster, for ever: 1 to 63 bytes of [A-Za-z0-9._-]; no default
+	Dir       string // holds all that the node keeps; it is created if it is not there; no default
 
 	// ClientAddr, PeerAddr, GossipAddr and HTTPAddr are what the node listens on, host:port; port 0 takes a free one. An
 	// empty host means all interfaces, an empty HTTPAddr no HTTP. Defaults: ports 7400, 7401, 7402 and 7480 on all interfaces.
@@ -91,6 +95,8 @@ type Config struct {
 	// SnapshotEntries is after how many log entries a shard's state is written to a snapshot (or after 64 MiB of log). The log
 	// since the last one is what a start has to read again. 100 to 10,000,000; default 32,768.
 	SnapshotEntries int
+	// AppendEntries bounds the log entries, of up to 256 KiB each, in one message to a follower. 1 to 64; 0 is 16.
+	AppendEntries int
 	// MinFreeMiB is how much of the disk is kept for the timers that were accepted: below it the node's shards refuse new ones. 0, the
 	// default, is 1 GiB, or a third of a smaller disk.
 	MinFreeMiB int
@@ -99,13 +105,17 @@ type Config struct {
 	// /usr/share/zoneinfo, or a zip archive of one. It is read once. All nodes should have the same release.
 	// Default: the embedded ones.
 	ZoneInfo string
-	PProf    bool   // serves /debug/pprof on the HTTP address; default off
-	Version  string // is shown to others; default "dev"
+	PProf    bool // serves /debug/pprof on the HTTP address; default off
+	// Traces is the URL to which OpenTelemetry traces are sent, by OTLP over HTTP; empty for none.
+	Traces  string
+	Version string // is shown to others; default "dev"
 }
 
 // Deps are what a node takes from outside; every field may be zero.
 type Deps struct {
-	Now func() time.Time // the wall clock; default time.Now
+	// LogLevel is that of Logger; without it the level cannot be changed while the node runs.
+	LogLevel *slog.LevelVar
+	Now      func() time.Time // the wall clock; default time.Now
 	// Suspended is how long the machine has been suspended since it was started, which tells a wall clock that went on from one that was
 	// set. Default what the system says.
 	Suspended  func() time.Duration
@@ -157,7 +167,7 @@ func (c Config) Validate() error {
 		return invalid("Version", c.Version, "at most 64 bytes")
 	}
 	return cmp.Or(
-		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(), c.TLS.validate(), c.Auth.validate(),
+		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(), c.TLS.validate(), c.Auth.validate(), validTraces(c.Traces),
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
 		within("MinFreeMiB", c.MinFreeMiB, 0, 1<<30, "0 to 1,073,741,824"),
@@ -170,6 +180,7 @@ func (c Config) Validate() error {
 		within("ClockGuard", c.ClockGuard, 10*time.Millisecond, time.Hour, "10ms to 1h"),
 		within("StopTimeout", c.StopTimeout, time.Second, 10*time.Minute, "1s to 10m"),
 		within("RejoinEvery", c.RejoinEvery, time.Second, time.Hour, "1s to 1h"),
+		within("AppendEntries", c.AppendEntries, 0, 64, "1 to 64"),
 		within("SnapshotEntries", c.SnapshotEntries, 100, 10_000_000, "100 to 10,000,000"),
 	)
 }
@@ -239,4 +250,11 @@ func withPort(addr, port string) string {
 		return addr
 	}
 	return net.JoinHostPort(host, port)
+}
+
+func validTraces(address string) error {
+	if u, err := url.Parse(address); address != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		return invalid("Traces", fmt.Sprintf("%q", address), "an http or https URL, as http://collector:4318")
+	}
+	return nil
 }

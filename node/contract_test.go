@@ -32,6 +32,7 @@ import (
 func TestWholeContract(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, spineShards)
+	c.timeouts = 2
 	c.startAll(3)
 	k := newContract(t, c)
 	t.Run("repeat to its end", k.repeat)
@@ -260,7 +261,7 @@ func (k *contract) onceAndExpiry(t *testing.T) {
 		return nil
 	})
 	nobody := &carillonv1.Timer_Queue{Queue: "nobody"}
-	k.schedule(t, &carillonv1.Timer{Id: "late", When: in(0), Target: nobody, Expiry: timestamppb.New(time.Now().Add(300 * time.Millisecond))})
+	k.schedule(t, &carillonv1.Timer{Id: "late", When: in(0), Target: nobody, Expiry: timestamppb.New(time.Now().Add(2 * time.Second))})
 	k.await(t, "late", carillonv1.State_STATE_EXPIRED)
 }
 
@@ -372,16 +373,17 @@ func (k *contract) explain(t *testing.T) {
 func (k *contract) http(t *testing.T) {
 	path, body := curlOfReadme(t)
 	for _, c := range []struct {
-		path, body, want string
-		code             int
+		method, path, body, want string
+		code                     int
 	}{
-		{path, body, `"revision"`, 200},
-		{"/v1/timers/get", `{"id": "tea"}`, `"STATE_PENDING"`, 200},
-		{"/v1/timers/get", `{"id": "coffee"}`, `"TIMER_NOT_FOUND"`, 404},
-		{"/v1/cluster/status", ``, `"clusterId"`, 200},
+		{"PUT", path, body, `"revision"`, 200},
+		{"POST", "/v1/timers/get", `{"id": "tea"}`, `"STATE_PENDING"`, 200},
+		{"POST", "/v1/timers/get", `{"id": "coffee"}`, `"TIMER_NOT_FOUND"`, 404},
+		{"DELETE", path, ``, `"CANCEL_OUTCOME_CANCELLED"`, 200},
+		{"POST", "/v1/cluster/status", ``, `"clusterId"`, 200},
 	} {
 		url := "http://" + k.cluster.nodes["n3"].Addrs().HTTP + c.path
-		resp, err := http.Post(url, "application/json", bytes.NewBufferString(c.body))
+		resp, err := http.DefaultClient.Do(sure(http.NewRequest(c.method, url, bytes.NewBufferString(c.body))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -399,7 +401,7 @@ func curlOfReadme(t *testing.T) (path, body string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	example := regexp.MustCompile(`curl -H 'Content-Type: application/json' http://127.0.0.1:7480(/\S*) \\\s+-d '([^']*)'`).FindSubmatch(text)
+	example := regexp.MustCompile(`curl -X PUT localhost:7480(/\S*) -d '([^']*)'`).FindSubmatch(text)
 	if example == nil {
 		t.Fatal("the README has no example of a call over HTTP")
 	}

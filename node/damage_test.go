@@ -104,7 +104,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.stop("n1")
+	c.stopWithSnapshots("n1")
 	folder := filepath.Join(config.Dir, shardsFolder, "0", "snapshots")
 	kept := filepath.Join(t.TempDir(), "kept")
 	if err := os.CopyFS(kept, os.DirFS(folder)); err != nil {
@@ -216,7 +216,7 @@ func testDamagedSnapshotsHeal(t *testing.T, damage func(state string) error) {
 		}
 	}
 	schedule(0, 130)
-	c.stop("n1")
+	c.stopWithSnapshots("n1")
 	folder := filepath.Join(first.Dir, shardsFolder, "0", "snapshots")
 	files, err := filepath.Glob(filepath.Join(folder, "*", "state.bin"))
 	if err != nil || len(files) == 0 {

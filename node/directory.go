@@ -69,6 +69,7 @@ func (n *Node) keepDirectory(ctx context.Context) error {
 	}
 	var lost error
 	err := n.directory.keep(ctx, func(ctx context.Context) error {
+		lost = nil // it has healed, or it would not run again
 		err := n.runDirectory(ctx, nodes)
 		var damaged *group.DamagedError
 		if errors.As(err, &damaged) && !damaged.Snapshots {

@@ -230,7 +230,7 @@ func (l *locked) certificateTable() string {
 // everyCallIsLocked goes through the contract, so that no call that is added stands open, or reaches another tenant.
 func (l *locked) everyCallIsLocked() {
 	other := l.token("other-2", "admin", "other", "")
-	aboutNoTenant := regexp.MustCompile(`/(Status|Members|Shards|Preview|ScheduleBatch|CancelBatch|Work|Ack|Nack|ExtendLease)$`) // while they are empty
+	aboutNoTenant := regexp.MustCompile(`/(Status|Members|Shards|Vitals|Preview|ScheduleBatch|CancelBatch|Work|Ack|Nack|ExtendLease)$`) // while they are empty
 	calls := 0
 	for file := range func(yield func(protoreflect.FileDescriptor) bool) {
 		protoregistry.GlobalFiles.RangeFilesByPackage("carillon.v1", yield)

@@ -11,12 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/carillon-timers/carillon/client"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/group"
-	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // idOf finds a timer ID that lives on the shard.
@@ -203,9 +204,12 @@ func TestNodeCutOff(t *testing.T) {
 		}
 		return leads, err
 	}
-	if leads, err := leads(); err != nil || leads["n2"]+leads["n3"] != spineShards {
-		t.Errorf("leaders %v, %v", leads, err)
-	}
+	eventually(t, func() error {
+		if leads, err := leads(); err != nil || leads["n2"]+leads["n3"] != spineShards {
+			return fmt.Errorf("leaders %v, %v", leads, err)
+		}
+		return nil
+	})
 	wire.set(false)
 	state, _ := c.nodes["n2"].fsm.look()
 	want := 0

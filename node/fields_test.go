@@ -27,6 +27,7 @@ import (
 func TestEveryFieldOfATimer(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1)
+	c.timeouts = 2
 	c.startAll(3)
 	w := newFieldWalk(t, c)
 	w.scheduled()
@@ -41,6 +42,7 @@ var fixedValues = map[protoreflect.FullName]any{
 	"carillon.v1.Timer.due": nil, "carillon.v1.Timer.webhook": nil, // of each oneof the other is set
 	"carillon.v1.Timer.text":  nil, // another way to give the payload
 	"carillon.v1.Repeat.cron": nil, "carillon.v1.Repeat.fixed_delay": nil, "carillon.v1.Repeat.zone": "Europe/Berlin",
+	"carillon.v1.Repeat.period": nil, "carillon.v1.Repeat.except": "2001-01-01", "carillon.v1.Timer.local": nil, // another way to give the due time
 }
 
 func fillFields(m protoreflect.Message) {

@@ -10,11 +10,13 @@ import (
 	"net/http"
 	_ "net/http/pprof" // it registers at the DefaultServeMux
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/carillon-timers/carillon/node/web"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/transport/auth"
@@ -32,10 +34,12 @@ const (
 	scrapesAtOnce     = 4
 )
 
-// newHTTPServer answers health, metrics and the calls as JSON.
+// newHTTPServer answers health, metrics, the calls as JSON, and the page.
 func newHTTPServer(n *Node) *http.Server {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok") })
+	lives := func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok") }
+	mux.HandleFunc("GET /healthz", lives)
+	mux.HandleFunc("GET /livez", lives)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if err := n.readiness(); err != nil {
 			answer(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
@@ -44,16 +48,30 @@ func newHTTPServer(n *Node) *http.Server {
 		answer(w, http.StatusOK, "ready"+n.replicas.differing())
 	})
 	mux.Handle("GET /metrics", n.server.Guard(auth.Read, promhttp.HandlerFor(n.metrics.registry, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce})))
-	mux.Handle("/v1/", n.server.Gateway())
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+	mux.Handle("GET /openapi.json", transport.OpenAPI())
+	mux.HandleFunc("GET /page/", web.ServeFile)
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Accept") != "" || !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
+			web.ServeIndex(w, r)
+			return
+		}
+		// An SDK that was given the wrong port asks which one it is.
 		w.Header().Set(portHeader, "HTTP")
 		answer(w, http.StatusMisdirectedRequest, strings.TrimSpace(portText("HTTP", n.config.ID, n.advertise.Client)))
 	})
 	if n.config.PProf {
 		mux.Handle("/debug/pprof/", n.server.Guard(auth.Admin, http.DefaultServeMux))
 	}
+	gateway := n.server.Gateway()
+	all := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/") { // past the mux, which would tidy the slashes and dots of a timer's ID
+			gateway.ServeHTTP(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	})
 	return &http.Server{
-		Handler: n.screen(mux), ConnState: (&httpConns{n: n, since: map[net.Conn]time.Time{}}).note,
+		Handler: n.screen(all), ConnState: (&httpConns{n: n, since: map[net.Conn]time.Time{}}).note,
 		ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: httpHeaderBytes,
 	}
 }
@@ -62,7 +80,7 @@ func newHTTPServer(n *Node) *http.Server {
 func (n *Node) screen(next http.Handler) http.Handler {
 	ours := append([]string{"localhost", n.advertise.HTTP}, n.config.HTTPHosts...)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Security-Policy", "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'")
+		w.Header().Set("Content-Security-Policy", "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'; object-src 'none'; require-trusted-types-for 'script'")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		refuse := func(reason, format string, args ...any) {
 			transport.WriteError(w, &auth.Error{Reason: reason, Text: fmt.Sprintf(format, args...)})
@@ -71,18 +89,25 @@ func (n *Node) screen(next http.Handler) http.Handler {
 		_, site, _ := strings.Cut(origin, "://")
 		known := net.ParseIP(host) != nil || slices.ContainsFunc(ours, func(name string) bool { return hostOf(name) == host })
 		switch {
-		case r.URL.Path == "/healthz" || r.URL.Path == "/readyz":
+		case r.URL.Path == "/healthz" || r.URL.Path == "/livez" || r.URL.Path == "/readyz":
 			next.ServeHTTP(w, r)
 		case n.config.TLS.Clients && len(r.TLS.PeerCertificates) == 0:
 			refuse(carillonv1.ReasonNoCertificate, "a client's certificate is needed, as carillon cert --clients makes one")
 		case origin != "" && !strings.EqualFold(site, r.Host):
 			refuse(carillonv1.ReasonOtherSite, "Origin %.100q is another site: no page of it may call this node", origin)
-		case !known && (len(n.config.HTTPHosts) > 0 || origin != "" && r.TLS == nil):
+		case !known && (len(n.config.HTTPHosts) > 0 || r.TLS == nil && (origin != "" || n.mayBeRebound(r))):
 			refuse(carillonv1.ReasonOtherSite, "Host %.100q is no name of this node: call it by its address, or add the name to --http-hosts", host)
 		default:
 			next.ServeHTTP(w, r)
 		}
 	})
+}
+
+// mayBeRebound says that a read may be that of another site's page, whose name now leads to this node: a browser sends no Origin with it.
+// Such a page has no token, and no site has a name that only a private network knows.
+func (n *Node) mayBeRebound(r *http.Request) bool {
+	private := slices.Contains([]string{"", ".local", ".localhost", ".internal", ".svc"}, path.Ext(hostOf(r.Host)))
+	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/v1/") && !n.config.Auth.Required && !private
 }
 
 func hostOf(addr string) string { return strings.ToLower((&url.URL{Host: addr}).Hostname()) }

@@ -55,6 +55,10 @@ type identityData struct {
 	Replicas  map[int]storePhase `json:"replicas,omitempty"`
 	// MapVersion is that of the last map by which a replica was moving here, or has moved away.
 	MapVersion uint64 `json:"map_version,omitempty"`
+	// RulesVersion is that of the last state that had settings of queues, or calendars; 0 if a later one had none.
+	RulesVersion uint64 `json:"rules_version,omitempty"`
+	// TestClocks are those of a server for tests, by namespace, in Unix milliseconds; "" is where each begins.
+	TestClocks map[string]int64 `json:"test_clocks,omitempty"`
 	// Place is where the lock file lies: that of a copy lies elsewhere.
 	Place *diskPlace `json:"place,omitempty"`
 	// Unproven are the stores (as their folders under Dir) that may be older than what this node has promised: see proof.go.

@@ -80,16 +80,25 @@ func (c *testCluster) movesDirectory(id string) {
 	if format := c.nodes[id].identity.get().Format; format != oldFormat {
 		t.Errorf("format %d: an older version could not have opened the folder before the level rose", format)
 	}
+	eventually(t, func() error {
+		if level := c.nodes[id].identity.get().Level; level != raftfsm.NewestLevel {
+			return fmt.Errorf("%s has stored level %d", id, level)
+		}
+		return nil
+	})
 	c.stop(id)
 	n := c.start(c.config(id, 3))
 	c.waitReady()
 	if format := n.identity.get().Format; format != newFormat {
 		t.Errorf("format %d after a start at a new level", format)
 	}
-	if after, _ := n.fsm.look(); after.Version < before.Version || len(after.Members) != 3 {
-		t.Errorf("the directory has version %d and %d members, had %d", after.Version, len(after.Members), before.Version)
-	}
-	if got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1}); !strings.Contains(got, `"setLevel":{"level":2`) || !strings.Contains(got, "LastVoteTerm") {
+	eventually(t, func() error { // its log is being read
+		if after, _ := n.fsm.look(); after.Version < before.Version || len(after.Members) != 3 {
+			return fmt.Errorf("the directory has version %d and %d members, had %d", after.Version, len(after.Members), before.Version)
+		}
+		return nil
+	})
+	if got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1}); !strings.Contains(got, `"setLevel":{"level":3`) || !strings.Contains(got, "LastVoteTerm") {
 		t.Errorf("the log of a node that runs lacks the level or the vote:\n%s", got)
 	}
 }

@@ -116,6 +116,7 @@ func TestALostLog(t *testing.T) {
 			c.whole(40)
 			c.stop("n1")
 			c.schedule("without n1", 5)
+			c.stopAll() // the damage that had healed was the error of n3's stop
 		})
 	}
 }

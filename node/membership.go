@@ -61,6 +61,7 @@ type gossip struct {
 	ignored atomic.Int64 // messages about nodes of other clusters
 	list    *memberlist.Memberlist
 	tried   atomic.Bool // every seed has been asked once
+	left    atomic.Bool // memberlist soon forgets a process that has left, and then panics at its updates
 	stopped atomic.Bool // memberlist has been shut down
 }
 
@@ -186,6 +187,16 @@ func (g *gossip) find(node string) (alivePeer, bool) {
 	return p, ok
 }
 
+// leaving says that the node's living process, or else its last, has begun to stop.
+func (g *gossip) leaving(node string) bool {
+	if p, ok := g.find(node); ok {
+		return p.Leaving
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.last[node].Leaving
+}
+
 // quiet is for how long no process has been seen on a member's disk.
 func (g *gossip) quiet(m member) time.Duration {
 	g.mu.Lock()
@@ -236,7 +247,7 @@ func (g *gossip) tell(wait time.Duration, change func(m *nodeMeta)) {
 	same := old == g.meta
 	maps.DeleteFunc(g.alive, func(_ string, p alivePeer) bool { return p.foreign(g.meta) })
 	g.mu.Unlock()
-	if same {
+	if same || g.left.Load() {
 		return
 	}
 	if err := g.list.UpdateNode(wait); err != nil {
@@ -244,9 +255,15 @@ func (g *gossip) tell(wait time.Duration, change func(m *nodeMeta)) {
 	}
 }
 
-// stop leaves, so that others need not suspect this node first, and ends memberlist's goroutines.
+// leave says that this process goes, so that others need not suspect it first.
+func (g *gossip) leave(wait time.Duration) error {
+	g.left.Store(true)
+	return g.list.Leave(wait)
+}
+
+// stop leaves and ends memberlist's goroutines.
 func (g *gossip) stop(wait time.Duration) error {
-	if err := g.list.Leave(wait); err != nil {
+	if err := g.leave(wait); err != nil {
 		g.log.Debug("gossip: leave", "error", err)
 	}
 	defer g.stopped.Store(true)

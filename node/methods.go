@@ -48,6 +48,10 @@ const (
 	methodUsage peer.Method = 33
 	// methodDemand: logv1.Demand -> nothing.
 	methodDemand peer.Method = 34
+	// methodDepths: logv1.Read, of a namespace -> logv1.QueueDepths.
+	methodDepths peer.Method = 60
+	// methodClaim: logv1.Claims -> logv1.Claims.
+	methodClaim peer.Method = 61
 	// methodStep, of any group: logv1.Step -> nothing.
 	methodStep peer.Method = 20
 	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
@@ -56,6 +60,8 @@ const (
 	methodBackup peer.Method = 22
 	// methodRecovery: nothing -> the recovery of node.json, as it stands there.
 	methodRecovery peer.Method = 23
+	// methodVitals: carillonv1.SetLogLevelRequest, with a level or none -> carillonv1.NodeVitals.
+	methodVitals peer.Method = 50
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.
@@ -188,11 +194,12 @@ const busyRetry = 50 * time.Millisecond
 // handle registers what this node answers to others. Calls of a shard are served here or refused with a hint, never sent on.
 func (n *Node) handle() {
 	n.handlers = map[peer.Method]peer.Handler{
-		methodUsage: to(n.onUsage), methodDemand: to(n.quotas.onDemand),
+		methodUsage: to(n.onUsage), methodDemand: to(n.quotas.onDemand), methodDepths: to(n.onDepths), methodClaim: to(n.throttles.onClaim),
 		methodReport: n.onReport, methodApply: n.onApply, methodGet: ofShard(n, n.onGet), methodList: ofShard(n, onList),
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
 		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup), methodRecovery: n.onRecovery,
+		methodVitals: to(n.onVitals),
 	}
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))

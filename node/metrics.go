@@ -29,7 +29,7 @@ func Metrics() []Metric {
 	var all []Metric
 	for _, m := range slices.Concat(
 		nodeMetrics(nil), logMetrics(nil, 0, segment.Stats{}), replicaMetrics(&replica{}), shardMetrics(&shard.Status{}, time.Time{}),
-		countedMetrics(&shard.Status{}), clientMetrics(transport.Stats{}), peerMetrics(peer.Stats{}), webhookMetrics(webhook.Stats{}),
+		countedMetrics(&shard.Status{}), queueMetrics(&queueFigure{}), clientMetrics(transport.Stats{}), peerMetrics(peer.Stats{}), webhookMetrics(webhook.Stats{}),
 	) {
 		described := Metric{Name: "carillon_" + m.name, Help: m.help, Labels: strings.Fields(m.labels)}
 		switch m.value.(type) {
@@ -46,6 +46,7 @@ type metrics struct {
 	n        *Node
 	registry *prometheus.Registry
 	descs    map[string]*prometheus.Desc // by name; set before sharing
+	queues   queueFigures
 }
 
 // newMetrics makes a registry of the node's own: two nodes in one process do not mix.
@@ -75,6 +76,9 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	show(clientMetrics(n.server.Stats()))
 	show(peerMetrics(n.mux.Stats()))
 	show(webhookMetrics(n.webhooks.Stats()))
+	for q, figures := range m.queues.update(n.meter.Drain(), n.depths("")) {
+		show(figures, q.Namespace, q.Name)
+	}
 	all := totalsOf(shard.Status{})
 	for id := range MaxShards {
 		r := n.replicas.get(id)

@@ -153,6 +153,7 @@ func countedMetrics(s *shard.Status) []metric {
 		{"shard_leases_lapsed_total", "shard", "Deliveries that were not answered within their lease.", s.Executor.Lapsed},
 		{"shard_entries_total", "shard", "Log entries proposed.", s.Proposer.Entries},
 		{"shard_commands_total", "shard", "Commands proposed.", s.Proposer.Commands},
+		{"shard_unwritten_total", "shard", "Touches and applies that were answered without a command in the log.", s.Unwritten},
 		{"shard_overloaded_total", "shard", "Calls refused because a limit is reached.", s.Proposer.Overloaded},
 		{"shard_unknown_total", "shard", "Calls whose outcome could not be told.", s.Proposer.Unknown},
 		{"shard_rejected_total", "shard", "Commands refused without a log entry (old tokens).", s.Proposer.Rejected},

@@ -65,12 +65,13 @@ func TestCountersOnlyGrow(t *testing.T) {
 			}
 		}
 		for name, value := range now {
-			if _, ok := last[name]; !ok {
+			if _, ok := last[name]; !ok && (value != 0 || !strings.Contains(name, " queue=")) { // nobody knows a queue's name before
 				t.Errorf("%s came with its first event, at %v", name, value)
 			}
 		}
 		last = now
 	}
+	look()
 	look()
 	all, err := n.metrics.registry.Gather()
 	if err != nil {
@@ -84,7 +85,7 @@ func TestCountersOnlyGrow(t *testing.T) {
 			t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
 		}
 	}
-	for _, name := range []string{"carillon_lateness_seconds", "carillon_log_append_seconds", "carillon_grpc_calls_total code=NotFound method=/carillon.v1.Timers/Get"} {
+	for _, name := range []string{"carillon_lateness_seconds", "carillon_queue_fired_total namespace=default queue=q", "carillon_log_append_seconds", "carillon_grpc_calls_total code=NotFound method=/carillon.v1.Timers/Get"} {
 		if last[name] == 0 {
 			t.Errorf("%s is 0: nothing was tested", name)
 		}

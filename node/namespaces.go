@@ -175,6 +175,7 @@ func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespa
 			all.Namespaces = append(all.Namespaces, ns)
 		}
 		ns.Deleting = true
+		all.Queues, all.Calendars, all.Jobs = dropOwned(all.Queues, r.Name, ""), dropOwned(all.Calendars, r.Name, ""), dropOwned(all.Jobs, r.Name, "")
 		for _, t := range all.Tokens { // else its tenant would go on, without quotas
 			if others := except(t.Namespaces, []string{r.Name}); len(others) > 0 {
 				t.Namespaces = others

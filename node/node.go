@@ -9,9 +9,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -22,7 +25,7 @@ import (
 	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/transport/certs"
 	"github.com/carillon-timers/carillon/transport/peer"
-	"github.com/hashicorp/memberlist"
+	"github.com/carillon-timers/carillon/transport/tracing"
 )
 
 // Node is one process of a cluster.
@@ -50,7 +53,8 @@ type Node struct {
 	server    *transport.Server
 	router    *router
 	metrics   *metrics
-	http      *http.Server // nil without an HTTP address
+	tracer    *tracing.Tracer // nil without traces
+	http      *http.Server    // nil without an HTTP address
 	loops     []*executor.Loop
 	webhooks  *webhooks
 	replicas  *replicaSet
@@ -66,6 +70,9 @@ type Node struct {
 	space     space
 	quotas    *quotas
 	refusals  refusals
+	throttles *throttles
+	clocks    *testClocks
+	meter     executor.Meter
 	stopping  atomic.Bool
 	skips     raftfsm.Skips
 	lookedAt  atomic.Int64 // when noteCaughtUp looked last, by the wall clock in Unix milliseconds
@@ -119,6 +126,7 @@ func New(c Config, d Deps) (*Node, error) {
 	n.fsm = newDirectoryFSM(c.ID)
 	n.directory = newDirectoryReplica(n)
 	n.proofs = newProofs(n)
+	n.clocks = &testClocks{n: n}
 	n.quotas = &quotas{n: n, accounts: map[string]*account{}}
 	n.formation = &formation{n: n, pledged: make(chan struct{}, 1)}
 	return n, nil
@@ -226,7 +234,7 @@ func (n *Node) startParts() running {
 		seeds:     n.start("seeds", func(ctx context.Context) error { return n.gossip.join(ctx, n.config.RejoinEvery, n.seeds) }),
 		background: []*part{
 			n.start("certificates", n.watchCerts), n.start("tokens", n.auth.run), n.start("JWT keys", n.auth.watchKeys),
-			n.start("quotas", n.quotas.run), n.start("sweep", n.sweep),
+			n.start("quotas", n.quotas.run), n.start("sweep", n.sweep), n.start("throttles", n.throttles.run), n.start("jobs", n.runJobs),
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
@@ -239,6 +247,9 @@ func (n *Node) startParts() running {
 	}
 	for i, loop := range n.loops {
 		r.loops = append(r.loops, n.start(fmt.Sprintf("timer loop %d", i), loop.Run))
+	}
+	if n.tracer != nil {
+		r.ports = append(r.ports, n.start("traces", n.tracer.Run))
 	}
 	if n.http != nil {
 		r.ports = append(r.ports, n.start("HTTP", func(ctx context.Context) error { return serveHTTP(ctx, n.http, n.listeners.http) }))
@@ -314,11 +325,24 @@ func (n *Node) state() *clusterState {
 	return state
 }
 
-// alive tells whether gossip sees the node, and sees it stay.
-func (n *Node) alive(node string) bool {
-	p, ok := n.gossip.find(node)
-	return ok && !p.Leaving
+// seen says that a node runs. Gossip alone cannot tell: one that it misses may lead all the same, and its timers must be fetched.
+func (n *Node) seen(node string) bool {
+	_, ok := n.gossip.find(node)
+	return ok || node == n.config.ID || n.mux.Hears(node)
 }
+
+// seenMembers include those that are leaving: they lead until they have handed over.
+func (n *Node) seenMembers() []string {
+	return slices.DeleteFunc(n.state().memberIDs(), func(id string) bool { return !n.seen(id) })
+}
+
+// livePeers are the seenMembers but this one.
+func (n *Node) livePeers() []string {
+	return slices.DeleteFunc(n.seenMembers(), func(id string) bool { return id == n.config.ID })
+}
+
+// alive says that a node runs, and is not leaving.
+func (n *Node) alive(node string) bool { return n.seen(node) && !n.gossip.leaving(node) }
 
 // putMember brings a member's new word to the directory.
 func putMember(ctx context.Context, d *directory, m member) error {

@@ -6,10 +6,14 @@ import (
 	"net"
 	"slices"
 
+	"google.golang.org/grpc"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/peer"
+	"github.com/carillon-timers/carillon/transport/tracing"
 	"github.com/carillon-timers/carillon/transport/webhook"
 )
 
@@ -20,6 +24,9 @@ type listeners struct{ client, peer, http net.Listener }
 func (n *Node) open() error {
 	var err error
 	if n.identity, err = openIdentity(n.config.Dir, n.config.ID); err != nil {
+		return err
+	}
+	if err := n.clocks.open(); err != nil {
 		return err
 	}
 	if err := n.identity.name(n.config.Cluster); err != nil {
@@ -68,7 +75,7 @@ func (n *Node) build() error {
 	for range n.config.Loops {
 		n.loops = append(n.loops, executor.NewLoop(executor.LoopOptions{Now: n.now, Monotonic: n.mono, Logger: n.log}))
 	}
-	n.replicas = newReplicaSet(n)
+	n.replicas, n.throttles = newReplicaSet(n), newThrottles(n)
 	n.mux = peer.New(peer.Config{
 		NodeID: n.config.ID, BootID: n.boot, Version: n.config.Version, Resolve: n.resolve, Dial: n.dialPeer, Logger: n.log,
 		OnTunnel:  func(conn net.Conn) { n.server.ServeTunnel(conn) },
@@ -86,6 +93,9 @@ func (n *Node) build() error {
 	if err != nil {
 		return err
 	}
+	if n.tracer, err = tracing.New(tracing.Config{URL: n.config.Traces, Node: n.config.ID, Version: n.config.Version, Logger: n.log}); err != nil {
+		return err
+	}
 	if n.webhooks, err = newWebhooks(n); err != nil {
 		return err
 	}
@@ -95,8 +105,13 @@ func (n *Node) build() error {
 	}
 	c := transport.Config{
 		Now: n.now, Logger: n.log, StopTimeout: n.config.StopTimeout / 4, Zones: n.zones, Node: n.config.ID, Tunnel: n.mux.Tunnel,
+		Peers: n.livePeers, CutOff: n.cutOff, Monitor: monitor{n}, Tracer: n.tracer,
 		Webhooks: n.webhooks.policy.CheckURL, WebhookHeaders: webhook.CheckHeaders,
-		Admin: &admin{n: n}, Signer: func() *auth.Signer { return n.state().Tenancy.signer }, AuditTimers: n.config.Auth.AuditTimers,
+		Calendar: n.calendar, Limits: n.limitsText, TestClock: n.testClock(), Services: map[*grpc.ServiceDesc]any{
+			&carillonv1.Admin_ServiceDesc: &admin{n: n}, &carillonv1.Queues_ServiceDesc: &queues{n: n}, &carillonv1.Jobs_ServiceDesc: &jobs{n: n},
+			&carillonv1.Calendars_ServiceDesc: &calendars{n: n}, &carillonv1.Clock_ServiceDesc: n.clocks,
+		},
+		Signer: func() *auth.Signer { return n.state().Tenancy.signer }, AuditTimers: n.config.Auth.AuditTimers,
 	}
 	if n.config.Auth.Required {
 		c.Authenticate = n.auth.authenticate

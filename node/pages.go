@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -31,30 +30,64 @@ func (r *router) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPag
 	if q.Limit <= 0 || q.Limit > raftfsm.MaxPageItems {
 		q.Limit = raftfsm.MaxPageItems
 	}
-	var merged *pageMerge
-	err := r.located(ctx, func(l layout) error {
+	var page raftfsm.ListPage
+	err := r.located(ctx, func(l layout) (err error) {
 		if q.Shards = l.count; q.Filter != nil {
 			q.Look = min(raftfsm.MaxLook, lookBudget/l.count)
 		}
-		merged = &pageMerge{limit: q.Limit, bytes: raftfsm.MaxPageBytes}
-		return l.each(ctx, q, func(ctx context.Context, s int) error {
-			page, err := r.page(ctx, s, q)
-			if err == nil {
-				merged.add(page)
+		// IDs are spread evenly, so a little more than its share of each shard mostly fills the page.
+		if share := 3*q.Limit/(2*l.count) + 16; share < q.Limit && q.Filter == nil && !q.Dead && !tagged(q) {
+			if page, err = r.merge(ctx, l, q, share); err != nil || !page.More || len(page.Timers) == q.Limit {
+				return err
 			}
-			return err
-		})
+		}
+		page, err = r.merge(ctx, l, q, q.Limit)
+		return err
 	})
 	if err != nil {
 		return raftfsm.ListPage{}, err
 	}
-	return merged.page(), nil
+	if q.After != "" || len(page.Timers) > smallPage {
+		cost := len(page.Timers)
+		if !tagged(q) {
+			cost *= spreadCost
+		}
+		rest := r.lists.rest(r.now(), cost)
+		if end, ok := ctx.Deadline(); ok {
+			rest = min(rest, time.Until(end)/2)
+		}
+		sleep(ctx, rest)
+	}
+	return page, nil
 }
+
+// merge makes one page of at most so many timers of each shard.
+func (r *router) merge(ctx context.Context, l layout, q raftfsm.ListQuery, each int) (raftfsm.ListPage, error) {
+	merged := &pageMerge{limit: q.Limit, bytes: raftfsm.MaxPageBytes}
+	q.Limit = each
+	err := l.each(ctx, q, func(ctx context.Context, s int) error {
+		page, err := r.page(ctx, s, q)
+		if err == nil {
+			merged.add(page)
+		}
+		return err
+	})
+	return merged.page(), err
+}
+
+// tagged says that one shard has all that a query is about: the IDs begin with a whole part in braces.
+func tagged(q raftfsm.ListQuery) bool { return !q.Dead && carillonv1.HashTag(q.Prefix) != q.Prefix }
 
 // Count adds up what all shards count. A shard looks at a bounded number of timers at a time, so it is asked again until
 // it has seen all.
 func (r *router) Count(ctx context.Context, q raftfsm.ListQuery) (int64, error) {
-	var count atomic.Int64
+	count, _, err := r.count(ctx, q)
+	return count, err
+}
+
+// count is Count with the timer that is due first, if the query asks for that.
+func (r *router) count(ctx context.Context, q raftfsm.ListQuery) (count int64, first *raftfsm.Record, err error) {
+	var mu sync.Mutex // guards both
 	one := func(ctx context.Context, s int) error {
 		q := q
 		for more := true; more; {
@@ -65,28 +98,30 @@ func (r *router) Count(ctx context.Context, q raftfsm.ListQuery) (int64, error) 
 			if page.More && page.Last <= q.After {
 				return fmt.Errorf("count shard %d: it does not come past %q", s, q.After)
 			}
-			count.Add(page.Count)
+			mu.Lock()
+			if count += page.Count; len(page.Timers) > 0 && (first == nil || page.Timers[0].Record.NextDue < first.NextDue) {
+				first = page.Timers[0].Record
+			}
+			mu.Unlock()
 			more, q.After = page.More, page.Last
 		}
 		return nil
 	}
-	err := r.located(ctx, func(l layout) error {
-		count.Store(0)
-		q.Shards = l.count
+	err = r.located(ctx, func(l layout) error {
+		count, first, q.Shards = 0, nil, l.count
 		return l.each(ctx, q, one)
 	})
-	return count.Load(), err
+	return count, first, err
 }
 
 // each calls do for each shard that the query is about, a few at a time. The first error ends it: one shard that cannot be read
-// makes the answer wrong. To ask a shard costs it a round of Raft, which its timers wait for, so one that can have nothing is left alone: of
-// IDs that begin with a whole part in braces, all are on one.
+// makes the answer wrong. To ask a shard costs it a round of Raft, which its timers wait for, so one that can have nothing is left alone.
 func (l layout) each(ctx context.Context, q raftfsm.ListQuery, do func(ctx context.Context, s int) error) error {
 	shards := l.count
 	switch {
 	case shards == 0:
 		return errNotFormed
-	case !q.Dead && carillonv1.HashTag(q.Prefix) != q.Prefix:
+	case tagged(q):
 		return do(ctx, l.shardOf(q.Namespace, q.Prefix))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +71,7 @@ func (n *Node) accept(ctx context.Context, state *clusterState) error {
 	if err := n.checkShards(state.Shards); err != nil {
 		return err
 	}
-	if err := n.identity.remember(state.places(), state.Level); err != nil {
+	if err := cmp.Or(n.identity.remember(state.places(), state.Level), n.rememberRules(state)); err != nil {
 		return err
 	}
 	if err := n.follow(ctx, state); err != nil {
@@ -149,7 +150,7 @@ func (n *Node) readiness() error {
 	case n.identity.lost(directoryGroup):
 		return errors.New("the directory " + notRestored)
 	case n.config.Auth.Required && !n.auth.current.Load():
-		return errors.Join(errors.New("the tokens of the cluster are not known yet"), n.mayAmend())
+		return errors.Join(errors.New("the tokens of the cluster are not known yet"), n.hasLevel(movesLevel))
 	case n.stoodStill():
 		return errors.New("the process stood still")
 	}
@@ -260,7 +261,7 @@ func (n *Node) noteCaughtUp(ctx context.Context) {
 }
 
 // level is the feature level of the cluster, as far as this node has heard.
-func (n *Node) level() uint32 { return n.state().Level }
+func (n *Node) level() uint32 { return max(n.state().Level, n.identity.get().Level) }
 
 // below lists the members that do not know a level, sorted. One that is down counts with what it last said.
 func (n *Node) below(state *clusterState, level uint32) []string {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -276,8 +275,7 @@ func (q *quotas) onDemand(_ context.Context, from string, demand *logv1.Demand) 
 func (n *Node) usage(ctx context.Context, namespace string) (all map[string]raftfsm.Usage, whole bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(float64(usageFresh)*n.config.Timeouts))
 	defer cancel()
-	nodes := slices.DeleteFunc(n.state().memberIDs(), func(id string) bool { _, seen := n.gossip.find(id); return !seen })
-	answers, silent := askAll(nodes, func(node string) (*logv1.NodeUsage, error) {
+	answers, silent := askAll(n.seenMembers(), func(node string) (*logv1.NodeUsage, error) {
 		return answered[logv1.NodeUsage](n.call(ctx, node, methodUsage, directoryGroup, &logv1.Read{Namespace: namespace}))
 	})
 	var furthest [MaxShards]*logv1.ShardUsage

@@ -34,6 +34,7 @@ func timersIn(after time.Duration, count int) (timers []client.Timer) {
 func TestNamespaces(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
+	c.timeouts = 2
 	c.startAll(3)
 	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
 	t.Run("batches that meet", func(t *testing.T) { testBatchesMeet(t, c) })

@@ -11,9 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/group"
-	"github.com/hashicorp/raft"
 )
 
 // replica is one shard on this node and its supervisor.
@@ -196,7 +197,8 @@ func (s *replicaSet) openShard(r *replica, common group.Config, deps group.Deps)
 	deps.SnapshotGate, deps.Turns = s.snapshots, s.turns
 	return shard.Open(c, shard.Deps{
 		Deps: deps, Loop: n.loops[r.id%len(n.loops)], Deliverer: n.deliverers(), Zones: n.zones, Level: n.level, Skips: &n.skips,
-		Limiter: n.quotas, Room: func() error { return n.room(r.id) },
+		Limiter: limiter{n.quotas, n.throttles}, Meter: &n.meter, Calendar: n.calendar, TestClock: n.testClock(),
+		Room: func() error { return n.room(r.id) }, Delivered: func() { n.router.lists.fired.Store(true) },
 		HandOver: func(ctx context.Context, to string, o shard.Outstanding) error {
 			return n.tellOutstanding(ctx, r.id, to, o)
 		},

@@ -1,20 +1,22 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/carillon-timers/carillon/client"
 )
 
 // Gossip took healthy nodes for dead while one was overloaded, and members flapped (hashicorp/consul #916, #1212). What gossip
-// says of a node that works moves no leadership and removes no member.
+// says of a node that works moves no leadership, removes no member and keeps no timer from its worker.
 func TestGossipAloneMovesNothing(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, spineShards)
+	c.timeouts = 2
 	c.startAll(3)
 	cl := c.client()
 	before := c.epochs(t, cl)
@@ -40,15 +42,18 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		return nil
 	})
 	map0 := version()
-	if err := c.nodes["n2"].gossip.list.Leave(time.Second); err != nil {
+	if err := c.nodes["n2"].gossip.leave(testWait); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() error {
-		if _, seen := c.nodes["n1"].gossip.find("n2"); seen {
-			return errors.New("gossip still sees n2")
+		for id, n := range c.nodes {
+			if _, seen := n.gossip.find("n2"); seen {
+				return fmt.Errorf("the gossip of %s still sees n2", id)
+			}
 		}
 		return nil
 	})
+	cl = c.client("n1")          // it has never been told that n2 lives
 	for s := range spineShards { // later than a hand-over would take
 		if _, err := cl.Schedule(t.Context(), client.Timer{ID: idOf(s, spineShards), After: 4 * time.Second, Queue: "gossip"}); err != nil {
 			t.Errorf("shard %d: %v", s, err)
@@ -60,5 +65,36 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 	}
 	if state, _ := c.nodes["n1"].fsm.look(); state.Members["n2"].ID != "n2" {
 		t.Error("n2 is no member any more")
+	}
+	eventually(t, func() error {
+		s := sure(cl.Status(t.Context()))
+		if !s.Ready || s.MembersAlive != 3 || !slices.Equal(s.Troubles, []client.ReplicaTrouble{{Node: "n2", Shard: nodeTrouble, Reason: notInGossip}}) {
+			return fmt.Errorf("status: %+v", s)
+		}
+		return nil
+	})
+	if got := c.nodes["n1"].livePeers(); !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("Receive asks %v", got)
+	}
+}
+
+// A node that had left gossip a quarter of a minute ago died in its stop, when it said that it was leaving.
+func TestGossipTellsNothingAfterLeaving(t *testing.T) {
+	t.Parallel()
+	meta := nodeMeta{member: member{ID: "n1", Boot: "b1", Addrs: Addrs{Gossip: "127.0.0.1:0"}}}
+	g, _, err := startGossip(meta, meta.Gossip, func(c *memberlist.Config) { c.GossipToTheDeadTime = 0 }, time.Now, quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := g.leave(time.Second); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() error {
+		defer func() { _ = recover() }() // its panic is the one sign that memberlist has forgotten the process
+		return fmt.Errorf("memberlist still knows %s", g.list.LocalNode().Name)
+	})
+	g.tell(tellLeaving, func(m *nodeMeta) { m.Leaving = true })
+	if err := g.stop(time.Second); err != nil {
+		t.Error(err)
 	}
 }

@@ -90,12 +90,18 @@ func (b *backend) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 		return nil, err
 	}
 	l := &loader{n: n, file: file}
+	if err := cmp.Or(n.hasLevel(file.header.Level), l.owned.UnmarshalVT(file.header.Owned)); err != nil {
+		return nil, err
+	}
 	state, err := n.amend(ctx, func(s *clusterState) error { return l.begin(ctx, s) })
 	if err != nil {
 		return nil, err
 	}
 	end := opening
-	if err = l.load(ctx, state); err != nil {
+	if err = l.load(ctx, state); err == nil && len(file.header.Owned) > 0 {
+		_, err = n.amendTenancy(ctx, l.addOwned)
+	}
+	if err != nil {
 		end = discarding
 	} else if hold {
 		end = held
@@ -115,6 +121,7 @@ type loader struct {
 	copy, term uint64
 	shards     []loaded
 	paused     int64
+	owned      logv1.Tenancy
 }
 
 type loaded struct {
@@ -122,6 +129,19 @@ type loaded struct {
 	bytes    int
 	sequence uint64
 	timers   int64
+}
+
+// addOwned adds the namespaces, settings of queues and calendars of the backup, where the cluster has none of that name.
+func (l *loader) addOwned(all *logv1.Tenancy) error {
+	for _, ns := range l.owned.Namespaces {
+		if byName(all.Namespaces, ns.Name) == nil {
+			all.Namespaces = append(all.Namespaces, ns)
+		}
+	}
+	if len(all.Namespaces) > maxNamespaces {
+		return refuse("namespaces", len(all.Namespaces), "those of the cluster and of the backup together are at most %d", maxNamespaces)
+	}
+	return cmp.Or(putMissing(&all.Queues, l.owned.Queues, "queue"), putMissing(&all.Calendars, l.owned.Calendars, "calendar"))
 }
 
 func (l *loader) begin(ctx context.Context, s *clusterState) error {

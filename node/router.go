@@ -60,6 +60,8 @@ type router struct {
 	// leaders holds who last answered as the leader, or was named as one: a hint that is checked by using it.
 	leaders [MaxShards]atomic.Pointer[string]
 
+	lists listPace
+
 	forwarded, retried atomic.Int64
 	proposals          executor.Histogram // how long the proposals to this node's own shards took
 }
@@ -247,6 +249,8 @@ func shardOf(c *raftfsm.Command, l layout) int {
 		timer = k.Pause
 	case *logv1.Command_Resume:
 		timer = k.Resume
+	case *logv1.Command_Undo:
+		timer = k.Undo
 	case *logv1.Command_Atomic:
 		if len(k.Atomic.Commands) > 0 {
 			return shardOf(k.Atomic.Commands[0], l)

@@ -146,7 +146,7 @@ func (c *testCluster) tutorialOrder(t *testing.T) {
 	cl := c.client()
 	worker := work(t, cl, "order")
 	for s := range spineShards { // once these have come the streams to all leaders are open
-		if _, err := cl.Schedule(t.Context(), client.Timer{ID: "warm-" + idOf(s, spineShards), Queue: "order"}); err != nil {
+		if _, err := cl.Schedule(t.Context(), client.Timer{ID: "warm-{" + idOf(s, spineShards) + "}", Queue: "order"}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -91,7 +91,7 @@ func (n *Node) handOver(ctx context.Context, heir func(state *clusterState, shar
 			cancel()
 		})
 	}
-	if d := n.dir.Load(); d != nil && slices.ContainsFunc(sortedKeys(n.gossip.peers()), n.stays) {
+	if d := n.dir.Load(); d != nil && slices.ContainsFunc(n.livePeers(), n.stays) {
 		if err := d.Transfer(ctx, ""); err != nil && d.Epoch() != 0 {
 			n.log.Info("the directory's leadership was not handed over", "error", err)
 		}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/group"
-	"github.com/hashicorp/raft"
 )
 
 const (
@@ -146,7 +148,7 @@ func (r *supervised) run(ctx context.Context, first []raft.Server, open func(gro
 	c := group.DefaultConfig()
 	c.ID, c.Name, c.Node, c.Dir = r.id, r.name, n.config.ID, n.identity.folder(r.id)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout = n.config.HeartbeatTimeout, n.config.ElectionTimeout, n.config.LeaseTimeout
-	c.StopTimeout = n.config.StopTimeout / 4
+	c.StopTimeout, c.MaxAppendEntries = n.config.StopTimeout/4, cmp.Or(n.config.AppendEntries, c.MaxAppendEntries)
 	transport := n.mux.Group(r.id)
 	replica, err := open(c, group.Deps{
 		Transport: transport, Stores: stores, Beats: n.beats, Now: n.now, Monotonic: n.mono, Logger: n.log, Addr: n.clientAddr, Resigned: func() { n.resigned(r) },

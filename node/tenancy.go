@@ -14,19 +14,21 @@ import (
 	"github.com/carillon-timers/carillon/transport/auth"
 )
 
-// tenancy is the tokens and namespaces of the directory's state, and how they are looked up. It is never changed; the zero value has none.
+// tenancy is the tokens, the namespaces and what these own in the directory's state, and how they are looked up. It is never changed; the zero value has none.
 type tenancy struct {
 	kept       *logv1.Tenancy
 	grants     map[auth.Hash]*auth.Grant
 	namespaces map[string]*logv1.Namespace
 	signer     *auth.Signer
+	queues     map[ownedName]*logv1.Queue
+	calendars  map[ownedName]*logv1.Calendar
 }
 
 func newTenancy(p *logv1.Tenancy) tenancy {
 	if p == nil {
 		return tenancy{}
 	}
-	t := tenancy{p, map[auth.Hash]*auth.Grant{}, map[string]*logv1.Namespace{}, auth.NewSigner(p.DeliveryKey)}
+	t := tenancy{p, map[auth.Hash]*auth.Grant{}, map[string]*logv1.Namespace{}, auth.NewSigner(p.DeliveryKey), indexOwned(p.Queues), indexOwned(p.Calendars)}
 	for _, token := range p.Tokens {
 		grant := &auth.Grant{Name: token.Name, Roles: token.Roles, Namespaces: token.Namespaces, Prefix: token.Prefix, Revoked: token.Revoked}
 		if token.ExpiresMs != 0 {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func newWebhooks(n *Node) (*webhooks, error) {
 	w := &webhooks{n: n, policy: c.Policy}
 	c.Now, c.Monotonic, c.Logger, c.StopTimeout = n.now, n.mono, n.log, n.config.StopTimeout // other nodes lead: posts hold up nobody
 	c.UserAgent = "Carillon/" + n.config.Version
-	c.Settle = w.settle
+	c.Settle, c.Tracer = w.settle, n.tracer
 	if w.Poster, err = webhook.New(c); err != nil {
 		return nil, err
 	}
@@ -97,10 +98,10 @@ func (w *webhooks) settle(ctx context.Context, command *raftfsm.Command) error {
 
 // waits says why a timer that is due is not handed out, if this node leads its shard and a quota, the webhook's host or a lack of workers, is the reason.
 func (w *webhooks) waits(s raftfsm.Status) string {
-	if s.State != raftfsm.Pending || s.Record.NextDue > w.n.now().UnixMilli() {
+	if s.State != raftfsm.Pending || s.Record.NextDue > w.n.timeOf(s.Record.Namespace) {
 		return ""
 	}
-	if why := w.n.quotas.waits(s.Record.Namespace); why != "" {
+	if why := cmp.Or(w.n.throttles.waits(s.Record), w.n.quotas.waits(s.Record.Namespace)); why != "" {
 		return why
 	}
 	q := executor.Queue{Namespace: s.Record.Namespace, Name: s.Record.Queue}
@@ -154,7 +155,9 @@ type deliverers struct {
 	webhooks *webhooks
 }
 
-func (n *Node) deliverers() deliverers { return deliverers{n.server.Hub(), n.webhooks} }
+func (n *Node) deliverers() deliverers {
+	return deliverers{n.server.Hub(), n.webhooks}
+}
 
 func (d deliverers) Ready(src executor.Source, q executor.Queue) {
 	if webhook.IsQueue(q) {

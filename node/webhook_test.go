@@ -94,6 +94,7 @@ func TestWebhooks(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newTestCluster(t, spineShards)
+	c.timeouts = 2
 	c.startWithHooks(3, secrets)
 	h := newHook(t)
 	cl := c.client()
@@ -157,15 +158,16 @@ func (c *testCluster) refusedHooks(cl *client.Client) {
 func (c *testCluster) hookAcrossLeaders(cl *client.Client, h *hook) {
 	t := c.t
 	t.Helper()
+	held := func(s int) string { return "hold-{" + idOf(s, spineShards) + "}" }
 	for s := range spineShards { // one in each shard, so that n1 leads some of them
-		timer := client.Timer{ID: "hold-" + idOf(s, spineShards), Webhook: h.URL + "/hold"}
+		timer := client.Timer{ID: held(s), Webhook: h.URL + "/hold"}
 		if _, err := cl.Schedule(t.Context(), timer); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for s := range spineShards {
 		eventually(t, func() error {
-			if len(h.of("hold-"+idOf(s, spineShards))) == 0 {
+			if len(h.of(held(s))) == 0 {
 				return fmt.Errorf("the post of shard %d has not come", s)
 			}
 			return nil
@@ -185,7 +187,7 @@ func (c *testCluster) hookAcrossLeaders(cl *client.Client, h *hook) {
 	})
 	close(h.hold)
 	for s := range spineShards {
-		id := "hold-" + idOf(s, spineShards)
+		id := held(s)
 		c.awaitState(cl, id, client.Fired)
 		if n := len(h.of(id)); n != 1 {
 			t.Errorf("%s was posted %d times", id, n)

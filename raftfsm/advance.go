@@ -11,11 +11,14 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 		return *r
 	}
 	e := s.edit(t)
+	if e.extra.Repeat == nil && !e.extra.Paused && m.Next != nil && s.table.glance(&t.record).leeway() > 0 {
+		return f.correct(t, e, m.Next)
+	}
 	if e.extra.Repeat == nil || e.extra.Paused {
 		return *stale(t)
 	}
 	n, spawn := m.Next, m.SpawnMs
-	if r := known(n); r != nil {
+	if r := s.known(t, n); r != nil {
 		return *r
 	}
 	if r := e.validSpawn(t.id, spawn); r != nil {
@@ -66,7 +69,7 @@ func (f *FSM) spawn(parent *target, e *edit, due int64) {
 	x := e.body.settings()
 	x.WindowMs = 0 // it is used up
 	b := e.body
-	b.id, b.due, b.created, b.lastError, b.extra = id, due, s.clock, "", encodeExtra(x)
+	b.id, b.due, b.created, b.lastError, b.extra = id, due, s.now(), "", encodeExtra(x)
 	f.addLike(&t, e, &b, x, due)
 }
 

@@ -83,7 +83,7 @@ func (s *state) readFinishedAhead(n uint64) (sum uint64) {
 	return sum
 }
 
-// stampAhead loads the timers of the commands that Stamp looks at most. Called with mu held.
+// stampAhead loads the timers of the commands that Stamp and Answer look at most. Called with mu held.
 func (f *FSM) stampAhead(cmds []*Command) {
 	s, sum := f.s, uint64(0)
 	hashes := f.hashes[:0]
@@ -91,6 +91,10 @@ func (f *FSM) stampAhead(cmds []*Command) {
 		switch k := c.Kind.(type) {
 		case *logv1.Command_Complete:
 			hashes = append(hashes, s.hash(space(k.Complete.Namespace), k.Complete.Id))
+		case *logv1.Command_Schedule:
+			if k.Schedule.Touch != nil {
+				hashes = append(hashes, s.hash(space(k.Schedule.Namespace), k.Schedule.Id))
+			}
 		case *logv1.Command_Cancel:
 			hashes = append(hashes, s.hash(space(k.Cancel.Namespace), k.Cancel.Id))
 		}

@@ -63,6 +63,10 @@ func (f *FSM) applyEntry(index uint64, e *entry) Applied {
 	s.expire(e.commandsIn())
 	for i := range e.commands {
 		f.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
+		switch e.commands[i].message.(type) {
+		case *logv1.Complete, *logv1.Retry:
+			a.Delivered = true
+		}
 	}
 	f.s.table.compact()
 	return a
@@ -75,9 +79,14 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 		f.liftOnly(epoch, c)
 		return
 	}
+	if f.s.testClock = c.testClock; c.job != "" {
+		f.applyForJob(epoch, c, result)
+		return
+	}
 	switch m := c.message.(type) {
 	case *logv1.Schedule:
 		f.schedule(c, m, result)
+		f.liftOnly(epoch, c)
 	case *logv1.Reschedule:
 		*result = f.reschedule(c, m)
 	case *logv1.Redrive:
@@ -119,6 +128,8 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 		r = f.advance(&t, m)
 	case *logv1.Expire:
 		r = f.expire(&t, m)
+	case *logv1.Undo:
+		r = f.undo(&t, m)
 	}
 	if lifted {
 		f.armUnchanged(&t)

@@ -107,13 +107,18 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 	glance := Glance{
 		Expiry: x.GetExpiryMs(), AtMostOnce: x.GetAtMostOnce(), Priority: uint8(x.GetPriority()), Repeats: x.GetRepeat() != nil, Retained: x.GetRetention() != nil,
 		Spawns: x.GetRepeat().GetOverlap() == overlapAllow, Fired: x.GetRepeat().GetFired() > 0,
+		local: x.GetLocal() != nil, slack: x.GetTouched().GetSlackMs(), tokenRevision: x.GetTokenRevision(),
 	}
 	switch {
 	case want != *p:
 		return fmt.Errorf("its profile says extra %v, parked %v, its blob %v, %v", p.extra, p.parked, want.extra, want.parked)
 	case !bytes.Equal(encodeExtra(x), c.extra):
 		return errors.New("its extra part is not in the one form")
-	case (x.GetDead() != nil) != p.isDead():
+	case (x.GetBefore() != nil || x.GetReceipt() != nil) != p.isReceipt():
+		return errors.New("it is a receipt or a job's copy, or lies among them, but not both")
+	case x.GetTokenRevision() >= r.revision || p.parked && (glance.slack != 0 || glance.tokenRevision != 0):
+		return errors.New("it has a slack or a token revision that is not of this revision")
+	case (x.GetDead() != nil && x.GetBefore() == nil) != p.isDead():
 		return errors.New("it is a dead letter, or lies among them, but not both")
 	case glanceAt(c.extra) != glance:
 		return errors.New("a glance at it tells something else")

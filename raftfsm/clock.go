@@ -20,6 +20,9 @@ func (f *FSM) tell(now int64) {
 
 // logClock is the clock of the log when the entry that is stamped is applied. Called with mu held.
 func (f *FSM) logClock() int64 {
+	if f.o.TestClock != nil {
+		return f.lead.now
+	}
 	if f.s.level == 0 {
 		return max(f.s.clock, f.lead.clock)
 	}

@@ -65,21 +65,31 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 	s := f.s
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	s.look(&t)
-	if r := scheduleDecided(&t, m); r != nil {
+	switch r := scheduleDecided(&t, m); {
+	case m.Touch != nil:
+		*result = f.touch(&t, c, m)
+	case m.Apply != nil:
+		*result = f.declare(&t, c, m)
+	case r != nil:
 		*result = *r
-		return
+	default:
+		if t.pending {
+			f.underWay(&t, m.Firing, result)
+		}
+		result.Revision, result.Due = f.create(&t, c, m), m.DueMs
 	}
+}
+
+// create puts the timer of a schedule in the target's place, and returns its revision.
+func (f *FSM) create(t *target, c *command, m *logv1.Schedule) uint64 {
 	var r record
 	var b body
-	if t.pending {
-		f.underWay(&t, m.Firing, result)
-		f.recordOf(c, m, &r, &b)
-		f.change(&t, &r, &b)
+	if f.recordOf(c, m, &r, &b); t.pending {
+		f.change(t, &r, &b)
 	} else {
-		f.recordOf(c, m, &r, &b)
-		f.add(&t, &r, &b)
+		f.add(t, &r, &b)
 	}
-	result.Revision, result.Due = r.revision, r.nextDue
+	return r.revision
 }
 
 // underWay says in the answer to a change by a client that a delivery of the timer as it is before is, or may be, under way. Firing is what
@@ -134,9 +144,12 @@ func (f *FSM) arm(slot uint32, r *record) {
 	switch p := &f.s.table.profiles[r.profile]; {
 	case p.parked || f.s.owns.Closed:
 		op = Op{Kind: Disarm, Slot: slot}
+	case f.o.TestClock != nil:
+		op.When = 0 // Describe says when
 	case p.extra:
-		if expiry := f.s.table.glance(r).Expiry; expiry != 0 {
-			op.When = min(op.When, wheel.Tick(expiry))
+		g := f.s.table.glance(r)
+		if op.When -= wheel.Tick(g.leeway()); g.Expiry != 0 {
+			op.When = min(op.When, wheel.Tick(g.Expiry))
 		}
 	}
 	f.ops = append(f.ops, op)
@@ -147,7 +160,7 @@ func (f *FSM) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	s := f.s
 	s.accepted++
 	r.nextDue, r.accepted, r.revision, r.profile = m.DueMs, s.accepted, s.revise(), s.profileOf(c.namespace, m)
-	b.id, b.due, b.created, b.payload, b.extra = c.id, m.DueMs, s.clock, m.Payload, encodeExtra(m.Extra)
+	b.id, b.due, b.created, b.payload, b.extra = c.id, m.DueMs, s.now(), m.Payload, encodeExtra(m.Extra)
 	b.headers, b.labels = s.pairsOf(m)
 }
 
@@ -189,6 +202,9 @@ func (f *FSM) cancel(t *target, c *command, m *logv1.Cancel) Result {
 func (f *FSM) cancelNow(t *target, m *logv1.Cancel) Result {
 	s := f.s
 	if r := s.cancelDecided(t, m); r != nil {
+		if !t.pending {
+			s.void(t, s.revision+1)
+		}
 		return *r
 	}
 	var e *edit
@@ -250,6 +266,7 @@ func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
 	}
 	f.s.finish(t, how, firing, l)
 	f.s.remove(t)
+	f.s.void(t, f.s.revision)
 	f.lead.vacate(t)
 	f.ops = append(f.ops, Op{Kind: Disarm, Slot: t.slot})
 	return Result{Revision: f.s.revision}

@@ -103,20 +103,16 @@ func (f *FSM) lettersOf(namespace, queue string, limit int) (keys []string, more
 	return keys, more
 }
 
-// redriveOne makes a timer of a dead letter again, under the ID that it had, or that one due time of a repeat has.
+// redriveOne makes a timer of a dead letter again.
 func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	s := f.s
 	e := s.edit(letter)
 	dead, x := e.extra.Dead, e.extra
-	id := dead.GetId()
-	if dead.GetChild() {
-		child, r := childID(id, e.body.due)
-		if r != nil {
-			return *r
-		}
-		id = child
+	id, refused := e.redrivenID()
+	if refused != nil {
+		return *refused
 	}
-	if x.ExpiryMs != 0 && x.ExpiryMs <= s.clock {
+	if x.ExpiryMs != 0 && x.ExpiryMs <= s.now() {
 		return *invalid("expiry", "%d has passed", x.ExpiryMs)
 	}
 	t := s.find(namespace, id)
@@ -126,10 +122,18 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	s.keepEvent(x, eventOf(dead.GetId(), e.body.created, e.body.due, x)) // one from before the level has none
 	x.Dead, x.Failures = nil, nil
 	b := e.body
-	b.id, b.due, b.created, b.lastError, b.extra = id, s.clock, s.clock, "", encodeExtra(x)
-	r := f.addLike(&t, e, &b, x, s.clock)
+	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
+	r := f.addLike(&t, e, &b, x, s.now())
 	f.s.remove(letter)
 	return r
+}
+
+// redrivenID is the ID that a dead letter had, or that one due time of a repeat has.
+func (e *edit) redrivenID() (string, *Result) {
+	if dead := e.extra.Dead; dead.GetChild() {
+		return childID(dead.Id, e.body.due)
+	}
+	return e.extra.Dead.GetId(), nil
 }
 
 func (f *FSM) purgeOne(letter *target, _ string) Result {
@@ -142,7 +146,7 @@ func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Resu
 	r := e.extra.Repeat
 	event, child := eventOf(t.id, e.body.created, e.body.due, e.extra), false
 	if r != nil {
-		if refused := known(n); refused != nil {
+		if refused := f.s.known(t, n); refused != nil {
 			return *refused
 		}
 		r.Fired++
@@ -172,7 +176,7 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	key := letterKey(s.revise(), f.buried)
 	x := e.body.settings()
 	x.Failures = e.extra.Failures
-	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.clock, Attempts: e.record.attempt, Child: child}
+	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
 	s.keepEvent(x, event)
 	b := e.body
 	b.id, b.extra = key, encodeExtra(x)

@@ -21,6 +21,9 @@ type command struct {
 	namespace, id string
 	requestID     []byte
 	hold          uint64
+	// job and testClock are those of the Command.
+	job       string
+	testClock int64
 	// parts are the commands of an Atomic.
 	parts []command
 	// hash is the place of the timer in the indexes. If guessed, the timer may well be in slot guess.
@@ -70,6 +73,7 @@ func commandsOf(messages []*logv1.Command, into []command) []command {
 
 // of reads a message into a command that is empty.
 func (c *command) of(m *logv1.Command) {
+	c.job, c.testClock = m.Job, m.TestClockMs
 	switch k := m.Kind.(type) {
 	case *logv1.Command_Schedule:
 		c.message = k.Schedule
@@ -97,6 +101,8 @@ func (c *command) of(m *logv1.Command) {
 		c.message = k.Gate
 	case *logv1.Command_Import:
 		c.message = k.Import
+	case *logv1.Command_Undo:
+		c.message = k.Undo
 	case *logv1.Command_Atomic:
 		c.message, c.parts = k.Atomic, commandsOf(k.Atomic.Commands, nil)
 	}

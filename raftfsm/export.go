@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"iter"
+	"runtime"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -52,7 +53,7 @@ func (e *exporter) gone(v *view, r *record) {
 // Records gives all timers, in the order in which they fire. As all Imports, they are good until Release.
 func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 	return s.export(func(e *exporter) {
-		items, _ := s.sorted()
+		items, _ := s.sorted(runtime.Gosched)
 		for i := 0; i < len(items) && !e.stopped; i++ {
 			r := record{where: items[i].where}
 			r.read(s.view.inner(r.where))

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strconv"
@@ -71,7 +72,7 @@ func (c *body) settings() *logv1.Extra {
 	if x == nil {
 		return &logv1.Extra{}
 	}
-	x.Repeat, x.Receipt = nil, nil // it is about one due time
+	x.Repeat, x.Receipt, x.Local, x.Touched, x.Before, x.TokenRevision = nil, nil, nil, nil, nil, 0 // it is about one due time
 	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
 	return x
 }
@@ -87,6 +88,10 @@ type Glance struct {
 	// Repeats says that there is a repeat, Spawns that its overlap is allow: it is never handed out, Advance makes timers of its due times. Fired
 	// says that due times of it were settled.
 	Repeats, Spawns, Fired bool
+	// local says that it has a Local; slack is that of Touched, tokenRevision that of the Extra.
+	local         bool
+	slack         int64
+	tokenRevision uint64
 }
 
 // glanceAt reads a few fields without making messages.
@@ -111,6 +116,16 @@ func glanceAt(b []byte) (g Glance) {
 			g.Priority = uint8(value)
 		case 7:
 			g.Retained = true
+		case 19:
+			g.local = true
+		case 20:
+			eachField(bytes, func(field, value uint64, _ []byte) {
+				if field == 2 {
+					g.slack = int64(value)
+				}
+			})
+		case 21:
+			g.tokenRevision = value
 		}
 	})
 	return g
@@ -138,6 +153,16 @@ func (v *view) glance(r *record) Glance {
 	}
 	c := v.body(r)
 	return glanceAt(c.extra)
+}
+
+// tokenRevision is the revision in the tokens of a record, and the one that the executor knows it by.
+func (v *view) tokenRevision(r *record) uint64 { return cmp.Or(v.glance(r).tokenRevision, r.revision) }
+
+// deliverable is a record as it is handed out.
+func (v *view) deliverable(r *record) *Record {
+	built := v.build(r)
+	built.Revision = cmp.Or(built.Extra.GetTokenRevision(), built.Revision)
+	return built
 }
 
 // hashTag is the part of an ID that is hashed to find its shard, by the rule of carillon.v1.
@@ -190,16 +215,19 @@ func validTarget(queue, webhook string) *Result {
 func (s *state) validExtra(m *logv1.Schedule) *Result {
 	x := m.Extra
 	switch {
-	case x.Paused || x.Frozen || x.LeftMs != 0 || x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.PausedMs != 0 || x.Event != nil:
+	case x.Paused || x.Frozen || x.LeftMs != 0 || x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.PausedMs != 0 || x.Event != nil,
+		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil:
 		return invalid("extra", "it has fields that a schedule cannot set")
 	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs:
 		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)
-	case x.ExpiryMs-s.clock > MaxAheadMillis+1:
+	case x.ExpiryMs-s.now() > MaxAheadMillis+1:
 		return invalid("expiry", "more than %d ms ahead", int64(MaxAheadMillis))
 	case x.WindowMs < 0 || x.WindowMs > MaxWindowMillis:
 		return invalid("window", "%d ms; 0 to %d are allowed", x.WindowMs, MaxWindowMillis)
 	case x.Receipt != nil || x.Retention.GetMs() < 0 || x.Retention.GetMs() > MaxRetentionMillis:
 		return invalid("retention", "%d ms; 0 to %d are allowed, and no receipt", x.Retention.GetMs(), MaxRetentionMillis)
+	case len(x.Key) > MaxKeyBytes:
+		return invalid("key", "%d bytes; at most %d are allowed", len(x.Key), MaxKeyBytes)
 	case x.Priority > MaxPriority:
 		return invalid("priority", "%d; 0 to %d are allowed", x.Priority, MaxPriority)
 	case x.AtMostOnce && m.Retry.GetMaxAttempts() > 1:
@@ -226,7 +254,7 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 // validRule checks what does not change of a repeat. That a cron expression and a zone can be read is the leader's to check.
 func validRule(id string, r *logv1.Repeat) *Result {
 	switch {
-	case r.Cron == "" && (r.EveryMs < 1 || r.EveryMs > MaxAheadMillis):
+	case r.Cron == "" && r.Period == "" && (r.EveryMs < 1 || r.EveryMs > MaxAheadMillis):
 		return invalid("repeat.every", "%d ms; 1 to %d are allowed", r.EveryMs, int64(MaxAheadMillis))
 	case r.Cron != "" && r.EveryMs != 0:
 		return invalid("repeat.cron", "not together with every")
@@ -234,6 +262,8 @@ func validRule(id string, r *logv1.Repeat) *Result {
 		return invalid("repeat.cron", "%d bytes; at most %d are allowed", len(r.Cron), MaxCronBytes)
 	case len(r.Zone) > MaxCronBytes || !utf8.ValidString(r.Zone):
 		return invalid("repeat.zone", "%d bytes; at most %d are allowed", len(r.Zone), MaxCronBytes)
+	case len(r.Except) > MaxExceptBytes:
+		return invalid("repeat.except", "%d bytes; at most %d are allowed", len(r.Except), MaxExceptBytes)
 	case r.FixedDelay && r.EveryMs == 0:
 		return invalid("repeat.fixed_delay", "only with every")
 	case r.StartMs < minDueMillis-MaxAheadMillis || r.StartMs > maxDueMillis:

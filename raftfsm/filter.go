@@ -4,11 +4,27 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// filter tells which records a query chooses. What a profile or a record tells is looked at before the blob. Called with mu
+// choice is filter for a query, which may be for dead letters.
+func (f *FSM) choice(q ListQuery) func(slot uint32, r *record) bool {
+	if !q.Dead {
+		return f.filter(q.Filter)
+	}
+	if !q.Filter.GetOfLetters() {
+		return f.filter(&logv1.Filter{Queue: q.Filter.GetQueue()})
+	}
+	fits := f.filter(q.Filter)
+	return func(slot uint32, r *record) bool {
+		c := f.s.table.body(r)
+		return fits(slot, r) && strings.HasPrefix(c.more().GetDead().GetId(), q.Prefix)
+	}
+}
+
+// filter tells which records are chosen. What a profile or a record tells is looked at before the blob. Called with mu
 // held; so is what it returns.
 func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	if q == nil {

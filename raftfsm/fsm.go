@@ -24,6 +24,10 @@ type Options struct {
 	ClocksApart int64
 	// Skips counts what is dropped while this replica leads; may be nil.
 	Skips *Skips
+	// Failed is told of each attempt that fails while this replica leads, under the table's lock; may be nil.
+	Failed func(namespace, queue string, dead bool)
+	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (testclock.go); else nil.
+	TestClock func(namespace string) int64
 	// newest is NewestLevel; tests play older versions.
 	newest uint32
 }

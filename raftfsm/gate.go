@@ -84,7 +84,7 @@ func (p Part) holds(v *view, r *record) bool {
 		c := v.body(r)
 		return p.Has(namespace, c.more().GetDead().GetId())
 	}
-	return p.Has(strings.TrimPrefix(v.namespace(r), receiptMark), borrow(v.id(r)))
+	return p.Has(tenantOf(v.namespace(r)), borrow(v.id(r)))
 }
 
 // All methods from here on are called with mu held.

@@ -48,3 +48,5 @@ func (g grid) Count(r *logv1.Repeat, due, to int64) (n int64) {
 	}
 	return n
 }
+
+func (grid) Instant(l *logv1.Local) int64 { return l.WallMs }

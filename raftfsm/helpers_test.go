@@ -54,7 +54,8 @@ func (r *recorder) checkArmed(f *FSM) error {
 	for slot := range f.s.table.length {
 		record := f.Record(slot)
 		op, ok := r.armed[slot]
-		parked := record != nil && (record.Extra.GetPaused() || record.Extra.GetDead() != nil || record.Extra.GetReceipt() != nil || f.Ownership().Closed)
+		parked := record != nil && (record.Extra.GetPaused() || record.Extra.GetDead() != nil || record.Extra.GetReceipt() != nil ||
+			record.Extra.GetBefore() != nil || f.Ownership().Closed)
 		if (record != nil && !parked) != ok {
 			return fmt.Errorf("slot %d: record %v, armed %v", slot, record, ok)
 		}
@@ -62,7 +63,7 @@ func (r *recorder) checkArmed(f *FSM) error {
 			continue
 		}
 		pending++
-		want := record.NextDue
+		want := record.NextDue - glanceAt(encodeExtra(record.Extra)).leeway()
 		if expiry := record.Extra.GetExpiryMs(); expiry != 0 {
 			want = min(want, expiry)
 		}

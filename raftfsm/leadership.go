@@ -20,6 +20,8 @@ type leadership struct {
 	// first has taken the timer away). A timer that comes takes its holds over.
 	absent map[timerKey]note
 	holds  holds
+	// touches are those that were not written, by slot.
+	touches map[uint32]touchNote
 	// spawns is what one call of Stamp has let become timers.
 	spawns spawns
 }
@@ -132,11 +134,12 @@ func (l *leadership) vacate(t *target) {
 		l.absent[t.key()] = held
 	}
 	l.notes.set(t.slot, 0)
+	delete(l.touches, t.slot)
 }
 
 // reset forgets all notes.
 func (l *leadership) reset() {
-	l.notes = noteTable{}
+	l.notes, l.touches = noteTable{}, nil
 	clear(l.absent)
 	l.holds.endAll()
 }
@@ -163,7 +166,7 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 	for i := range tokens {
 		k := &tokens[i]
 		t := f.s.find(space(k.Namespace), k.ID)
-		if t.pending && t.record.revision == k.Revision && t.record.attempt == k.Attempt && !f.s.table.profiles[t.record.profile].parked {
+		if t.pending && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt && !f.s.table.profiles[t.record.profile].parked {
 			f.lead.notes.set(t.slot, f.lead.notes.at(t.slot)|noteHanded)
 			f.lead.notes.handedAt(t.slot, k.HandedOut)
 		}
@@ -189,7 +192,7 @@ func (f *FSM) enter(epoch uint64) {
 	f.rearm(func(note) note { return 0 })
 	clear(f.lead.absent)
 	f.lead.holds.endAll()
-	f.lead.epoch = epoch
+	f.lead.epoch, f.lead.touches = epoch, nil
 }
 
 // rearm changes the notes and arms, in the order of (NextDue, Accepted), every slot that was handed out or held. Called with mu held.
@@ -233,10 +236,26 @@ func (f *FSM) Describe(slots []uint32, out []DueInfo) []DueInfo {
 		out = append(out, DueInfo{
 			Ref: Ref{Slot: slot, Revision: r.revision}, OK: !p.parked && !f.s.owns.Closed && f.owns(&r), Namespace: p.namespace, Queue: p.queue,
 			NextDue: r.nextDue, Accepted: r.accepted, Attempt: r.attempt, Lease: p.retry.Lease,
-			Handed: n&noteHanded != 0, Held: n&noteHeld != 0, Glance: f.s.table.glance(&r),
+			Handed: n&noteHanded != 0, Held: n&noteHeld != 0,
 		})
+		info := &out[len(out)-1]
+		if p.extra {
+			f.describeExtra(info, &r)
+		}
+		if f.o.TestClock != nil {
+			f.describeTestTime(info)
+		}
 	}
 	return out
+}
+
+// describeExtra adds what few timers have.
+func (f *FSM) describeExtra(info *DueInfo, r *record) {
+	info.Glance = f.s.table.glance(r)
+	info.Revision = cmp.Or(info.tokenRevision, r.revision)
+	if due := f.trueDue(info.Slot, r, info.Glance); due != r.nextDue && !info.Handed {
+		info.NextDue, info.Corrects = due-correctAhead, true
+	}
 }
 
 // HandOut appends one Handed for each ref to out, and notes which timers it gives out, at an instant in Unix milliseconds. The
@@ -254,7 +273,7 @@ func (f *FSM) HandOut(epoch uint64, now int64, refs []Ref, out []Handed) []Hande
 	for _, ref := range refs {
 		r := f.s.table.at(ref.Slot)
 		n := f.lead.notes.at(ref.Slot)
-		if !leads || r.where == 0 || r.revision != ref.Revision || n&(noteHanded|noteHeld) != 0 {
+		if !leads || r.where == 0 || f.s.table.tokenRevision(&r) != ref.Revision || n&(noteHanded|noteHeld) != 0 {
 			out = append(out, Handed{})
 			continue
 		}
@@ -267,7 +286,7 @@ func (f *FSM) HandOut(epoch uint64, now int64, refs []Ref, out []Handed) []Hande
 			f.lead.notes.set(ref.Slot, n|noteHanded|noteOut)
 			f.lead.notes.handedAt(ref.Slot, now)
 		}
-		out = append(out, Handed{Record: f.s.table.build(&r), Verdict: verdict})
+		out = append(out, Handed{Record: f.s.table.deliverable(&r), Verdict: verdict})
 	}
 	return out
 }
@@ -280,6 +299,8 @@ func (f *FSM) verdict(r *record, now int64) Verdict {
 		return Refused
 	case !p.extra:
 		return Give
+	case f.o.TestClock != nil:
+		now = f.o.TestClock(p.namespace)
 	}
 	c := f.s.table.body(r)
 	switch g := glanceAt(c.extra); {
@@ -298,7 +319,7 @@ func (f *FSM) Record(slot uint32) *Record {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r := f.s.table.at(slot); r.where != 0 {
-		return f.s.table.build(&r)
+		return f.s.table.deliverable(&r)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 // NewestLevel is the highest feature level that this version knows. What the log, snapshots and the directory may hold depends on the
 // level, see DESIGN.md.
-const NewestLevel = 2
+const NewestLevel = 3
 
 // Level is the feature level of the state: what a leader may write into the log.
 func (f *FSM) Level() uint32 {
@@ -35,7 +35,9 @@ func above(level uint32, m protoreflect.Message) (field, value string) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case proto.GetExtension(f.Options(), logv1.E_Since).(uint32) > level:
-			field, value = string(f.Name()), v.String()
+			if field, value = string(f.Name()), "(set)"; f.Message() == nil {
+				value = v.String()
+			}
 		case f.Message() == nil:
 		case f.IsList():
 			for i := 0; i < v.List().Len() && field == ""; i++ {

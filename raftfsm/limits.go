@@ -11,6 +11,9 @@ const (
 	// MaxWebhookBytes bounds the URL of a webhook, MaxCronBytes an expression and the name of a zone.
 	MaxWebhookBytes = 2048
 	MaxCronBytes    = 256
+	// MaxKeyBytes bounds a key, MaxExceptBytes the days that a repeat leaves out.
+	MaxKeyBytes    = 255
+	MaxExceptBytes = 1024
 	// MaxRequestIDBytes bounds a request ID.
 	MaxRequestIDBytes = 64
 	// DefaultPayloadBytes is the default limit of a payload, MaxPayloadBytes the highest that can be configured.

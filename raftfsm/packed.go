@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"runtime"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -71,13 +70,13 @@ func (r *run) flush() error {
 	if len(r.b) > 0 {
 		copy(r.w.room(r.kind, len(r.b)), r.b)
 		r.b = r.b[:0]
-		runtime.Gosched() // as in sortInSteps
+		r.w.rest()
 	}
 	return r.w.err
 }
 
 func (s *Snapshot) writePacked(w *snapshotWriter) error {
-	items, used := s.sorted()
+	items, used := s.sorted(w.rest)
 	numbers := s.writeProfiles(w, used)
 	timers := run{w: w, kind: kindTimers}
 	for i, item := range items {
@@ -92,7 +91,7 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 		b := binary.AppendUvarint(binary.LittleEndian.AppendUint32(timers.b, uint32(i)), uint64(size))
 		timers.b = append(binary.AppendUvarint(append(b, head...), number), rest...)
 		if i%writeStep == 0 {
-			runtime.Gosched() // as in sortInSteps
+			w.rest()
 		}
 	}
 	if err := timers.flush(); err != nil {

@@ -71,11 +71,11 @@ func (f *FSM) fireNow(t *target, e *edit) Result {
 	if e.extra.Paused {
 		return Result{Code: IsPaused, Revision: e.record.revision, Detail: revisionText(e.record.revision)}
 	}
-	if e.record.nextDue <= s.clock {
+	if e.record.nextDue <= s.now() {
 		return Result{Revision: e.record.revision, Due: e.record.nextDue}
 	}
-	due := min(e.body.due, s.clock)
-	s.accept(e, s.clock)
+	due := min(e.body.due, s.now())
+	s.accept(e, s.now())
 	e.body.due = due
 	return f.put(t, e)
 }
@@ -99,9 +99,9 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause) Result {
 	if e.extra.Paused {
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
 	}
-	e.extra.Paused, e.extra.PausedMs, e.extra.Frozen = true, s.clock, m.Freeze
+	e.extra.Paused, e.extra.PausedMs, e.extra.Frozen = true, s.now(), m.Freeze
 	if m.Firing {
-		e.extra.OutRevision = t.record.revision
+		e.extra.OutRevision = s.table.tokenRevision(&t.record)
 	}
 	s.keepLeft(e)
 	var out Result
@@ -131,7 +131,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	}
 	due, fresh := t.record.nextDue, t.record.attempt == 0
 	if x.Frozen {
-		due = s.clock + x.LeftMs
+		due = s.now() + x.LeftMs
 	}
 	ended := false
 	switch {
@@ -139,12 +139,12 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	case x.Frozen:
 		repeat.TickMs, repeat.BacklogMs = due, 0
 		ended = repeat.HasEnd && due > repeat.EndMs
-	case !e.stands(s.clock):
+	case !e.stands(s.now()):
 		n := m.Next
 		if m.Revision != t.record.revision {
 			n = nil // it was for what the timer was before
 		}
-		if r := known(n); r != nil {
+		if r := s.known(t, n); r != nil {
 			return *r
 		}
 		f.skip(e, n)

@@ -73,6 +73,11 @@ func (f *FSM) pending(slot uint32, r *record) Status {
 	if x := st.Record.Extra; x.GetRepeat() != nil {
 		st.Fired = x.Repeat.Fired
 	}
+	if due := f.trueDue(slot, r, f.s.table.glance(r)); due != r.nextDue {
+		if st.Record.Due, st.Record.NextDue = due, due; st.Record.Extra.Local != nil {
+			st.Record.Extra.Local.DueMs = due
+		}
+	}
 	return st
 }
 
@@ -100,9 +105,9 @@ func (f *FSM) orderStep() bool {
 // List returns a page of pending timers, or their number. A limit that is not positive, or above MaxPageItems, means
 // MaxPageItems; a page holds at least one timer, if one is found among those that the call looks at.
 func (f *FSM) List(q ListQuery) ListPage {
-	namespace := space(q.Namespace)
+	namespace, chosen := space(q.Namespace), q
 	if q.Dead {
-		namespace, q.Prefix, q.Filter = deadNamespace(namespace), "", &logv1.Filter{Queue: q.Filter.GetQueue()}
+		namespace, q.Prefix = deadNamespace(namespace), ""
 	}
 	if q.Limit <= 0 || q.Limit > MaxPageItems {
 		q.Limit = MaxPageItems
@@ -124,7 +129,7 @@ func (f *FSM) List(q ListQuery) ListPage {
 	if !q.Count {
 		page.Timers = make([]Status, 0, min(q.Limit, t.count()))
 	}
-	fits := f.filter(q.Filter)
+	fits := f.choice(chosen)
 	var one record
 	f.s.order.from(namespace, start, func(slot uint32) bool {
 		one = t.at(slot)
@@ -141,7 +146,9 @@ func (f *FSM) List(q ListQuery) ListPage {
 			return true
 		}
 		if q.Count {
-			page.Count++
+			if page.Count++; q.First && (page.Timers == nil || r.nextDue < page.Timers[0].Record.NextDue) {
+				page.Timers = []Status{f.pending(slot, r)}
+			}
 			last = slot
 			return true
 		}

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"container/heap"
+	"maps"
 	"math"
 	"slices"
 
@@ -24,6 +25,8 @@ func (p *profile) isReceipt() bool { return p.namespace[0] == receiptMark[0] }
 type receipts struct {
 	of    map[string]*receiptHeap // by namespace of receipts
 	count int
+	// jobs are those of these namespaces that have copies of cancelled timers, by tenant (undo.go).
+	jobs map[string]map[string]bool
 	// notBefore is no later than when the next one goes.
 	notBefore int64
 }
@@ -58,11 +61,17 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 	h := all.of[namespace]
 	if h == nil {
 		if h = (&receiptHeap{}); all.of == nil {
-			all.of = map[string]*receiptHeap{}
+			all.of, all.jobs = map[string]*receiptHeap{}, map[string]map[string]bool{}
 		}
 		all.of[namespace] = h
 	}
 	c := s.table.body(r)
+	if tenant := tenantOf(namespace); len(tenant)+len(receiptMark) < len(namespace) && !all.jobs[tenant][namespace] && c.more().GetBefore().GetCancelled() {
+		if all.jobs[tenant] == nil {
+			all.jobs[tenant] = map[string]bool{}
+		}
+		all.jobs[tenant][namespace] = true
+	}
 	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
 	switch {
 	case n > 0:
@@ -70,6 +79,9 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
+		if delete(all.jobs[tenantOf(namespace)], namespace); len(all.jobs[tenantOf(namespace)]) == 0 {
+			delete(all.jobs, tenantOf(namespace))
+		}
 	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
 		h.items = slices.DeleteFunc(h.items, s.hasGone)
 		heap.Init(h)
@@ -148,6 +160,12 @@ func (f *FSM) purge(c *command, m *logv1.Purge) Result {
 	if !m.Receipts {
 		return f.eachLetter(c, m, f.purgeOne)
 	}
-	dropped, _ := f.s.dropReceipts(receiptMark+c.namespace, int(min(m.Limit, MaxBatchItems)), func(Usage, int64) bool { return true })
+	dropped := 0
+	for _, namespace := range slices.Sorted(maps.Keys(f.s.receipts.of)) {
+		if tenantOf(namespace) == c.namespace {
+			n, _ := f.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
+			dropped += n
+		}
+	}
 	return Result{Revision: f.s.revision, Due: int64(dropped)}
 }

@@ -262,7 +262,9 @@ func (d *restoring) record(m *logv1.Record) error {
 // validStored checks what the indexes assume of a record.
 func validStored(c *logv1.Schedule) *Result {
 	namespace := c.Namespace
-	if c.Extra.GetDead() != nil {
+	if c.Extra.GetBefore() != nil && strings.HasPrefix(namespace, receiptMark) {
+		namespace = tenantOf(namespace)
+	} else if c.Extra.GetDead() != nil {
 		var ok bool
 		if namespace, ok = strings.CutPrefix(namespace, deadNamespace("")); !ok {
 			return invalid("namespace", "not one of dead letters")

@@ -10,12 +10,18 @@ type edit struct {
 	body   body
 	// extra is what few timers have, for the command to change. It is never nil.
 	extra *logv1.Extra
+	// profile is what it shares with others.
+	profile profile
 }
 
 func (s *state) edit(t *target) *edit {
-	e := &edit{record: t.record, body: s.table.body(&t.record)}
+	e := &edit{record: t.record, body: s.table.body(&t.record), profile: s.table.profiles[t.record.profile]}
 	if e.extra = e.body.more(); e.extra == nil {
 		e.extra = &logv1.Extra{}
+	}
+	// These hold for one revision.
+	if e.extra.TokenRevision = 0; e.extra.Touched != nil {
+		e.extra.Touched.SlackMs = 0
 	}
 	return e
 }
@@ -25,9 +31,8 @@ func (f *FSM) put(t *target, e *edit) Result {
 	s := f.s
 	e.record.revision = s.revise()
 	e.body.extra = encodeExtra(e.extra)
-	p := s.table.profiles[e.record.profile]
-	p.mark(e.extra)
-	e.record.profile = s.table.intern(s.seed, &p)
+	e.profile.mark(e.extra)
+	e.record.profile = s.table.intern(s.seed, &e.profile)
 	return f.change(t, &e.record, &e.body)
 }
 
@@ -45,7 +50,7 @@ func (e *edit) renew() {
 // keepLeft notes how much time is left of a timer that is frozen.
 func (s *state) keepLeft(e *edit) {
 	if e.extra.Frozen {
-		e.extra.LeftMs = max(0, e.record.nextDue-s.clock)
+		e.extra.LeftMs = max(0, e.record.nextDue-s.now())
 	}
 }
 
@@ -67,7 +72,7 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 	if e.extra.Repeat == nil {
 		return f.end(t, e, Fired, false, l)
 	}
-	if r := known(m.Next); r != nil {
+	if r := f.s.known(t, m.Next); r != nil {
 		return *r
 	}
 	e.extra.Repeat.Fired++
@@ -76,8 +81,8 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 }
 
 // known refuses a command about a repeat whose leader did not know where it goes on: its table was behind.
-func known(n *logv1.Next) *Result {
-	if n == nil {
+func (s *state) known(t *target, n *logv1.Next) *Result {
+	if n == nil || n.Rule != s.appliedRule(t) {
 		return &Result{Code: StaleEpoch, Detail: "the leader did not know that the timer repeats: nothing was changed"}
 	}
 	return validNext(n)
@@ -104,7 +109,7 @@ func (e *edit) lasts(n *logv1.Next) bool {
 // move gives a repeat its next due time. A paused one stays paused.
 func (f *FSM) move(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
-	r.TickMs, r.BacklogMs = n.TickMs, n.BacklogMs
+	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
 	f.s.accept(e, n.DueMs)
 	e.renew()
 	e.extra.OutRevision = 0
@@ -132,9 +137,12 @@ func (f *FSM) retry(t *target, m *logv1.Retry) Result {
 		e.record.attempt++
 	}
 	e.body.lastError = cutError(m.Error, MaxErrorBytes)
-	e.fail(&logv1.Failure{AtMs: s.clock, Epoch: m.TokenEpoch, HandedMs: m.HandedMs, Error: m.Error, Lapsed: m.Lapsed})
+	e.fail(&logv1.Failure{AtMs: s.now(), Epoch: m.TokenEpoch, HandedMs: m.HandedMs, Error: m.Error, Lapsed: m.Lapsed})
 	l := life{handed: m.HandedMs, epoch: m.TokenEpoch}
-	most := s.table.profiles[e.record.profile].retry.MaxAttempts
+	most := e.profile.retry.MaxAttempts
+	if f.o.Failed != nil && f.leads() {
+		f.o.Failed(e.profile.namespace, e.profile.queue, m.Dead || most > 0 && e.record.attempt >= most)
+	}
 	switch {
 	case m.Dead:
 		return f.die(t, e, m.Next, deadRefused, l)
@@ -164,7 +172,7 @@ func (f *FSM) expire(t *target, m *logv1.Expire) Result {
 		return *r
 	}
 	e := f.s.edit(t)
-	if x := e.extra; x.ExpiryMs == 0 || f.s.clock < x.ExpiryMs || x.Paused {
+	if x := e.extra; x.ExpiryMs == 0 || f.s.now() < x.ExpiryMs || x.Paused {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has not expired"}
 	}
 	return f.end(t, e, Expired, false, life{})
@@ -198,7 +206,7 @@ func (s *state) isAt(t *target, revision uint64, attempt uint32) bool {
 	if p.parked {
 		return revision != 0 && s.edit(t).extra.OutRevision == revision
 	}
-	return t.record.revision == revision
+	return s.table.tokenRevision(&t.record) == revision
 }
 
 // undelivered says that the target is still what a command is about that no delivery stands behind.
@@ -206,7 +214,7 @@ func (f *FSM) undelivered(t *target, revision uint64, attempt uint32) *Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
-	if !t.pending || t.record.revision != revision || t.record.attempt != attempt {
+	if !t.pending || f.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt {
 		return stale(t)
 	}
 	return nil

@@ -61,7 +61,7 @@ func (f *FSM) skip(e *edit, n *logv1.Next) {
 	sum := e.extra.Repeat.GetSkipped()
 	e.extra.Repeat.Skipped = &logv1.Skipped{
 		Overlap: sum.GetOverlap() + k.Overlap, Misfire: sum.GetMisfire() + k.Misfire, Merged: sum.GetMerged() + k.Merged,
-		Late: sum.GetLate() + k.Late, LastMs: f.s.clock,
+		Late: sum.GetLate() + k.Late, LastMs: f.s.now(),
 	}
 	if s := f.counts(); s != nil {
 		s.Overlap.Add(k.Overlap)
@@ -71,9 +71,12 @@ func (f *FSM) skip(e *edit, n *logv1.Next) {
 	}
 }
 
+// leads says that this replica does, under the epoch of the table.
+func (f *FSM) leads() bool { return f.lead.led != 0 && f.lead.led == f.s.epoch }
+
 // counts is nil unless this replica leads.
 func (f *FSM) counts() *Skips {
-	if f.lead.led == 0 || f.lead.led != f.s.epoch {
+	if !f.leads() {
 		return nil
 	}
 	return f.o.Skips

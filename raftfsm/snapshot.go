@@ -113,7 +113,7 @@ type dueItem struct {
 }
 
 // sorted returns the timers by (NextDue, Accepted), and which profiles they use.
-func (s *Snapshot) sorted() (items []dueItem, used []bool) {
+func (s *Snapshot) sorted(rest func()) (items []dueItem, used []bool) {
 	items, used = make([]dueItem, 0, s.header.Records), make([]bool, len(s.view.profiles))
 	var r record
 	for _, p := range s.view.pages {
@@ -127,48 +127,29 @@ func (s *Snapshot) sorted() (items []dueItem, used []bool) {
 				used[r.profile] = true
 			}
 		}
-		runtime.Gosched() // as in sortInSteps: each timer is a miss of the caches
+		rest() // each timer is a miss of the caches
 	}
-	return sortInSteps(items), used
+	sortInSteps(items, rest)
+	return items, used
 }
 
 const (
-	// sortStep is how many timers are sorted or merged at a stretch, some 0.5 ms.
-	sortStep = 8192
+	// sortStep is how many times timers are compared at a stretch.
+	sortStep = 16384
 	// writeStep is how many messages are written at a stretch, some 0.3 ms.
 	writeStep = 256
 )
 
-// sortInSteps sorts, and lets others run every now and then: a sort of 300,000 timers in one piece keeps timers that fall due
-// waiting for a processor. It may return another slice.
-func sortInSteps(items []dueItem) []dueItem {
-	for run := range slices.Chunk(items, sortStep) {
-		slices.SortFunc(run, byDue)
-		runtime.Gosched()
-	}
-	if len(items) <= sortStep {
-		return items
-	}
-	merged := make([]dueItem, 0, len(items))
-	for width := sortStep; width < len(items); width *= 2 {
-		merged = merged[:0]
-		for pair := range slices.Chunk(items, 2*width) {
-			middle := min(width, len(pair))
-			left, right := pair[:middle], pair[middle:]
-			for len(left) > 0 || len(right) > 0 {
-				from := &left
-				if len(left) == 0 || len(right) > 0 && byDue(right[0], left[0]) < 0 {
-					from = &right
-				}
-				merged, *from = append(merged, (*from)[0]), (*from)[1:]
-				if len(merged)%sortStep == 0 {
-					runtime.Gosched()
-				}
-			}
+// sortInSteps sorts, and rests every now and then: a sort of 300,000 timers in one piece keeps timers that fall due
+// waiting for a processor.
+func sortInSteps(items []dueItem, rest func()) {
+	compared := 0
+	slices.SortFunc(items, func(a, b dueItem) int {
+		if compared++; compared%sortStep == 0 {
+			rest()
 		}
-		items, merged = merged, items
-	}
-	return items
+		return byDue(a, b)
+	})
 }
 
 func byDue(a, b dueItem) int {
@@ -179,6 +160,7 @@ func byDue(a, b dueItem) int {
 }
 
 // WriteTo writes the snapshot and returns the number of bytes. Beside the writing it costs the sorting of the records.
+// If w has a method Rest, that is called after each fraction of a millisecond of work.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.isReleased() {
 		return 0, errReleased
@@ -206,7 +188,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 // writeMessages writes what lies between header and trailer in version 1.
 func (s *Snapshot) writeMessages(w *snapshotWriter) error {
 	var m recordMessage
-	items, _ := s.sorted()
+	items, _ := s.sorted(w.rest)
 	for _, item := range items {
 		r := record{where: item.where}
 		r.read(s.view.inner(r.where))
@@ -240,6 +222,15 @@ type snapshotWriter struct {
 	err      error
 }
 
+// rest lets others run between two steps of the work, as the writer sees fit.
+func (w *snapshotWriter) rest() {
+	if paced, ok := w.w.(interface{ Rest() }); ok {
+		paced.Rest()
+	} else {
+		runtime.Gosched()
+	}
+}
+
 func (w *snapshotWriter) write(b []byte) {
 	if w.err != nil {
 		return
@@ -265,7 +256,7 @@ func chunkChecksum(before uint32, chunk []byte) uint32 {
 
 func (w *snapshotWriter) message(kind byte, m vtMessage) error {
 	if w.messages++; w.messages%writeStep == 0 {
-		runtime.Gosched() // as in sortInSteps
+		w.rest()
 	}
 	if _, err := m.MarshalToSizedBufferVT(w.room(kind, m.SizeVT())); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)

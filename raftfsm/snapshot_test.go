@@ -248,8 +248,41 @@ func TestSortInSteps(t *testing.T) {
 		rnd.Shuffle(n, func(i, j int) { items[i], items[j] = items[j], items[i] })
 		want := slices.Clone(items)
 		slices.SortFunc(want, byDue)
-		if !slices.Equal(sortInSteps(items), want) {
-			t.Errorf("%d timers are not in order", n)
+		rests := 0
+		if sortInSteps(items, func() { rests++ }); !slices.Equal(items, want) || rests < n/sortStep {
+			t.Errorf("%d timers are not in order, or had only %d rests", n, rests)
 		}
+	}
+}
+
+type restCounter struct {
+	bytes.Buffer
+	rests int
+}
+
+func (w *restCounter) Rest() { w.rests++ }
+
+// A snapshot that was written at a stretch kept the timers of other shards waiting for a processor.
+func TestSnapshotRests(t *testing.T) {
+	t.Parallel()
+	const steps = 20
+	for _, level := range []uint32{0, NewestLevel} {
+		r := newReplica(t, Options{})
+		for step := range steps {
+			e := &logv1.Entry{Epoch: 1, Level: level}
+			for i := range writeStep {
+				e.Commands = append(e.Commands, schedule(fmt.Sprint(step, "/", i), 5000))
+			}
+			r.apply(e)
+		}
+		s, err := r.f.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var w restCounter
+		if _, err := s.WriteTo(&w); err != nil || w.rests < steps {
+			t.Errorf("level %d: %d rests in %d steps, %v", level, w.rests, steps, err)
+		}
+		s.Release()
 	}
 }

@@ -36,6 +36,9 @@ func (f *FSM) Stamp(epoch uint64, nowMs int64, cmds []*Command) (clock int64, re
 }
 
 func (f *FSM) stamp(epoch uint64, c *Command) *Result {
+	if f.o.TestClock != nil {
+		f.stampTestClock(c)
+	}
 	if o := &f.s.owns; o.Closed || o.Modulus != 0 { // of a timer that is elsewhere no token is known to be stale
 		var named command
 		named.of(c)
@@ -60,6 +63,10 @@ func (f *FSM) stamp(epoch uint64, c *Command) *Result {
 		t := f.s.find(space(k.Pause.Namespace), k.Pause.Id)
 		k.Pause.Firing = t.pending && f.mayBeOut(epoch, &t)
 		k.Pause.Hold = f.hold(epoch, &t)
+	case *logv1.Command_Undo:
+		t := f.s.find(space(k.Undo.Namespace), k.Undo.Id)
+		k.Undo.Firing = t.pending && f.mayBeOut(epoch, &t)
+		k.Undo.Hold = f.hold(epoch, &t)
 	case *logv1.Command_Resume:
 		t := f.s.find(space(k.Resume.Namespace), k.Resume.Id)
 		k.Resume.Next, k.Resume.Revision = f.resumed(&t), t.record.revision
@@ -118,6 +125,7 @@ func (f *FSM) stampComplete(epoch uint64, c *logv1.Complete) *Result {
 	c.Next = nil
 	if f.repeats(&t, c.Revision, c.Attempt) {
 		c.Next = f.nextOf(&t)
+		c.Next.Rule = f.s.appliedRule(&t)
 	}
 	c.Hold = f.hold(epoch, &t)
 	return nil
@@ -136,6 +144,7 @@ func (f *FSM) stampRetry(epoch uint64, c *logv1.Retry) *Result {
 		most := f.s.table.profiles[t.record.profile].retry.MaxAttempts
 		if c.Dead || most > 0 && c.Attempt+1 >= most {
 			c.Next = f.nextOf(&t)
+			c.Next.Rule = f.s.appliedRule(&t)
 		}
 	}
 	c.Hold = f.hold(epoch, &t)
@@ -144,7 +153,7 @@ func (f *FSM) stampRetry(epoch uint64, c *logv1.Retry) *Result {
 
 // staleVerdict refuses what follows from a verdict if the timer has changed or was handed out since.
 func (f *FSM) staleVerdict(epoch uint64, t *target, revision uint64, attempt uint32) *Result {
-	if epoch == f.s.epoch && (!t.pending || t.record.revision != revision || t.record.attempt != attempt) {
+	if epoch == f.s.epoch && (!t.pending || f.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
 		return stale(t)
 	}
 	if t.pending && epoch == f.lead.epoch && f.lead.notes.at(t.slot)&noteHanded != 0 {
@@ -165,16 +174,21 @@ func (f *FSM) stampDue(due, delay *int64, isDelay *bool) *Result {
 	return r
 }
 
-// after is the first millisecond that is the delay away from now by the leader's clock. The clock is a millisecond cut short, so unless there is
-// nothing to wait for it takes one more not to be early.
+// after is the first millisecond that is the delay away from now by the leader's clock.
 func (f *FSM) after(field string, delay int64) (int64, *Result) {
 	if delay < 0 || delay > MaxAheadMillis {
 		return 0, invalid(field, "%d ms; 0 to %d are allowed", delay, int64(MaxAheadMillis))
 	}
-	if delay == 0 {
-		return f.lead.now, nil
+	return f.later(f.lead.now, delay), nil
+}
+
+// later adds a delay to a reading of the clock. A clock that runs is a millisecond cut short, so unless there is nothing to wait for it takes
+// one more not to be early.
+func (f *FSM) later(now, delay int64) int64 {
+	if delay == 0 || f.o.TestClock != nil {
+		return now + delay
 	}
-	return f.lead.now + delay + 1, nil
+	return now + delay + 1
 }
 
 // mayBeOut says that the present revision was handed out under the epoch, or may have been under the one before: it is older
@@ -194,7 +208,7 @@ func (f *FSM) mayBeOut(epoch uint64, t *target) bool {
 		// The entry that opens the epoch is not applied yet: its clock is at most the one given out now.
 		return t.record.nextDue <= max(f.s.told, f.lead.clock)+f.o.ClocksApart
 	}
-	return t.record.revision <= f.s.begun && t.record.nextDue <= f.s.reached+f.o.ClocksApart
+	return f.s.table.tokenRevision(&t.record) <= f.s.begun && t.record.nextDue <= f.s.reached+f.o.ClocksApart
 }
 
 // staleToken refuses what is certain to be refused by Apply, and an older epoch's token once the timer has been handed out

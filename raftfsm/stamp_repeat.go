@@ -9,6 +9,12 @@ func (f *FSM) stampSchedule(epoch uint64, c *logv1.Schedule) *Result {
 	if r := f.stampDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
 		return r
 	}
+	if c.Touch != nil {
+		f.stampTouch(epoch, c)
+	}
+	if c.Apply != nil {
+		f.stampApply(c)
+	}
 	x := c.Extra
 	if x == nil {
 		return nil
@@ -34,21 +40,32 @@ func (f *FSM) stampFirst(c *logv1.Schedule, r *logv1.Repeat) *Result {
 		return refused
 	}
 	if c.First {
-		due, ok := f.lead.now+r.EveryMs+1, true // as after a delay
-		if r.EveryMs == 0 || r.StartMs != 0 {
-			due, ok = f.o.Repeats.Next(r, f.lead.now)
-		}
+		due, ok := f.firstOf(r, f.lead.now)
 		if !ok {
 			return invalid("repeat", "no due time after now, %d", f.lead.now)
 		}
 		c.DueMs, c.First = due, false
 	}
-	if r.TickMs = c.DueMs; r.EveryMs > 0 && r.StartMs == 0 {
+	if r.TickMs = c.DueMs; r.Cron == "" && r.StartMs == 0 {
 		if r.StartMs = r.TickMs; r.StartMs == 0 {
 			r.StartMs = -r.EveryMs // the same grid: 0 is no start
 		}
 	}
 	return nil
+}
+
+// firstOf is the first due time after now. A period without a start counts from now; one by the calendar gets that as its start.
+func (f *FSM) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
+	switch {
+	case r.StartMs != 0 || r.Cron != "":
+	case r.Period != "":
+		r.StartMs = now
+	case r.Except != "":
+		r.StartMs = f.later(now, r.EveryMs)
+	default:
+		return f.later(now, r.EveryMs), true
+	}
+	return f.o.Repeats.Next(r, now)
 }
 
 // repeats says that the target repeats, and is what a token is about.
@@ -61,7 +78,7 @@ func (f *FSM) nextOf(t *target) *logv1.Next {
 	e := f.s.edit(t)
 	r, clock := e.extra.Repeat, f.lead.now
 	if r.FixedDelay {
-		due := clock + r.EveryMs + 1
+		due := f.later(clock, r.EveryMs)
 		return f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 	}
 	due, ok := r.TickMs, true
@@ -112,7 +129,7 @@ func (f *FSM) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 		if due > now {
 			return f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 		}
-		due = f.lead.now + r.EveryMs + 1
+		due = f.later(f.lead.now, r.EveryMs)
 		n := f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 		n.Skipped = f.dropped(r, r.TickMs+1, now)
 		return n
@@ -216,6 +233,9 @@ func (f *FSM) stampAdvance(epoch uint64, c *logv1.Advance) *Result {
 				c.Next.Skipped = f.dropped(r, end(c.Next, now), now)
 			}
 		}
+		c.Next.Rule = f.s.appliedRule(&t)
+	} else if t.pending && f.s.table.glance(&t.record).leeway() > 0 {
+		c.Next = f.stampCorrection(&t)
 	}
 	c.Hold = f.hold(epoch, &t)
 	return nil

@@ -23,6 +23,8 @@ type state struct {
 	begun uint64
 	// told is the clock of the last entry as it was written, reached how far that of the epoch before had come. Not replicated.
 	told, reached int64
+	// testClock is that of the command that is being applied; 0 if it has none.
+	testClock int64
 	// accepted is the last place in the order of acceptance.
 	accepted uint64
 	// payloads is the sum of the payload bytes, sum that of the hashes of all records, finished timers and requests.

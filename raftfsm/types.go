@@ -49,6 +49,16 @@ const (
 	AnswerMore uint32 = 1
 )
 
+// Answers of a touch and of an apply, in the order of carillon.v1.Effect. With AnswerChanged, Detail names what differed.
+const (
+	AnswerMade uint32 = iota + 11
+	AnswerMoved
+	AnswerAtBound
+	AnswerFiredBefore
+	AnswerChanged
+	AnswerUnchanged
+)
+
 // Result is what one command came to.
 type Result struct {
 	Code Code
@@ -79,9 +89,11 @@ type Applied struct {
 	// Begin is true for the entry that opens an epoch.
 	Begin bool
 	// Stale is true if the entry's epoch was over: all results are StaleEpoch.
-	Stale   bool
-	Results []Result
-	room    *[]Result
+	Stale bool
+	// Delivered is true if the entry tells how a delivery has ended.
+	Delivered bool
+	Results   []Result
+	room      *[]Result
 }
 
 // resultRooms are those that were released, shared by all shards, see rooms.
@@ -235,6 +247,8 @@ type DueInfo struct {
 	Lease            int64
 	// Handed is true if the revision has been handed out under the present epoch; Held if a command that would settle it is on its way.
 	Handed, Held bool
+	// Corrects says that it is not handed out at NextDue: an Advance is to correct its due time then.
+	Corrects bool
 	Glance
 }
 
@@ -270,6 +284,8 @@ type Repeats interface {
 	Turn(r *logv1.Repeat, now int64) Turn
 	// Count is how many due times there are from one to an instant, both included; it may stop at 2,000.
 	Count(r *logv1.Repeat, due, to int64) int64
+	// Instant is when the clocks of a zone show a local time.
+	Instant(l *logv1.Local) int64
 }
 
 // Turn is what follows from due times that have come.
@@ -292,9 +308,9 @@ type ListQuery struct {
 	Filter *logv1.Filter
 	// Look is how many timers are looked at, at most; 0, or more than MaxLook, means MaxLook.
 	Look int
-	// Count asks for the number only.
-	Count bool
-	// Dead asks for dead letters; of prefix and filter only the queue counts.
+	// Count asks for the number only; with First, also for the one that is due first.
+	Count, First bool
+	// Dead asks for dead letters; of prefix and filter only the queue counts, unless the filter says otherwise.
 	Dead bool
 	// Shards is how many the reader knows of: it would miss what has gone to a later one.
 	Shards int

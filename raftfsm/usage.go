@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -39,7 +40,8 @@ func (u *usages) add(namespace string, sign, bytes int64) {
 	}
 }
 
-// Usage is what a namespace has in timers and dead letters, or each if none is named. A name may come twice.
+// Usage is what a namespace has in timers and dead letters, with the payloads that are kept for an undo, or each if none is named. A name may
+// come several times.
 func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,8 +49,15 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 	if namespace != "" {
 		all = map[string]*Usage{namespace: all[namespace], deadNamespace(namespace): all[deadNamespace(namespace)]}
 	}
+	for tenant, jobs := range f.s.receipts.jobs {
+		for job := range jobs {
+			if bytes := f.s.usages.all[job].Bytes; bytes > 0 && cmp.Or(namespace, tenant) == tenant {
+				answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{Name: tenant, Bytes: bytes})
+			}
+		}
+	}
 	for name, u := range all {
-		if u != nil && !strings.HasPrefix(name, receiptMark) {
+		if u != nil && (name == namespace || !strings.HasPrefix(name, receiptMark)) {
 			answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{Name: strings.TrimPrefix(name, deadNamespace("")), Timers: u.Timers, Bytes: u.Bytes})
 		}
 	}
@@ -63,4 +72,19 @@ func (f *FSM) UsageOf(namespace, id string) Usage {
 		return Usage{1, int64(len(f.s.table.body(&t.record).payload))}
 	}
 	return Usage{}
+}
+
+// EachQueue tells how many timers and dead letters the queues of a namespace have. A queue may come several times.
+func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead int64)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for n, count := range f.s.table.index.refs {
+		switch p := &f.s.table.profiles[n]; {
+		case count == 0:
+		case p.namespace == namespace:
+			tell(p.queue, int64(count), 0)
+		case p.isDead() && p.namespace[1:] == namespace:
+			tell(p.queue, 0, int64(count))
+		}
+	}
 }

@@ -68,7 +68,7 @@ func (s *state) validDue(due int64, isDelay bool) *Result {
 		return invalid("delay", "the leader did not turn it into a due time")
 	case due < minDueMillis:
 		return invalid("due", "%d is before the year 1", due)
-	case due-s.clock > MaxAheadMillis+1:
+	case due-s.now() > MaxAheadMillis+1:
 		return invalid("due", "more than %d ms ahead", int64(MaxAheadMillis))
 	}
 	return nil
@@ -116,6 +116,9 @@ func (s *state) validSchedule(c *command, m *logv1.Schedule) *Result {
 	}
 	if m.IfExists > ifExistsKeep {
 		return invalid("if_exists", "%d is not a policy", m.IfExists)
+	}
+	if repeats := m.Extra.GetRepeat() != nil; m.Touch != nil && repeats || m.Apply != nil && (!repeats || m.Apply.Plan) {
+		return invalid("if_exists", "a touch has no repeat; an apply has one, and is no plan")
 	}
 	if m.Extra != nil {
 		if r := s.validExtra(m); r != nil {

@@ -85,7 +85,7 @@ func (s *Shard) settleOwn(cmds []*raftfsm.Command, done func([]raftfsm.Result)) 
 		}
 	} else if s.kept.Load() >= int64(s.c.MaxPending) {
 		// Repeats that make timers of their due times wait, as everything else that would add timers.
-		cmds = slices.DeleteFunc(cmds, func(c *raftfsm.Command) bool { return c.GetAdvance() != nil })
+		cmds = slices.DeleteFunc(cmds, func(c *raftfsm.Command) bool { return c.GetAdvance() != nil && c.GetAdvance().Next == nil })
 	}
 	for part := range slices.Chunk(cmds, raftfsm.MaxEntryCommands) {
 		if !s.SubmitOwn(part, ended) {
@@ -102,6 +102,11 @@ const entryOverhead = 64
 func (m machine) Form(e *group.Entry[*raftfsm.Command, raftfsm.Result]) (data, extensions []byte) {
 	s := m.s
 	e.Refuse(func(i int) *raftfsm.Result { return malformed(e.Commands[i]) })
+	for i := 0; i < len(e.Commands) && s.exec.Throttled(); i++ {
+		if revision := max(e.Commands[i].GetComplete().GetRevision(), e.Commands[i].GetRetry().GetRevision()); revision != 0 {
+			s.exec.Answered(revision)
+		}
+	}
 	clock, refused := s.fsm.Stamp(e.Epoch, s.d.Now().UnixMilli(), e.Commands)
 	e.Refuse(func(i int) *raftfsm.Result { return refused[i] })
 	entry := logv1.Entry{Epoch: e.Epoch, ClockMs: clock, Proposer: e.Proposer, Sequence: e.Sequence, Commands: e.Commands}
@@ -136,6 +141,9 @@ func (m machine) Apply(entry *raft.Log) error {
 	s.Applied(entry, group.Outcome[raftfsm.Result]{
 		Proposer: a.Proposer, Sequence: a.Sequence, Epoch: a.Epoch, First: a.Begin, Stale: a.Stale, Results: a.Results,
 	})
+	if a.Delivered && s.d.Delivered != nil {
+		s.d.Delivered()
+	}
 	a.Release()
 	s.count() // after the answers, since it may wait for Form
 	return nil

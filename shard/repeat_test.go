@@ -214,7 +214,7 @@ func TestRepeatsLoseNoDueTime(t *testing.T) {
 		c.sink.quiet()
 		for id, rule := range rules {
 			var want []int64
-			for tick, ok := newRepeats(c.log, nil).Next(rule, start-1); ok && tick <= end; tick, ok = newRepeats(c.log, nil).Next(rule, tick) {
+			for tick, ok := newRepeats(c.log, nil, nil).Next(rule, start-1); ok && tick <= end; tick, ok = newRepeats(c.log, nil, nil).Next(rule, tick) {
 				want = append(want, tick)
 			}
 			got := l.ticks(id)

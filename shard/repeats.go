@@ -3,7 +3,9 @@ package shard
 import (
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
+	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -14,21 +16,32 @@ import (
 // lock: one question costs about 50 ns if the due time that has come is the only one, and some 0.1 ms to find the newest 100 of
 // a long outage.
 type repeats struct {
-	log   *slog.Logger // set before sharing
-	zones *recur.Zones // set before sharing
+	log      *slog.Logger                            // set before sharing
+	zones    *recur.Zones                            // set before sharing
+	calendar func(namespace, name string) recur.Days // set before sharing; may be nil
 
 	mu sync.Mutex
 	// rules are the parsed cron rules; once there are too many they are parsed anew. Guarded by mu.
-	rules map[ruleText]*recur.Rule
+	rules map[ruleText]parsed
 }
 
-type ruleText struct{ cron, zone string }
+type ruleText struct {
+	cron, period, zone, except string
+	every                      int64
+}
+
+// parsed has no rule if the text is none.
+type parsed struct {
+	rule      *recur.Rule
+	except    recur.Days
+	calendars []string
+}
 
 // rulesKept bounds the parsed rules, of some 200 bytes each.
 const rulesKept = 8192
 
-func newRepeats(log *slog.Logger, zones *recur.Zones) *repeats {
-	return &repeats{log: log, zones: zones, rules: make(map[ruleText]*recur.Rule)}
+func newRepeats(log *slog.Logger, zones *recur.Zones, calendar func(namespace, name string) recur.Days) *repeats {
+	return &repeats{log: log, zones: zones, calendar: calendar, rules: make(map[ruleText]parsed)}
 }
 
 // Next implements raftfsm.Repeats. A fixed delay counts from the instant, if it is not before the start.
@@ -75,6 +88,15 @@ func (c *repeats) Count(r *logv1.Repeat, due, to int64) int64 {
 	return s.Count(recur.Armed{Due: due, Now: to})
 }
 
+// Instant implements raftfsm.Repeats. In a zone that this binary does not know the timer stays where it is.
+func (c *repeats) Instant(l *logv1.Local) int64 {
+	at, err := c.zones.In(l.Zone, time.UnixMilli(l.WallMs).UTC())
+	if err != nil {
+		return l.DueMs
+	}
+	return at.UnixMilli()
+}
+
 // Values of Repeat.misfire, as of carillon.v1.Misfire; what is none of them is ONE.
 const (
 	misfireNone = 2
@@ -97,17 +119,22 @@ func (c *repeats) series(r *logv1.Repeat) (recur.Series, bool) {
 	if r.HasEnd {
 		s.End = r.EndMs
 	}
-	if r.Cron == "" {
+	if r.EveryMs > 0 && r.Except == "" {
 		rule, err := c.zones.Every(r.EveryMs, "")
 		s.Rule = rule
 		return s, err == nil
 	}
-	s.Rule = c.rule(ruleText{r.Cron, r.Zone})
+	p := c.rule(ruleText{r.Cron, r.Period, r.Zone, r.Except, r.EveryMs})
+	if s.Rule = p.rule; p.except != nil {
+		s.Except = []recur.Days{p.except}
+	}
+	for i := 0; i < len(p.calendars) && c.calendar != nil; i++ {
+		s.Except = append(s.Except, c.calendar(r.Namespace, p.calendars[i]))
+	}
 	return s, s.Rule != nil
 }
 
-// rule returns a parsed cron rule, nil if it is none.
-func (c *repeats) rule(text ruleText) *recur.Rule {
+func (c *repeats) rule(text ruleText) parsed {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	rule, ok := c.rules[text]
@@ -115,7 +142,10 @@ func (c *repeats) rule(text ruleText) *recur.Rule {
 		if len(c.rules) >= rulesKept {
 			clear(c.rules)
 		}
-		rule = c.parse(text)
+		// The texts may be those of a whole batch.
+		text = ruleText{strings.Clone(text.cron), strings.Clone(text.period), strings.Clone(text.zone), strings.Clone(text.except), text.every}
+		rule.rule = c.parse(text)
+		rule.except, rule.calendars, _ = recur.ParseExcept(text.except) // it was read when the timer was accepted
 		c.rules[text] = rule
 	}
 	return rule
@@ -124,12 +154,21 @@ func (c *repeats) rule(text ruleText) *recur.Rule {
 // parse reads a rule. A time zone that this binary does not know was accepted by one with newer time zones: the timer goes on by UTC,
 // until a newer binary leads, instead of ending.
 func (c *repeats) parse(text ruleText) *recur.Rule {
-	rule, err := c.zones.Cron(text.cron, text.zone)
+	in := func(zone string) (*recur.Rule, error) {
+		switch {
+		case text.every > 0:
+			return c.zones.Every(text.every, zone)
+		case text.period != "":
+			return c.zones.Period(text.period, zone)
+		}
+		return c.zones.Cron(text.cron, zone)
+	}
+	rule, err := in(text.zone)
 	var refused *recur.Error
 	if errors.As(err, &refused) && refused.Field == "zone" {
 		c.log.Error("shard: a repeat has a time zone that this version does not know; it is taken for UTC until a newer version leads",
 			"zone", text.zone, "release", c.zones.Release())
-		rule, err = c.zones.Cron(text.cron, "")
+		rule, err = in("")
 	}
 	if err != nil {
 		c.log.Error("shard: a repeat has a cron expression that this version cannot read", "error", err)

@@ -14,8 +14,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -30,12 +32,19 @@ type Deps struct {
 	// Loop runs the executor. Deliverer learns what is ready.
 	Loop      *executor.Loop
 	Deliverer executor.Deliverer
-	// Limiter bounds the deliveries of namespaces; may be nil.
+	// Limiter bounds the deliveries of namespaces and queues; may be nil.
 	Limiter executor.Limiter
+	// Meter counts by queue while this replica leads; may be nil.
+	Meter *executor.Meter
+	// Calendar gives the days of one. TestClock is that of raftfsm.Options. Both may be nil.
+	Calendar  func(namespace, name string) recur.Days
+	TestClock func(namespace string) int64
 	// Zones are the time zones of repeats; nil is the embedded ones.
 	Zones *recur.Zones
 	// Skips counts what is dropped by the shards of a process while it leads them; may be nil.
 	Skips *raftfsm.Skips
+	// Delivered is told when the log shows that timers fire, whoever leads. It must not wait; may be nil.
+	Delivered func()
 	// Level is the feature level of the cluster as this node knows it. The leader brings the shard to it. May be nil: the newest.
 	Level func() uint32
 	// Room refuses new timers, with an *OverloadedError, while a disk is nearly full. It must not wait; may be nil.
@@ -60,6 +69,8 @@ type Shard struct {
 	checkpoints checkpoints
 	// kept is how many timers are not finished. Written by the goroutine that applies.
 	kept atomic.Int64
+	// unwritten counts the commands that needed no entry.
+	unwritten atomic.Uint64
 	// expected is what is out when this replica leads next, as the one before has said; nil if it has not.
 	expected atomic.Pointer[Outstanding]
 }
@@ -84,13 +95,62 @@ func Open(c Config, d Deps) (*Shard, error) {
 	if s.Group, err = group.Open(c.Config, d.Deps, machine{s}); err != nil {
 		return nil, err
 	}
-	s.exec = d.Loop.Add(executor.Options{Shard: c.ID, Deliverer: d.Deliverer, Limiter: d.Limiter, LeaseHeld: s.Holds, Settle: s.settleOwn})
+	s.exec = d.Loop.Add(executor.Options{Shard: c.ID, Deliverer: d.Deliverer, Limiter: d.Limiter, Meter: d.Meter, LeaseHeld: s.Holds, Settle: s.settleOwn})
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard: c.ID, ClocksApart: c.ClocksApart.Milliseconds(), Retention: c.Retention.Milliseconds(), MaxFinished: c.MaxFinished, MaxRequests: c.MaxRequests,
-		Feed: s.exec.Feed(), Repeats: newRepeats(s.log, d.Zones), Skips: d.Skips,
+		Feed: s.exec.Feed(), Repeats: newRepeats(s.log, d.Zones, d.Calendar), Skips: d.Skips, Failed: d.Meter.Failed, TestClock: d.TestClock,
 	})
 	s.exec.SetTable(s.fsm)
 	return s, nil
+}
+
+// A call yields to a timer at its bound so often, for so long.
+const maxYields, yieldFor = 100, 2 * time.Millisecond
+
+// Propose is that of the Group, for the commands that need an entry; the others are answered as reads are (raftfsm.FSM.Answer).
+func (s *Shard) Propose(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm.Result, error) {
+	if !slices.ContainsFunc(cmds, raftfsm.MayAnswer) {
+		return s.Group.Propose(ctx, cmds)
+	}
+	epoch := s.Epoch()
+	answers, ok := s.fsm.Answer(epoch, s.d.Now().UnixMilli(), cmds)
+	if !ok {
+		return nil, s.NotLeader()
+	}
+	var rest []*raftfsm.Command
+	for i, cmd := range cmds {
+		if answers[i] == nil {
+			rest = append(rest, cmd)
+		}
+	}
+	var err error
+	if len(rest) < len(cmds) {
+		if err = s.Read(ctx); err == nil && s.Epoch() != epoch {
+			err = s.NotLeader()
+		}
+	}
+	for range maxYields {
+		if err != nil || ctx.Err() != nil || !s.fsm.Yields(s.d.Now().UnixMilli(), rest) {
+			break
+		}
+		<-time.After(yieldFor)
+	}
+	var written []raftfsm.Result
+	if err == nil && len(rest) > 0 {
+		written, err = s.Group.Propose(ctx, rest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.unwritten.Add(uint64(len(cmds) - len(rest)))
+	results := make([]raftfsm.Result, len(cmds))
+	for i, answer := range answers {
+		if answer == nil {
+			answer, written = &written[0], written[1:]
+		}
+		results[i] = *answer
+	}
+	return results, nil
 }
 
 // atOnceMillis: the ack of a delivery with a shorter lease waits for no company.
@@ -99,7 +159,7 @@ const atOnceMillis = 1000
 // Settle is Propose for the answers of consumers that do not wait for what becomes of them: acks wait for company (group.Config.Patience) where
 // nobody can tell.
 func (s *Shard) Settle(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm.Result, error) {
-	if s.fsm.MayWait(atOnceMillis, cmds) {
+	if s.d.TestClock == nil && !s.exec.Awaited() && s.fsm.MayWait(atOnceMillis, cmds) {
 		return s.ProposePatiently(ctx, cmds)
 	}
 	return s.Propose(ctx, cmds)

@@ -20,11 +20,13 @@ type Status struct {
 	State            raftfsm.Stats
 	Pending, Overdue int
 	Executor         executor.ExecStats
+	// Unwritten counts the touches and applies that needed no entry.
+	Unwritten uint64
 }
 
 // Status reads it. The parts are read one after the other.
 func (s *Shard) Status() Status {
-	status := Status{Status: s.Group.Status(), State: s.fsm.Stats(), Executor: s.exec.Stats()}
+	status := Status{Status: s.Group.Status(), State: s.fsm.Stats(), Executor: s.exec.Stats(), Unwritten: s.unwritten.Load()}
 	status.StateIndex, status.Hash = s.fsm.HashAt()
 	status.Checkpoint, status.CheckpointHashes = s.checkpoints.get()
 	status.Pending, status.Overdue = status.State.Pending, status.Executor.Overdue
@@ -36,3 +38,22 @@ func (s *Shard) Usage(namespace string) *logv1.ShardUsage { return s.fsm.Usage(n
 
 // UsageOf is what one timer takes of it.
 func (s *Shard) UsageOf(namespace, id string) raftfsm.Usage { return s.fsm.UsageOf(namespace, id) }
+
+// Depths adds, if this replica leads, what the queues of a namespace have; of all queues what is due, if none is named.
+func (s *Shard) Depths(namespace string, of func(executor.Queue) *logv1.QueueDepth) {
+	if s.Epoch() == 0 {
+		return
+	}
+	s.exec.Depths(namespace, of)
+	if namespace != "" {
+		s.fsm.EachQueue(namespace, func(queue string, timers, dead int64) {
+			d := of(executor.Queue{Namespace: namespace, Name: queue})
+			d.Timers, d.Dead = d.Timers+timers, d.Dead+dead
+		})
+	}
+}
+
+// Look is that of raftfsm.FSM.
+func (s *Shard) Look(namespace string, opens func(queue string) int64, o *raftfsm.Outlook) {
+	s.fsm.Look(namespace, opens, o)
+}

@@ -20,22 +20,26 @@ import (
 
 // This file alone decides who may make which call, and writes down who has.
 
-// anyRole is needed for what each client has to ask.
-const anyRole = ""
+// anyRole is needed for what each client has to ask, anyRoleThere for what it has to ask of its namespace.
+const anyRole, anyRoleThere = "", "any"
 
 // roles are what the calls need in the namespace that they are about. A call that is not here needs admin for the whole cluster.
 var roles = map[string]string{
-	"Cluster/Status": anyRole, "Cluster/Members": anyRole, "Cluster/Shards": anyRole, "Timers/Preview": anyRole,
+	"Cluster/Status": anyRole, "Cluster/Members": anyRole, "Cluster/Shards": anyRole, "Cluster/Vitals": anyRole, "Timers/Preview": anyRole,
 
 	"Timers/Schedule": auth.Schedule, "Timers/ScheduleBatch": auth.Schedule, "Timers/Cancel": auth.Schedule, "Timers/CancelBatch": auth.Schedule,
 	"Timers/Reschedule": auth.Schedule, "Timers/Pause": auth.Schedule, "Timers/Resume": auth.Schedule, "Timers/FireNow": auth.Schedule,
+	"Timers/Touch": auth.Schedule, "Timers/Apply": auth.Schedule,
 
 	"Timers/Get": auth.Read, "Timers/Explain": auth.Read, "Timers/List": auth.Read, "Timers/Count": auth.Read,
 	"Deliveries/ListDeadLetters": auth.Read, "Cluster/Forecast": auth.Read,
+	"Queues/List": auth.Read, "Jobs/Plan": auth.Read, "Jobs/List": auth.Read, "Calendars/List": auth.Read, "Clock/Get": anyRoleThere,
 
-	"Deliveries/Work": auth.Work, "Deliveries/Ack": auth.Work, "Deliveries/Nack": auth.Work, "Deliveries/ExtendLease": auth.Work,
+	"Deliveries/Work": auth.Work, "Deliveries/Receive": auth.Work, "Deliveries/Ack": auth.Work, "Deliveries/Nack": auth.Work, "Deliveries/ExtendLease": auth.Work,
 
 	"Deliveries/Redrive": auth.Admin, "Deliveries/Purge": auth.Admin,
+	"Queues/Set": auth.Admin, "Queues/Pause": auth.Admin, "Queues/Resume": auth.Admin, "Jobs/Start": auth.Admin, "Jobs/Stop": auth.Admin, "Jobs/Undo": auth.Admin,
+	"Calendars/Put": auth.Admin, "Calendars/Delete": auth.Admin, "Clock/Advance": auth.Admin,
 }
 
 const ourCalls = "/carillon.v1."
@@ -81,6 +85,10 @@ func (s *Server) authorize(ctx context.Context, method string, request any) (con
 		return ctx, err
 	}
 	grant := grantOf(ctx)
+	if role == anyRoleThere {
+		namespace, _ := subjectOf(request)
+		return ctx, grant.Covers(namespace, grant.Prefix)
+	}
 	if whole {
 		return ctx, cmp.Or(grant.Has(role), grant.Covers(auth.All, ""))
 	}
@@ -88,6 +96,15 @@ func (s *Server) authorize(ctx context.Context, method string, request any) (con
 		err = grant.Covers(namespace, id)
 	}
 	return ctx, cmp.Or(grant.Has(role), err)
+}
+
+// stillAllowed looks at the token of a call that has waited: it may have been revoked, or have expired.
+func (s *Server) stillAllowed(secret, namespace string) error {
+	if s.config.Authenticate == nil {
+		return nil
+	}
+	grant, err := s.config.Authenticate(secret)
+	return cmp.Or(err, grant.Covers(namespace, ""))
 }
 
 // subjectOf is what a request is about: a namespace, and a timer or the beginning of IDs. Both are empty if its items say that.
@@ -156,7 +173,8 @@ func (c httpCaller) String() string { return string(c) }
 // authenticateHTTP is authenticate for a request, whose context then looks as that of a gRPC call.
 func (s *Server) authenticateHTTP(r *http.Request) (context.Context, error) {
 	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: httpCaller(r.RemoteAddr)})
-	return s.authenticate(metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", r.Header.Get("Authorization"))))
+	md := metadata.MD{"authorization": r.Header["Authorization"], "traceparent": r.Header["Traceparent"], "tracestate": r.Header["Tracestate"]}
+	return s.authenticate(metadata.NewIncomingContext(ctx, md))
 }
 
 // Guard serves a page to those who have a role for the whole cluster.

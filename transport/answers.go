@@ -198,13 +198,18 @@ func (w *work) leftOver() []*raftfsm.Command {
 
 // giveBack has what is left over delivered again, once the threads have ended, or leaves it to the end of its lease.
 func (w *work) giveBack() error {
-	cmds := w.leftOver()
-	ctx, cancel := context.WithTimeout(w.server.root, settleTimeout)
+	w.server.giveBack(w.worker, w.leftOver())
+	return nil
+}
+
+// giveBack applies the commands that take deliveries from a worker, and tries again for a while.
+func (s *Server) giveBack(worker string, cmds []*raftfsm.Command) {
+	ctx, cancel := context.WithTimeout(s.root, settleTimeout)
 	defer cancel()
 	total := len(cmds)
 	for wait := giveBackWait; len(cmds) > 0 && ctx.Err() == nil; wait *= 2 {
 		var left []*raftfsm.Command
-		for i, o := range w.server.apply(ctx, cmds) {
+		for i, o := range s.apply(ctx, cmds) {
 			if settleOutcome(o.Err) == carillonv1.SettleOutcome_SETTLE_OUTCOME_FAILED {
 				left = append(left, cmds[i])
 			}
@@ -215,12 +220,11 @@ func (w *work) giveBack() error {
 			cancel()
 		}
 	}
-	w.server.count(&w.server.counts.GivenBack, total-len(cmds))
+	s.count(&s.counts.GivenBack, total-len(cmds))
 	if len(cmds) > 0 {
-		w.server.count(&w.server.counts.NotGivenBack, len(cmds))
-		w.server.config.Logger.Warn("deliveries of a broken stream fall to the end of their leases", "worker", w.worker, "count", len(cmds))
+		s.count(&s.counts.NotGivenBack, len(cmds))
+		s.config.Logger.Warn("deliveries of a lost worker fall to the end of their leases", "worker", worker, "count", len(cmds))
 	}
-	return nil
 }
 
 func (d *deliveries) ExtendLease(ctx context.Context, r *carillonv1.ExtendLeaseRequest) (*carillonv1.ExtendLeaseResponse, error) {

@@ -150,7 +150,7 @@ func TestAtomicBatch(t *testing.T) {
 
 func TestFilters(t *testing.T) {
 	t.Parallel()
-	f, err := readFilter(&carillonv1.Filter{
+	f, err := ReadFilter(&carillonv1.Filter{
 		Labels: map[string]string{"b": "2", "a": "1"}, States: []carillonv1.State{5, 1, 5}, Queue: "https://example.com:443",
 		DueFrom: &timestamppb.Timestamp{Nanos: 1}, DueBefore: &timestamppb.Timestamp{Seconds: 2},
 	})
@@ -161,7 +161,7 @@ func TestFilters(t *testing.T) {
 	if err != nil || !proto.Equal(f, want) {
 		t.Errorf("got %v, %v", f, err)
 	}
-	if f, err := readFilter(&carillonv1.Filter{}); f != nil || err != nil {
+	if f, err := ReadFilter(&carillonv1.Filter{}); f != nil || err != nil {
 		t.Errorf("an empty one: %v, %v", f, err)
 	}
 	for name, c := range map[string]*carillonv1.Filter{
@@ -171,7 +171,7 @@ func TestFilters(t *testing.T) {
 		"filter.due_from":   {DueFrom: &timestamppb.Timestamp{Nanos: -1}},
 		"filter.due_before": {DueFrom: &timestamppb.Timestamp{Seconds: 2}, DueBefore: &timestamppb.Timestamp{Seconds: 1}},
 	} {
-		if _, err := readFilter(c); fieldOf(t, err) != name {
+		if _, err := ReadFilter(c); fieldOf(t, err) != name {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -464,7 +464,7 @@ func TestRedriveAll(t *testing.T) {
 // "@every" is a period in the words of cron, and kept as one: the log does not take both.
 func TestEveryInCron(t *testing.T) {
 	t.Parallel()
-	r, err := readRepeat(&carillonv1.Repeat{Rule: &carillonv1.Repeat_Cron{Cron: "@every 1500ms"}, FixedDelay: true}, testLimits())
+	r, err := readRepeat(&carillonv1.Repeat{Rule: &carillonv1.Repeat_Cron{Cron: "@every 1500ms"}, FixedDelay: true}, "default", testLimits())
 	if err != nil || r.log.EveryMs != 1500 || r.log.Cron != "" {
 		t.Fatalf("got %v, %v", r.log, err)
 	}

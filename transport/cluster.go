@@ -3,6 +3,8 @@ package transport
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -28,7 +30,7 @@ func (c *cluster) Shards(ctx context.Context, _ *carillonv1.ShardsRequest) (*car
 }
 
 func (c *cluster) Forecast(ctx context.Context, r *carillonv1.ForecastRequest) (*carillonv1.ForecastResponse, error) {
-	q, err := readForecast(r, c.server.limits())
+	q, err := readForecast(r, c.server.limits().in(r.Namespace))
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +41,7 @@ func (c *cluster) Forecast(ctx context.Context, r *carillonv1.ForecastRequest) (
 	resp := &carillonv1.ForecastResponse{Start: moment(q.From), Step: millis(q.Step)}
 	for _, row := range rows {
 		resp.Series = append(resp.Series, &carillonv1.ForecastSeries{
-			Namespace: row.Namespace, Queue: shownQueue(row.Queue), Before: row.Before, Counts: row.Counts, After: row.After, Paused: row.Paused,
+			Namespace: row.Namespace, Queue: ShownQueue(row.Queue), Before: row.Before, Counts: row.Counts, After: row.After, Paused: row.Paused,
 		})
 	}
 	return resp, nil
@@ -71,10 +73,27 @@ func readForecast(r *carillonv1.ForecastRequest, l limits) (q raftfsm.ForecastQu
 	}
 	steps := cmp.Or(int(r.Steps), defaultForecastSteps)
 	return raftfsm.ForecastQuery{
-		Namespace: r.Namespace, Queue: queueOf(r.Queue), From: floorTo(from, step.Milliseconds()), Step: step.Milliseconds(), Steps: steps,
+		Namespace: r.Namespace, Queue: QueueOf(r.Queue), From: floorTo(from, step.Milliseconds()), Step: step.Milliseconds(), Steps: steps,
 		Rows: min(raftfsm.MaxForecastRows, forecastCells/steps),
 	}, nil
 }
 
 // floorTo is the whole step at or before a time.
 func floorTo(ms, step int64) int64 { return ms - (ms%step+step)%step }
+
+// Monitor is what looks into the nodes' processes.
+type Monitor interface {
+	Vitals(ctx context.Context) (*carillonv1.VitalsResponse, error)
+	SetLogLevel(ctx context.Context, r *carillonv1.SetLogLevelRequest) (*carillonv1.VitalsResponse, error)
+}
+
+func (c *cluster) Vitals(ctx context.Context, _ *carillonv1.VitalsRequest) (*carillonv1.VitalsResponse, error) {
+	return c.server.config.Monitor.Vitals(ctx)
+}
+
+func (c *cluster) SetLogLevel(ctx context.Context, r *carillonv1.SetLogLevelRequest) (*carillonv1.VitalsResponse, error) {
+	if !slices.Contains([]string{"debug", "info", "warn", "error"}, strings.ToLower(r.Level)) {
+		return nil, invalid("level", show(r.Level), "debug, info, warn or error")
+	}
+	return c.server.config.Monitor.SetLogLevel(ctx, r)
+}

@@ -6,10 +6,12 @@ import (
 	"net"
 	"time"
 
-	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"google.golang.org/grpc"
+
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/transport/auth"
+	"github.com/carillon-timers/carillon/transport/tracing"
 )
 
 // Limits of the server that are part of the contract.
@@ -54,13 +56,24 @@ type Config struct {
 	// Node is this node's ID. Tunnel connects with the ServeTunnel of another; without it nothing is relayed.
 	Node   string
 	Tunnel func(ctx context.Context, node string) (net.Conn, error)
+	// Peers are the other members that live; CutOff says that this one hears of no majority. Both may be nil, and must not wait.
+	Peers  func() []string
+	CutOff func() bool
+	// Monitor answers Vitals and SetLogLevel.
+	Monitor Monitor
+	Tracer  *tracing.Tracer // nil for none
 	// Authenticate says what the secret of a call allows; nil lets anybody do anything. Signer is that of deliveries; may be nil. Neither may wait.
 	Authenticate func(secret string) (*auth.Grant, error)
 	Signer       func() *auth.Signer
 	// AuditTimers logs who changes each timer.
 	AuditTimers bool
-	// Admin serves that service; may be nil.
-	Admin carillonv1.AdminServer
+	// Services are those that the node serves itself, as Admin.
+	Services map[*grpc.ServiceDesc]any
+	// Calendar gives the days of one; nil if there is none. Limits says those of a queue, for people. TestClock is the time of a namespace, where each
+	// has its own, in Unix milliseconds. Each may be nil.
+	Calendar  func(namespace, name string) recur.Days
+	Limits    func(namespace, queue string) string
+	TestClock func(namespace string) int64
 	// StopTimeout is how long calls may finish after Run's context has ended. Then they are cut off.
 	StopTimeout time.Duration
 	// Webhooks checks the URL of a webhook when a timer is created, and gives scheme, host and port of it in one form

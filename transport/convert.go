@@ -25,7 +25,10 @@ func scheduleCommand(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command,
 	s := &all.schedule
 	s.IfExists, s.ExpectedRevision, s.RequestId = ifExists(r.IfExists), uint64(r.ExpectedRevision), requestID(r.RequestId)
 	all.command.Kind, all.kind.Schedule = &all.kind, s
-	return &all.command, readTimer(s, r.Timer, l)
+	if err := readTimer(s, r.Timer, l.in(r.Timer.Namespace)); err != nil {
+		return nil, err
+	}
+	return &all.command, cmp.Or(readTouch(s, r), readApply(s, r))
 }
 
 func cancelCommand(r *carillonv1.CancelRequest) (*raftfsm.Command, error) {

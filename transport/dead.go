@@ -41,7 +41,7 @@ func readKey(field, s string, shards int) (letterKey, error) {
 func lettersQuery(namespace, queue string, limit int) raftfsm.ListQuery {
 	query := raftfsm.ListQuery{Namespace: namespaceOf(namespace), Limit: limit, Dead: true}
 	if queue != "" {
-		query.Filter = &logv1.Filter{Queue: queueOf(queue)}
+		query.Filter = &logv1.Filter{Queue: QueueOf(queue)}
 	}
 	return query
 }
@@ -199,7 +199,7 @@ func (s *deadLetters) send(ctx context.Context, n int, keys []string, limit int)
 	}
 	s.parts++
 	o := s.backend.ApplyShard(ctx, n, s.command(&logv1.Purge{
-		Namespace: namespaceOf(s.request.GetNamespace()), Keys: keys, Queue: queueOf(s.request.GetQueue()), Limit: uint32(limit), RequestId: requestID(id),
+		Namespace: namespaceOf(s.request.GetNamespace()), Keys: keys, Queue: QueueOf(s.request.GetQueue()), Limit: uint32(limit), RequestId: requestID(id),
 	}))
 	if o.Err == nil {
 		o.Err = shard.ErrOf(o.Result)

@@ -23,17 +23,33 @@ func (t *timers) Explain(ctx context.Context, r *carillonv1.ExplainRequest) (*ca
 	if err != nil {
 		return nil, err
 	}
-	return &carillonv1.ExplainResponse{
-		Timer: timerStatus(status, t.shardOf(r.Namespace, r.Id)), Events: explain(status, t.server.config.Now().UnixMilli()),
-	}, nil
+	l, held := t.server.limits().in(r.Namespace), ""
+	if l.TestClock != nil {
+		status = inTestTime(status, l.now.UnixMilli())
+	}
+	if l.Limits != nil {
+		held = l.Limits(status.Record.Namespace, status.Record.Queue)
+	}
+	return &carillonv1.ExplainResponse{Timer: t.shown(status), Events: explain(status, l.now.UnixMilli(), held)}, nil
+}
+
+// inTestTime takes out of a status what is in real time. An end without a delivery is told as of now.
+func inTestTime(s raftfsm.Status, now int64) raftfsm.Status {
+	s.Epochs, s.Returned = nil, nil
+	if s.State == raftfsm.Firing {
+		s.HandedAt = now
+	} else if s.FinishedAt != 0 {
+		s.FinishedAt = cmp.Or(s.HandedAt, now)
+	}
+	return s
 }
 
 // firstKinds come before all others of their millisecond, in this order.
 var firstKinds = []string{"leader", "accepted", "due"}
 
 // explain makes events of what is kept, in the order of time; timers.proto lists their kinds. What is not known is left out.
-func explain(status raftfsm.Status, now int64) []*carillonv1.Event {
-	s := &story{status: status, record: status.Record, until: cmp.Or(status.FinishedAt, now)}
+func explain(status raftfsm.Status, now int64, limits string) []*carillonv1.Event {
+	s := &story{status: status, record: status.Record, until: cmp.Or(status.FinishedAt, now), limits: limits}
 	s.begin()
 	s.attempts()
 	s.returned()
@@ -54,7 +70,8 @@ func explain(status raftfsm.Status, now int64) []*carillonv1.Event {
 type story struct {
 	status raftfsm.Status
 	record *raftfsm.Record
-	until  int64 // now, or when it was finished
+	until  int64  // now, or when it was finished
+	limits string // of its queue
 	events []*carillonv1.Event
 }
 
@@ -232,6 +249,9 @@ func (s *story) lateText(due, at int64) string {
 			return text
 		}
 		text += "; then "
+	}
+	if s.limits != "" {
+		return text + "its queue held it (" + s.limits + "), unless " + s.nobody()
 	}
 	if at-since < busyMillis {
 		return text + "the leader was busy, no consumer had credit, or it was paused"

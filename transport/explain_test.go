@@ -87,7 +87,7 @@ func TestExplain(t *testing.T) {
 	for _, c := range explainCases {
 		c.status.Epochs = []raftfsm.EpochStart{{Epoch: 3, Node: "n1", Begun: 0}, {Epoch: 4, Node: "n2", Begun: 5000}}
 		var got []string
-		for _, e := range explain(c.status, c.now) {
+		for _, e := range explain(c.status, c.now, "") {
 			got = append(got, fmt.Sprintf("%d %s %s/%d: %s", e.At.AsTime().UnixMilli(), e.Kind, e.Node, e.Epoch, e.Text))
 		}
 		if g, w := strings.Join(got, "\n"), strings.Join(c.want, "\n"); g != w {

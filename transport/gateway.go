@@ -1,8 +1,10 @@
 package transport
 
 import (
+	"cmp"
 	"compress/gzip"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +18,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -48,15 +49,11 @@ type gateway struct {
 }
 
 // Gateway serves each unary call as POST /v1/SERVICE/METHOD, both beginning in lower case ("/v1/timers/scheduleBatch").
-// Request, response and errors (google.rpc.Status) are protobuf's JSON; the type of the body must be
-// application/json, so that no page of another site can send it. It is for one listener, and refuses calls when the
-// server has stopped.
+// Request, response and errors (google.rpc.Status) are protobuf's JSON. routes.go has the short routes. It is for one listener, and
+// refuses calls when the server has stopped.
 func (s *Server) Gateway() http.Handler {
 	g := &gateway{server: s, calls: make(map[string]func(context.Context, func(any) error) (any, error)), room: make(chan struct{}, maxHTTPCalls)}
-	for desc, service := range map[*grpc.ServiceDesc]any{
-		s.timersDesc(): &timers{server: s}, &carillonv1.Deliveries_ServiceDesc: &deliveries{server: s}, &carillonv1.Cluster_ServiceDesc: &cluster{server: s},
-		&carillonv1.Admin_ServiceDesc: s.config.Admin,
-	} {
+	for desc, service := range s.services() {
 		name := desc.ServiceName[strings.LastIndexByte(desc.ServiceName, '.')+1:]
 		for _, m := range desc.Methods {
 			g.calls["/v1/"+lowerFirst(name)+"/"+lowerFirst(m.MethodName)] = func(ctx context.Context, decode func(any) error) (any, error) {
@@ -77,33 +74,43 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.server.config.Logger.Error("an answer cannot be JSON", "err", err)
 		code, text = http.StatusInternalServerError, fmt.Appendf(nil, `{"code":%d}`, codes.Internal)
 	}
+	text = append(showEmpty(r, message, text), '\n')
 	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
+	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	t := g.transfers.begin(len(text), http.NewResponseController(w).SetWriteDeadline)
+	conn := http.NewResponseController(w)
+	t := g.transfers.begin(len(text), conn.SetWriteDeadline)
 	defer t.end()
 	w.WriteHeader(code)
-	_, _ = w.Write(text) // who has gone away does not need the answer
+	_, err = w.Write(text)
+	if taken, ok := message.(*carillonv1.ReceiveResponse); ok && (err != nil || conn.Flush() != nil) {
+		g.server.unreceive(taken.Deliveries)
+	}
 }
 
-// serve reads the request, makes the call if there is room for one more, and gives the answer.
+// serve finds the call that a request means, and gives its answer.
 func (g *gateway) serve(w http.ResponseWriter, r *http.Request) (code int, answer proto.Message) {
 	w.Header().Set("Connection", "close") // what is refused before its body is read is not read to its end
-	call, ok := g.calls[r.URL.Path]
-	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	route, short := shortRouteOf(r)
+	if !short {
+		route = longRoute(r.URL.Path)
+	}
 	switch {
-	case !ok:
-		return http.StatusNotFound, status.New(codes.Unimplemented, "no such call: "+show(r.URL.Path)).Proto()
-	case r.Method != http.MethodPost:
+	case g.calls[route.call] == nil:
+		return http.StatusNotFound, status.Newf(codes.Unimplemented, "no such call: %s %s; a timer is made by %s, and /openapi.json lists all calls",
+			r.Method, show(r.URL.Path), putExample).Proto()
+	case !short && r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
-		return http.StatusMethodNotAllowed, status.New(codes.Unimplemented, "calls are made with POST").Proto()
-	case err != nil || kind != "application/json":
-		return http.StatusUnsupportedMediaType, StatusOf(invalid("Content-Type", show(r.Header.Get("Content-Type")), "must be application/json")).Proto()
+		return http.StatusMethodNotAllowed, status.New(codes.Unimplemented, "this call is made with POST, as "+route.example).Proto()
+	case mayBeForm(r):
+		return http.StatusUnsupportedMediaType, StatusOf(invalid("Content-Type", show(r.Header.Get("Content-Type")), "from a browser it must be application/json")).Proto()
 	case g.server.stopping.Err() != nil:
 		return refuse(w, errStopping)
 	}
 	ctx, err := g.server.authenticateHTTP(r)
 	if err != nil {
-		g.server.auditRefusal(ctx, r.URL.Path, err)
+		g.server.auditRefusal(ctx, route.call, err)
 		return refuse(w, err)
 	}
 	body, code, err := g.readBody(w, r)
@@ -111,18 +118,61 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) (code int, answe
 		return code, StatusOf(err).Proto()
 	}
 	w.Header().Del("Connection")
+	if answer, err = g.call(ctx, route, r, body); err != nil {
+		return refuse(w, route.explain(err, body))
+	}
+	if got, ok := answer.(*carillonv1.GetResponse); ok && short {
+		answer = got.Timer
+	}
+	return http.StatusOK, answer
+}
+
+// mayBeForm says that a browser has sent what it would send for any site's page without asking. Other programs need not say that a body is JSON.
+func mayBeForm(r *http.Request) bool {
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // what cannot be read is no JSON
+	browser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+	return browser && r.Method == http.MethodPost && kind != "application/json"
+}
+
+// call makes the call if there is room for one more. Receive, which waits, has a limit of its own once it is decoded.
+func (g *gateway) call(ctx context.Context, route route, r *http.Request, body []byte) (proto.Message, error) {
 	select {
 	case g.room <- struct{}{}:
-		defer func() { <-g.room }()
 	default:
 		g.server.count(&g.server.counts.RefusedHTTP, 1)
-		return refuse(w, &shard.OverloadedError{Limit: fmt.Sprintf("%d calls over HTTP at one time", maxHTTPCalls), RetryAfter: time.Second})
+		return nil, &shard.OverloadedError{Limit: fmt.Sprintf("%d calls over HTTP at one time", maxHTTPCalls), RetryAfter: time.Second}
 	}
-	resp, err := call(ctx, func(request any) error { return decodeJSON(body, request, g.server.clock()) })
+	leave := sync.OnceFunc(func() { <-g.room })
+	defer leave()
+	body, err := route.request(r, body)
 	if err != nil {
-		return refuse(w, err)
+		return nil, err
 	}
-	return http.StatusOK, resp.(proto.Message)
+	answer, err := g.calls[route.call](ctx, func(request any) error {
+		if _, waits := request.(*carillonv1.ReceiveRequest); waits {
+			defer leave()
+		}
+		return decodeJSON(body, request, g.server.clock(body))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return answer.(proto.Message), nil
+}
+
+// showEmpty writes the empty list that protobuf's JSON leaves out, where scripts go through one.
+func showEmpty(r *http.Request, message proto.Message, text []byte) []byte {
+	switch m := message.(type) {
+	case *carillonv1.ReceiveResponse:
+		if len(m.Deliveries) == 0 {
+			return []byte(`{"deliveries":[]}`)
+		}
+	case *carillonv1.ListResponse:
+		if len(m.Timers) == 0 && r.Method == http.MethodGet {
+			return fmt.Appendf(nil, `{"timers":[],"nextCursor":%q}`, m.NextCursor)
+		}
+	}
+	return text
 }
 
 // refuse gives the answer for an error.
@@ -141,6 +191,12 @@ func refuse(w http.ResponseWriter, err error) (code int, answer proto.Message) {
 func showTexts(message proto.Message) {
 	var all []*carillonv1.TimerStatus
 	switch m := message.(type) {
+	case *carillonv1.ReceiveResponse:
+		for _, d := range m.Deliveries {
+			d.Text = textOf(d)
+		}
+	case *carillonv1.TimerStatus:
+		all = append(all, m)
 	case *carillonv1.GetResponse:
 		all = append(all, m.Timer)
 	case *carillonv1.ExplainResponse:
@@ -158,7 +214,7 @@ func showTexts(message proto.Message) {
 }
 
 // textOf is the payload if it is a text.
-func textOf(t *carillonv1.Timer) string {
+func textOf(t interface{ GetPayload() []byte }) string {
 	if !utf8.Valid(t.GetPayload()) {
 		return ""
 	}
@@ -166,8 +222,26 @@ func textOf(t *carillonv1.Timer) string {
 }
 
 // clock reads the instants of a request that has come.
-func (s *Server) clock() input.Clock {
-	return input.Clock{Now: s.config.Now(), In: s.config.Zones.In}
+func (s *Server) clock(body []byte) input.Clock {
+	var about subject
+	if s.config.TestClock != nil { // each namespace has a time of its own
+		_ = json.Unmarshal(body, &about) // what is wrong with it is told when it is decoded
+	}
+	return input.Clock{Now: s.limits().in(about.namespace()).now, In: s.config.Zones.In}
+}
+
+// subject is where the JSON of a request names its namespace. Of a batch the first item counts.
+type subject struct {
+	Namespace string
+	Timer     struct{ Namespace string }
+	Items     []subject
+}
+
+func (s subject) namespace() string {
+	if len(s.Items) > 0 {
+		return s.Items[0].namespace()
+	}
+	return cmp.Or(s.Namespace, s.Timer.Namespace)
 }
 
 func decodeJSON(body []byte, request any, clock input.Clock) error {

@@ -139,7 +139,7 @@ func TestGatewayRefusesOtherRequests(t *testing.T) {
 		method, path, kind, body string
 		code                     int
 	}{
-		{"GET", "/v1/timers/get", "application/json", "", 405},
+		{"GET", "/v1/deliveries/ack", "application/json", "", 405},
 		{"POST", "/v1/timers/nothing", "application/json", "", 404},
 		{"POST", "/v1/timers/get", "text/plain", `{"id": "x"}`, 415},
 		{"POST", "/v1/timers/get", "", `{"id": "x"}`, 415},
@@ -148,6 +148,7 @@ func TestGatewayRefusesOtherRequests(t *testing.T) {
 	} {
 		r := httptest.NewRequest(c.method, c.path, strings.NewReader(c.body))
 		r.Header.Set("Content-Type", c.kind)
+		r.Header.Set("Origin", "http://"+r.Host)
 		if code, answer, _ := answerOf(t, h, r); code != c.code {
 			t.Errorf("%s %s %s: got %d %v, want %d", c.method, c.path, c.kind, code, answer, c.code)
 		}
@@ -176,7 +177,7 @@ func TestGatewayDoesNotWaitForARefusedBody(t *testing.T) {
 	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.WriteString(conn, "POST /v1/timers/schedule HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\n"); err != nil {
+	if _, err := io.WriteString(conn, "POST /v1/timers/schedule HTTP/1.1\r\nHost: x\r\nOrigin: http://x\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)

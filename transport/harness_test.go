@@ -256,7 +256,13 @@ type harness struct {
 }
 
 func testConfig() Config {
-	return Config{Now: time.Now, Logger: slog.New(slog.DiscardHandler), StopTimeout: 5 * time.Second}
+	return Config{Now: time.Now, Logger: slog.New(slog.DiscardHandler), StopTimeout: 5 * time.Second, Monitor: noNodes{}}
+}
+
+type noNodes struct{ Monitor }
+
+func (noNodes) Vitals(context.Context) (*carillonv1.VitalsResponse, error) {
+	return &carillonv1.VitalsResponse{}, nil
 }
 
 func serve(t testing.TB, c Config, b Backend) *harness {

@@ -66,11 +66,16 @@ func (h *Hub) Forget(shard uint32) {
 
 // subscribe adds a subscriber without credit.
 func (h *Hub) subscribe(name executor.Queue) *subscriber {
+	return h.subscribeAt(name, make(chan struct{}, 1))
+}
+
+// subscribeAt is subscribe for who waits for several queues on one channel.
+func (h *Hub) subscribeAt(name executor.Queue, wake chan struct{}) *subscriber {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	q := h.queue(name)
 	q.subscribers++
-	return &subscriber{queue: q, wake: make(chan struct{}, 1)}
+	return &subscriber{queue: q, wake: wake}
 }
 
 // unsubscribe takes the subscriber out: take gives it nothing more. What it had been woken for goes to the next.
@@ -186,6 +191,19 @@ func (h *Hub) Stats() HubStats {
 		}
 	}
 	return stats
+}
+
+// Subscribers counts them for each queue of a namespace that has some.
+func (h *Hub) Subscribers(namespace string) map[string]int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	counts := map[string]int{}
+	for name, q := range h.queues {
+		if name.Namespace == namespace && q.subscribers > 0 {
+			counts[name.Name] = q.subscribers
+		}
+	}
+	return counts
 }
 
 // Why says why nobody takes a timer of a queue: no worker is there, or none has room. Empty if one waits for it.

@@ -230,7 +230,7 @@ func FuzzRequests(f *testing.F) {
 			_, _ = readExtends("extends", r.Extends)
 		}
 		if r := (&carillonv1.Filter{}); r.UnmarshalVT(b) == nil {
-			_, _ = readFilter(r)
+			_, _ = ReadFilter(r)
 		}
 		if r := (&carillonv1.ForecastRequest{}); r.UnmarshalVT(b) == nil && checkFields(r) == nil {
 			if q, err := readForecast(r, l); err == nil && (q.Rows < 1 || q.Steps < 1 || q.From%q.Step != 0) {

@@ -7,10 +7,13 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -41,10 +44,7 @@ func (s *Server) relay(worker workStream, node string) (err error) {
 	ctx, cancel := context.WithCancel(worker.Context())
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
-	conn, err := grpc.NewClient("passthrough:///node",
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // the tunnel is as safe as the peer port
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.config.Tunnel(ctx, node) }),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New())))
+	conn, err := s.dialNode(node)
 	if err != nil {
 		return err
 	}
@@ -81,6 +81,20 @@ func (s *Server) relay(worker workStream, node string) (err error) {
 		return errStopping
 	}
 	return err
+}
+
+// redial is short: a node that is back soon leads again.
+var redial = backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}
+
+// dialNode makes this node a client of another.
+func (s *Server) dialNode(node string) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///node",
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // the tunnel is as safe as the peer port
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.config.Tunnel(ctx, node) }),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: handshakeTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingMinInterval + time.Second, Timeout: pingTimeout}),
+		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New())))
 }
 
 // pass sends what it receives until either fails.

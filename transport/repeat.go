@@ -22,7 +22,7 @@ type repeat struct {
 	log *logv1.Repeat
 }
 
-func readRepeat(r *carillonv1.Repeat, l limits) (repeat, error) {
+func readRepeat(r *carillonv1.Repeat, namespace string, l limits) (repeat, error) {
 	rule, err := readRule(r, l.Zones)
 	if err = cmp.Or(known(r), err); err != nil {
 		return repeat{}, err
@@ -31,6 +31,9 @@ func readRepeat(r *carillonv1.Repeat, l limits) (repeat, error) {
 		EveryMs: rule.Period(), Cron: rule.Expr(), Zone: r.Zone, FixedDelay: r.FixedDelay, MaxCount: r.MaxCount, // "@every 5s" is kept as the period that it is
 		Misfire: uint32(cmp.Or(r.Misfire, carillonv1.Misfire_MISFIRE_ONE)), Overlap: uint32(cmp.Or(r.Overlap, carillonv1.Overlap_OVERLAP_SKIP)),
 	}}
+	if out.log.ExtendedCron = rule.Extended(); r.GetPeriod() != "" {
+		out.log.Cron, out.log.Period = "", rule.Expr()
+	}
 	if r.Zone != "" {
 		out.log.Zone = rule.Zone().Name()
 	}
@@ -43,7 +46,25 @@ func readRepeat(r *carillonv1.Repeat, l limits) (repeat, error) {
 	if r.FixedDelay && out.log.Overlap != uint32(carillonv1.Overlap_OVERLAP_SKIP) {
 		return out, invalid("overlap", r.Overlap.String(), "SKIP with fixed_delay: no due time comes before the ack")
 	}
-	return out, nil
+	return out, out.readExcept(r.Except, namespace, l)
+}
+
+func (out *repeat) readExcept(text, namespace string, l limits) error {
+	if text == "" {
+		return nil
+	}
+	if err := cmp.Or(checkPart("except", text, raftfsm.MaxExceptBytes), unset("except", out.fixedDelay, "not with fixed_delay")); err != nil {
+		return err
+	}
+	days, calendars, err := recur.ParseExcept(text)
+	out.series.Except, out.log.Except, out.log.Namespace = []recur.Days{days}, text, namespace
+	for _, name := range calendars {
+		if l.Calendar == nil || l.Calendar(namespace, name) == nil {
+			return invalid("except", show(name), "a date, as 2030-05-01, a range, or a calendar of namespace "+namespace+" (carillon calendar list)")
+		}
+		out.series.Except = append(out.series.Except, l.Calendar(namespace, name))
+	}
+	return RuleError(err)
 }
 
 // readBounds reads start and end. In the log a start of 0 means none, so a period that counts from 1970 is written as one
@@ -82,6 +103,8 @@ func readRule(r *carillonv1.Repeat, zones *recur.Zones) (*recur.Rule, error) {
 	switch kind := r.Rule.(type) {
 	case *carillonv1.Repeat_Cron:
 		rule, err = zones.Cron(kind.Cron, r.Zone)
+	case *carillonv1.Repeat_Period:
+		rule, err = zones.Period(kind.Period, r.Zone)
 	case *carillonv1.Repeat_Every:
 		ms, merr := boundedMillis("every", kind.Every, 1, recur.MaxPeriodMillis, "1 ms to 100 years")
 		if merr != nil {
@@ -94,16 +117,21 @@ func readRule(r *carillonv1.Repeat, zones *recur.Zones) (*recur.Rule, error) {
 	default:
 		return nil, invalid("repeat", "(unset)", "every or cron must be set")
 	}
+	return rule, RuleError(err)
+}
+
+// RuleError is an error of package recur as a client gets it.
+func RuleError(err error) error {
 	if wrong, ok := errors.AsType[*recur.Error](err); ok {
-		return nil, invalid(wrong.Field, show(wrong.Value), wrong.Limit)
+		return invalid(wrong.Field, show(wrong.Value), wrong.Limit)
 	}
-	return rule, err
+	return err
 }
 
 // first is the first due time of a repeat as far as this node can say: the leader, whose clock counts, computes the one that is kept.
 func (out *repeat) first(l limits) (int64, error) {
 	s, now := out.series, l.now.UnixMilli()
-	if s.Rule.Period() > 0 && s.Start == recur.MinMillis {
+	if out.log.Cron == "" && s.Start == recur.MinMillis {
 		s.Start = now // nothing is due there: the first due time is a period later
 	}
 	due, ok := s.Next(now)
@@ -140,12 +168,15 @@ func repeatOf(r *logv1.Repeat) *carillonv1.Repeat {
 		return nil
 	}
 	out := &carillonv1.Repeat{
-		Zone: r.Zone, FixedDelay: r.FixedDelay, MaxCount: r.MaxCount,
+		Zone: r.Zone, FixedDelay: r.FixedDelay, MaxCount: r.MaxCount, Except: r.Except,
 		Misfire: carillonv1.Misfire(r.Misfire), MaxCatchUp: int32(r.MaxCatchUp), Overlap: carillonv1.Overlap(r.Overlap),
 	}
-	if r.Cron != "" {
+	switch {
+	case r.Cron != "":
 		out.Rule = &carillonv1.Repeat_Cron{Cron: r.Cron}
-	} else {
+	case r.Period != "":
+		out.Rule = &carillonv1.Repeat_Period{Period: r.Period}
+	default:
 		out.Rule = &carillonv1.Repeat_Every{Every: millis(r.EveryMs)}
 	}
 	if r.StartMs != 0 {
@@ -163,15 +194,23 @@ func repeatOf(r *logv1.Repeat) *carillonv1.Repeat {
 // maxPreviewItems bounds the due times of one answer, defaultPreviewItems is meant by a count of 0.
 const maxPreviewItems, defaultPreviewItems = 1000, 10
 
-// Preview answers by itself: what is due when depends on the request and on the time zones alone.
-func (t *timers) Preview(_ context.Context, r *carillonv1.PreviewRequest) (*carillonv1.PreviewResponse, error) {
-	l := t.server.limits()
+// Preview answers by itself: what is due when depends on the request, the time zones and the calendars alone.
+func (t *timers) Preview(ctx context.Context, r *carillonv1.PreviewRequest) (*carillonv1.PreviewResponse, error) {
+	if grant := grantOf(ctx); grant != nil && r.Repeat.GetExcept() != "" {
+		if err := grant.Covers(namespaceOf(r.Namespace), grant.Prefix); err != nil {
+			return nil, err
+		}
+	}
+	l := t.server.limits().in(r.Namespace)
 	p, err := readPreview(r, l)
 	if err != nil {
 		return nil, err
 	}
 	rule := p.repeat.series.Rule
 	resp := &carillonv1.PreviewResponse{Zone: rule.Zone().Name(), ZoneVersion: l.Zones.Release()}
+	if warning := rule.Warning(); warning != "" {
+		resp.Warnings = []string{warning}
+	}
 	due, ok := p.repeat.series.Next(p.from)
 	for ; ok && len(resp.Times) < p.count; due, ok = p.repeat.series.Next(due) {
 		local := rule.Local(due)
@@ -201,7 +240,7 @@ func readPreview(r *carillonv1.PreviewRequest, l limits) (p preview, err error) 
 		return p, invalid("repeat", "(unset)", "must be set")
 	}
 	p.from, p.count = l.now.UnixMilli(), cmp.Or(int(r.Count), defaultPreviewItems)
-	p.repeat, err = readRepeat(r.Repeat, l)
+	p.repeat, err = readRepeat(r.Repeat, namespaceOf(r.Namespace), l)
 	if err == nil && r.From != nil {
 		p.from, err = floorMoment("from", r.From)
 	}
@@ -212,7 +251,7 @@ func readPreview(r *carillonv1.PreviewRequest, l limits) (p preview, err error) 
 		p.count, p.all = int(most), true
 	}
 	s := &p.repeat.series
-	if r.Repeat.Start == nil && s.Rule.Period() > 0 {
+	if r.Repeat.Start == nil && p.repeat.log.Cron == "" {
 		s.Start = p.from // nothing is due there: what is shown comes after it
 	}
 	s.End = min(s.End, max(p.from, s.Start)+raftfsm.MaxAheadMillis)

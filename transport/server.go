@@ -53,6 +53,7 @@ type Server struct {
 	methods   map[string]*method // set before sharing
 	counts    counts
 	lost      lost
+	receivers receivers
 	tunnels   *tunnels // set before sharing
 	named     sync.Map // the *work of each stream that has a name
 	// deniedIn is the second of the last call that was denied, deniedBefore how many were before that second.
@@ -70,6 +71,9 @@ type Server struct {
 
 // NewServer builds a server on top of the backend; Run serves.
 func NewServer(c Config, b Backend) *Server {
+	if c.Tracer != nil {
+		b = tracedBackend{b, c.Tracer}
+	}
 	s := &Server{config: c, backend: b, hub: NewHub(), admission: newAdmission(c.Now), health: health.NewServer()}
 	s.tunnels = &tunnels{conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.stopping, s.beginEnd = context.WithCancel(context.Background())
@@ -89,13 +93,9 @@ func NewServer(c Config, b Backend) *Server {
 		grpc.UnaryInterceptor(s.unary),
 		grpc.StreamInterceptor(s.stream),
 	)
-	s.grpc.RegisterService(s.timersDesc(), &timers{server: s})
-	carillonv1.RegisterDeliveriesServer(s.grpc, &deliveries{server: s})
-	carillonv1.RegisterClusterServer(s.grpc, &cluster{server: s})
-	if c.Admin == nil {
-		s.config.Admin = carillonv1.UnimplementedAdminServer{}
+	for desc, service := range s.services() {
+		s.grpc.RegisterService(desc, service)
 	}
-	carillonv1.RegisterAdminServer(s.grpc, s.config.Admin)
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.methods = make(map[string]*method)
@@ -107,6 +107,15 @@ func NewServer(c Config, b Backend) *Server {
 	}
 	s.SetServing(false)
 	return s
+}
+
+// services are all of the contract that the node has.
+func (s *Server) services() map[*grpc.ServiceDesc]any {
+	all := map[*grpc.ServiceDesc]any{
+		s.timersDesc(): &timers{server: s}, &carillonv1.Deliveries_ServiceDesc: &deliveries{server: s}, &carillonv1.Cluster_ServiceDesc: &cluster{server: s},
+	}
+	maps.Copy(all, s.config.Services)
+	return all
 }
 
 // Hub is where the shards' executors announce what is ready.
@@ -158,6 +167,7 @@ func (s *Server) stop() {
 	}).Stop()
 	s.grpc.GracefulStop()
 	s.threads.Wait()
+	s.receivers.hangUp()
 }
 
 // boundedListener closes connections over the limit at once; touched by the goroutine that accepts alone.
@@ -290,7 +300,7 @@ func (s *Server) Stats() Stats {
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, callTimeout)
+		ctx, cancel = context.WithTimeout(ctx, callTimeout+waitOf(req))
 		defer cancel()
 	}
 	m := s.methods[info.FullMethod]

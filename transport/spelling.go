@@ -167,6 +167,8 @@ func (s *speller) value(field protoreflect.FieldDescriptor) {
 	message := field.Message()
 	var read func(text string) (string, error)
 	switch {
+	case field.Enum() != nil && s.next() == '"':
+		read = func(text string) (string, error) { return spellEnum(field.Enum(), text) }
 	case message == nil:
 		if number, limit := s.raw(), noZero[field.FullName()]; limit != "" && zero.Match(number) {
 			s.refuse("0", limit)
@@ -216,6 +218,21 @@ var noZero = map[protoreflect.FullName]string{
 	"carillon.v1.RetryPolicy.multiplier":   "1 to 100; without it 2",
 	"carillon.v1.Repeat.max_count":         "1 or more; without it there is no limit",
 	"carillon.v1.Repeat.max_catch_up":      "1 to 1,000; without it 1",
+}
+
+// spellEnum takes a value as the command line has it, too: "at-most-once" for GUARANTEE_AT_MOST_ONCE.
+func spellEnum(enum protoreflect.EnumDescriptor, text string) (string, error) {
+	values := enum.Values()
+	prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED")
+	name := prefix + strings.TrimPrefix(strings.ToUpper(strings.ReplaceAll(text, "-", "_")), prefix)
+	if values.ByName(protoreflect.Name(name)) != nil {
+		return name, nil
+	}
+	var words []string
+	for i := 1; i < values.Len(); i++ {
+		words = append(words, strings.ToLower(strings.TrimPrefix(string(values.Get(i).Name()), prefix)))
+	}
+	return "", errors.New("one of " + strings.Join(words, ", "))
 }
 
 // protoSpan is a duration as protobuf's JSON has it.

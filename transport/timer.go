@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,6 +13,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
@@ -55,6 +57,12 @@ func readSettings(s *logv1.Schedule, t *carillonv1.Timer, earliest int64, l limi
 		}
 		extraOf(s).Priority = uint32(t.Priority)
 	}
+	if t.Key != "" {
+		if err := checkPart("key", t.Key, raftfsm.MaxKeyBytes); err != nil {
+			return err
+		}
+		extraOf(s).Key = t.Key
+	}
 	if t.Window != nil {
 		if _, err := boundedMillis("window", t.Window, 0, raftfsm.MaxWindowMillis, "0 to 24 h"); err != nil {
 			return err
@@ -82,7 +90,13 @@ func showSettings(status *carillonv1.TimerStatus, x *logv1.Extra) {
 	if x == nil {
 		return
 	}
-	t.Priority = int32(x.Priority)
+	t.Priority, t.Key = int32(x.Priority), x.Key
+	if at := x.Local; at != nil && at.DueMs == t.GetDue().AsTime().UnixMilli() {
+		t.Local = time.UnixMilli(at.WallMs).UTC().Format("2006-01-02 15:04:05.999 ") + at.Zone
+	}
+	if bound := x.Touched.GetBoundMs(); bound != 0 {
+		status.Bound = moment(bound)
+	}
 	if x.WindowMs != 0 {
 		t.Window = millis(x.WindowMs)
 	}
@@ -166,6 +180,9 @@ func payloadOf(t *carillonv1.Timer) []byte {
 
 // readWhen reads due time, delay and repeat. It returns the due time as far as this node can say, Unix milliseconds.
 func readWhen(s *logv1.Schedule, t *carillonv1.Timer, l limits) (earliest int64, err error) {
+	if t.Local != "" {
+		return readLocal(s, t, l)
+	}
 	s.First = t.Repeat != nil && t.When == nil
 	if !s.First {
 		if s.DueMs, s.DelayMs, s.IsDelay, err = when(t, l); err != nil {
@@ -178,7 +195,7 @@ func readWhen(s *logv1.Schedule, t *carillonv1.Timer, l limits) (earliest int64,
 	if t.Repeat == nil {
 		return earliest, nil
 	}
-	r, err := readRepeat(t.Repeat, l)
+	r, err := readRepeat(t.Repeat, s.Namespace, l)
 	if err = cmp.Or(err, checkChildren(t.Id, r.log)); err != nil {
 		return 0, err
 	}
@@ -192,6 +209,22 @@ func readWhen(s *logv1.Schedule, t *carillonv1.Timer, l limits) (earliest int64,
 		return 0, invalid("due", showMillis(earliest), "a due time from start to end")
 	}
 	return earliest, nil
+}
+
+// readLocal is readWhen for a local time.
+func readLocal(s *logv1.Schedule, t *carillonv1.Timer, l limits) (int64, error) {
+	wall, zone, ok := input.Local(t.Local)
+	if !ok || t.GetDelay() != nil || t.Repeat != nil || t.Window != nil {
+		return 0, invalid("local", show(t.Local), `a time and its zone, as "2030-03-31 09:00 Europe/Berlin", without a delay, a repeat or a window`)
+	}
+	wall = wall.Add(time.Millisecond - 1).Truncate(time.Millisecond)
+	due, err := l.Zones.In(zone, wall)
+	if err != nil {
+		return 0, RuleError(err)
+	}
+	s.DueMs, err = dueMillis("local", timestamppb.New(due), l.now)
+	extraOf(s).Local = &logv1.Local{WallMs: wall.UnixMilli(), Zone: due.Location().String(), DueMs: s.DueMs}
+	return s.DueMs, err
 }
 
 // when reads the due time or the delay, in milliseconds; one of the two must be set.
@@ -310,16 +343,16 @@ func (l limits) webhookQueue(url string) (string, error) {
 	return webhookMark + host, nil
 }
 
-// queueOf is the queue that a client means: a text that begins like a URL is a webhook's scheme, host and port.
-func queueOf(name string) string {
+// QueueOf is the queue that a client means: a text that begins like a URL is a webhook's scheme, host and port.
+func QueueOf(name string) string {
 	if strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") {
 		return webhookMark + name
 	}
 	return name
 }
 
-// shownQueue is the name that clients see of a queue.
-func shownQueue(queue string) string { return strings.TrimPrefix(queue, webhookMark) }
+// ShownQueue is the name that clients see of a queue.
+func ShownQueue(queue string) string { return strings.TrimPrefix(queue, webhookMark) }
 
 // setTarget says for whom a timer is; a finished webhook timer has only the host left.
 func setTarget(t *carillonv1.Timer, queue, webhook string) {
@@ -327,7 +360,7 @@ func setTarget(t *carillonv1.Timer, queue, webhook string) {
 	case webhook != "":
 		t.Target = &carillonv1.Timer_Webhook{Webhook: webhook}
 	case strings.HasPrefix(queue, webhookMark):
-		t.Target = &carillonv1.Timer_Webhook{Webhook: shownQueue(queue)}
+		t.Target = &carillonv1.Timer_Webhook{Webhook: ShownQueue(queue)}
 	default:
 		t.Target = &carillonv1.Timer_Queue{Queue: queue}
 	}

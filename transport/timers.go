@@ -2,10 +2,14 @@ package transport
 
 import (
 	"context"
+	"strings"
+	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/recur"
 )
 
 // timers serves carillon.v1.Timers. Server.unary has checked the fields that requests have in common, and drops an answer that comes with an error.
@@ -15,6 +19,14 @@ type timers struct {
 }
 
 func (s *Server) limits() limits { return limits{&s.config, s.config.Now()} }
+
+// in gives the limits the time of a namespace.
+func (l limits) in(namespace string) limits {
+	if l.TestClock != nil {
+		l.now = time.UnixMilli(l.TestClock(namespaceOf(namespace)))
+	}
+	return l
+}
 
 func (t *timers) shardOf(namespace, id string) int {
 	return t.server.backend.ShardOf(namespace, id)
@@ -32,17 +44,38 @@ func (t *timers) Schedule(ctx context.Context, r *carillonv1.ScheduleRequest) (*
 	return t.scheduled(&carillonv1.ScheduleResponse{}, r.Timer, result), nil
 }
 
-// scheduled writes the answer about a timer that was accepted; if it is new and repeats by cron, also by the clock of its zone.
+// scheduled writes the answer about a timer that was accepted; if it is new, also by the clock of its zone.
 func (t *timers) scheduled(resp *carillonv1.ScheduleResponse, timer *carillonv1.Timer, r raftfsm.Result) *carillonv1.ScheduleResponse {
 	resp.Due, resp.Revision, resp.Kept = moment(r.Due), int64(r.Revision), r.Answer == raftfsm.AnswerKept
 	resp.Shard, resp.DeliveryUnderWay = int32(t.shardOf(timer.Namespace, timer.Id)), underWay(r)
-	if timer.Repeat.GetCron() == "" || resp.Kept {
-		return resp
+	if r.Answer >= raftfsm.AnswerMade {
+		resp.Effect, resp.Changes = carillonv1.Effect_EFFECT_MADE+carillonv1.Effect(r.Answer-raftfsm.AnswerMade), r.Detail
 	}
-	if rule, err := t.server.config.Zones.Cron(timer.Repeat.GetCron(), timer.Repeat.Zone); err == nil && rule.Period() == 0 {
-		resp.Zone, resp.Local = rule.Zone().Name(), rule.Local(r.Due).Time
+	if zone := t.zoneOf(timer); zone != nil && !resp.Kept {
+		resp.Zone, resp.Local = zone.Name(), zone.Show(r.Due)
 	}
 	return resp
+}
+
+// zoneOf is the time zone that a timer follows; nil if there is none.
+func (t *timers) zoneOf(timer *carillonv1.Timer) *recur.Zone {
+	name := timer.Repeat.GetZone()
+	if timer.Local != "" {
+		_, name, _ = input.Local(timer.Local)
+	} else if r := timer.Repeat; r == nil || r.Except == "" && (r.GetEvery() != nil || strings.Contains(r.GetCron(), "@every")) {
+		return nil
+	}
+	zone, _ := t.server.config.Zones.Zone(name) // one that this node does not know tells no time
+	return zone
+}
+
+// shown is a timer as clients see it, also by the clock of its zone.
+func (t *timers) shown(s raftfsm.Status) *carillonv1.TimerStatus {
+	status := timerStatus(s, t.shardOf(s.Record.Namespace, s.Record.ID))
+	if zone := t.zoneOf(status.Timer); zone != nil {
+		status.LocalDue = zone.Show(s.Record.Due)
+	}
+	return status
 }
 
 func (t *timers) ScheduleBatch(ctx context.Context, r *carillonv1.ScheduleBatchRequest) (*carillonv1.ScheduleBatchResponse, error) {
@@ -80,14 +113,14 @@ func (t *timers) Get(ctx context.Context, r *carillonv1.GetRequest) (*carillonv1
 	if err != nil {
 		return nil, err
 	}
-	return &carillonv1.GetResponse{Timer: timerStatus(status, t.shardOf(r.Namespace, r.Id))}, nil
+	return &carillonv1.GetResponse{Timer: t.shown(status)}, nil
 }
 
 func (t *timers) List(ctx context.Context, r *carillonv1.ListRequest) (*carillonv1.ListResponse, error) {
 	if err := checkList(r); err != nil {
 		return nil, err
 	}
-	filter, err := readFilter(r.Filter)
+	filter, err := ReadFilter(r.Filter)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +139,7 @@ func (t *timers) List(ctx context.Context, r *carillonv1.ListRequest) (*carillon
 	resp := &carillonv1.ListResponse{}
 	size := 0
 	for _, status := range page.Timers {
-		timer := timerStatus(status, t.shardOf(status.Record.Namespace, status.Record.ID))
+		timer := t.shown(status)
 		size += timer.SizeVT()
 		if n := len(resp.Timers); n > 0 && (size > maxMessageBytes || n == query.Limit) {
 			resp.NextCursor = withSum(resp.Timers[n-1].Timer.Id, listSum(r))
@@ -122,7 +155,7 @@ func (t *timers) List(ctx context.Context, r *carillonv1.ListRequest) (*carillon
 
 // Count asks until all was looked at, as long as the call may last.
 func (t *timers) Count(ctx context.Context, r *carillonv1.CountRequest) (*carillonv1.CountResponse, error) {
-	filter, err := readFilter(r.Filter)
+	filter, err := ReadFilter(r.Filter)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +199,7 @@ func (t *timers) CancelBatch(ctx context.Context, r *carillonv1.CancelBatchReque
 }
 
 func (t *timers) Reschedule(ctx context.Context, r *carillonv1.RescheduleRequest) (*carillonv1.RescheduleResponse, error) {
-	due, delay, isDelay, err := when(r, t.server.limits())
+	due, delay, isDelay, err := when(r, t.server.limits().in(r.Namespace))
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func checkFields(m proto.Message) error {
 }
 
 func checkSchedule(r *carillonv1.ScheduleRequest) error {
-	err := cmp.Or(checkFields(r), checkUpTo("if_exists", r.IfExists, 3))
+	err := cmp.Or(checkFields(r), checkUpTo("if_exists", r.IfExists, carillonv1.IfExists_IF_EXISTS_APPLY))
 	switch {
 	case err != nil:
 		return err
@@ -94,6 +94,8 @@ func checkAtomic(cmds []*raftfsm.Command) error {
 			return atItem(i, invalid("namespace", show(namespace), fmt.Sprintf("that of the first item, %s, in an atomic batch", show(first.GetNamespace()))))
 		case carillonv1.HashTag(id) != tag:
 			return atItem(i, invalid("id", show(id), fmt.Sprintf("the hash tag of the first item, {%s}, in an atomic batch", show(tag))))
+		case raftfsm.MayAnswer(cmd):
+			return atItem(i, invalid("if_exists", "TOUCH or APPLY", "FAIL, REPLACE or KEEP in an atomic batch"))
 		case seen[id]:
 			return atItem(i, invalid("id", show(id), "IDs that differ in an atomic batch"))
 		}
@@ -165,12 +167,12 @@ func readExtends(field string, items []*carillonv1.Extend) ([]int64, error) {
 // listedStates are the states that a filter may name.
 var listedStates = []carillonv1.State{carillonv1.State_STATE_PENDING, carillonv1.State_STATE_FIRING, carillonv1.State_STATE_PAUSED}
 
-// readFilter checks a filter; nil if it chooses all.
-func readFilter(r *carillonv1.Filter) (*logv1.Filter, error) {
+// ReadFilter checks a filter; nil if it chooses all.
+func ReadFilter(r *carillonv1.Filter) (*logv1.Filter, error) {
 	if r == nil {
 		return nil, nil
 	}
-	f := &logv1.Filter{Labels: sortedPairs(r.Labels), Queue: queueOf(r.Queue)}
+	f := &logv1.Filter{Labels: sortedPairs(r.Labels), Queue: QueueOf(r.Queue)}
 	err := cmp.Or(known(r), checkPart("filter.queue", r.Queue, raftfsm.MaxQueueBytes))
 	size := 0
 	for _, label := range f.Labels {

@@ -141,7 +141,7 @@ var otherCases = []scheduleCase{
 	}},
 	{"at least once", "", onTimer(func(x *carillonv1.Timer) { x.Guarantee = carillonv1.Guarantee_GUARANTEE_AT_LEAST_ONCE })},
 	{"unknown guarantee", "guarantee", onTimer(func(x *carillonv1.Timer) { x.Guarantee = 9 })},
-	{"unknown if_exists", "if_exists", func(r *carillonv1.ScheduleRequest) { r.IfExists = 4 }},
+	{"unknown if_exists", "if_exists", func(r *carillonv1.ScheduleRequest) { r.IfExists = 6 }},
 	{"request ID of 65 bytes", "request_id", func(r *carillonv1.ScheduleRequest) { r.RequestId = strings.Repeat("r", 65) }},
 	{"request ID of 64 bytes", "", func(r *carillonv1.ScheduleRequest) { r.RequestId = strings.Repeat("r", 64) }},
 	{"negative revision", "expected_revision", func(r *carillonv1.ScheduleRequest) { r.ExpectedRevision = -1 }},
@@ -384,7 +384,7 @@ func TestRefusalsCostLittle(t *testing.T) { // alone, since it counts allocation
 	for name, call := range map[string]func() error{
 		"acks":   func() error { _, err := (&deliveries{}).Ack(t.Context(), acks); return err },
 		"nacks":  func() error { _, err := (&deliveries{}).Nack(t.Context(), nacks); return err },
-		"states": func() error { _, err := readFilter(filter); return err },
+		"states": func() error { _, err := ReadFilter(filter); return err },
 	} {
 		if n := testing.AllocsPerRun(1, func() {
 			if call() == nil {

@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	errStopping = fmt.Errorf("%w: this node is stopping, open the stream at another", shard.ErrUnavailable)
+	errStopping = fmt.Errorf("%w: this node is stopping, go to another", shard.ErrUnavailable)
 	errNotRead  = fmt.Errorf("%w: the stream was ended because its worker does not read", shard.ErrUnavailable)
 	errDone     = errors.New("the worker has closed its side") // which is no error to it
 )
@@ -134,11 +134,7 @@ func (w *work) kept(end error) bool {
 
 // checkGrant ends the stream if its token allows it no more.
 func (w *work) checkGrant() {
-	if w.server.config.Authenticate == nil {
-		return
-	}
-	grant, err := w.server.config.Authenticate(w.secret)
-	if err = cmp.Or(err, grant.Covers(w.sub.queue.name.Namespace, "")); err != nil {
+	if err := w.server.stillAllowed(w.secret, w.sub.queue.name.Namespace); err != nil {
 		w.close(err)
 		w.finish(err)
 	}
@@ -319,6 +315,7 @@ func (w *work) sendAll(batch []executor.Delivery, settled []*carillonv1.Settled,
 	for i, d := range batch {
 		one := &w.slots[i]
 		deliveryOf(one, d)
+		w.server.config.Tracer.Deliver(d, one.Headers)
 		one.Token = signer.Sign(one.Token)
 		n := one.SizeVT()
 		if i > sent && size+n > maxMessageBytes {

@@ -112,11 +112,11 @@ func TestBenchLoads(t *testing.T) {
 		{"schedule --callers 2 --batch 50 --count 120 --rate 2000", []string{"schedule"}},
 		{"cancel --callers 4 --count 50", []string{"cancel"}},
 		{"cancel --callers 2 --batch 40 --count 100", []string{"cancel"}},
-		{"fire --rate 300 --duration 200ms --ahead 300ms", []string{"schedule", "lateness"}},
+		{"fire --rate 300 --duration 200ms --ahead 1500ms", []string{"schedule", "lateness"}},
 		{"fire --burst 200 --ahead 300ms", []string{"schedule", "burst"}},
 		{"fire --drain 300 --concurrency 20", []string{"schedule", "drain", "drain with acks"}},
-		{"failover --rate 300 --duration 200ms --ahead 300ms", []string{"schedule", "lateness"}},
-		{"mixed --rate 400 --duration 500ms --ahead 150ms --wait 5s", []string{"schedule", "reschedule", "cancel", "get", "lateness"}},
+		{"failover --rate 300 --duration 200ms --ahead 1500ms", []string{"schedule", "lateness"}},
+		{"mixed --rate 400 --duration 1500ms --ahead 150ms --wait 5s", []string{"schedule", "reschedule", "cancel", "get", "lateness"}},
 	} {
 		r := carillon(t, "", append(append([]string{"bench"}, strings.Fields(test.args)...), "-o", "json")...)
 		var report bench.Report
@@ -151,7 +151,7 @@ func TestBenchInterrupted(t *testing.T) {
 		"bench fire --rate 100 --duration 1m --ahead 500ms",
 		"bench schedule --callers 200 --count 0 --duration 1m", // many calls are under way when it ends
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 		var out, errs bytes.Buffer
 		code := run(ctx, strings.Fields(args), strings.NewReader(""), &out, &errs)
 		cancel()

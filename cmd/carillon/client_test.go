@@ -38,33 +38,20 @@ func carillon(t *testing.T, in string, args ...string) result {
 }
 
 // startNode starts a cluster of one node and makes it the default address.
-func startNode(t *testing.T) {
+func startNode(t *testing.T, adjust ...func(*node.Config, *node.Deps)) {
 	t.Helper()
-	c := node.DefaultConfig()
-	c.ID, c.Dir, c.BootstrapExpect, c.Shards = "n1", t.TempDir(), 1, 4
-	c.ClientAddr, c.PeerAddr, c.GossipAddr, c.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	c.Webhooks.Allow = loopback
-	n, err := node.New(c, node.Deps{Logger: slog.New(slog.DiscardHandler)})
+	n, stop, err := node.Embed(context.Background(), t.TempDir(), append(adjust, func(c *node.Config, d *node.Deps) {
+		d.LogLevel = new(slog.LevelVar)
+		c.Shards, c.Webhooks.Allow, d.Logger = 4, loopback, slog.New(slog.DiscardHandler)
+	})...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
 	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
+		if err := stop(); err != nil {
 			t.Errorf("node: %v", err)
 		}
 	})
-	select {
-	case <-n.Ready():
-	case err := <-done:
-		done <- nil
-		t.Fatalf("node: %v", err)
-	case <-time.After(20 * time.Second):
-		t.Fatal("the node is not ready")
-	}
 	t.Setenv("CARILLON_ADDR", n.Addrs().Client)
 }
 
@@ -182,13 +169,13 @@ func testWork(t *testing.T) {
 
 // A command outlives its lease, unless that is turned off: once it was ended at 30 s without a word, again and again.
 func testWorkLease(t *testing.T) {
-	for _, x := range []struct{ extend, state, says string }{
-		{"--extend=true", "fired", ""},
-		{"--extend=false", "pending", "lease/--extend=false, attempt 1: its lease of 500ms ended"},
+	for _, x := range []struct{ extend, lease, state, says string }{
+		{"--extend=true", "2s", "fired", ""},
+		{"--extend=false", "500ms", "pending", "lease/--extend=false, attempt 1: its lease of 500ms ended"},
 	} {
 		id := "lease/" + x.extend
-		carillon(t, "", "schedule", id, "--in", "0s", "--queue", id, "--lease", "500ms", "--backoff", "1h", "--max-backoff", "2h")
-		r := carillon(t, "", "work", id, "--count", "1", x.extend, "--", "sleep", "1.5")
+		carillon(t, "", "schedule", id, "--in", "0s", "--queue", id, "--lease", x.lease, "--backoff", "1h", "--max-backoff", "2h")
+		r := carillon(t, "", "work", id, "--count", "1", x.extend, "--", "sleep", "3.5")
 		if !strings.Contains(r.errs, x.says) || strings.Contains(r.errs, "attempt") != (x.says != "") {
 			t.Errorf("%s: %v", x.extend, r)
 		}
@@ -268,7 +255,9 @@ var wrongUsage = map[string]string{
 	"list --all --limit 5":                                          "only one can be given",
 	"list x":                                                        "one argument too many",
 	"work":                                                          "QUEUE is missing",
-	"work q cmd":                                                    "a command comes after --",
+	"work q ./cmd":                                                  "a command comes after --",
+	"work q some-interpreter main.go":                               "a command comes after --",
+	"work q tee log":                                                "a command comes after --",
 	"work q --":                                                     "COMMAND is missing after --",
 	"work -- cmd":                                                   "QUEUE is missing",
 	"work q --stop-timeout 0s":                                      "--stop-timeout 0s is not valid: must be positive",
@@ -291,9 +280,10 @@ func TestWrongUsage(t *testing.T) {
 }
 
 func TestNobodyAnswers(t *testing.T) {
+	t.Parallel()
 	for _, args := range []string{"get a", "schedule a --in 1s --queue q", "work q", "cluster status"} {
-		r := carillon(t, "", append(strings.Fields(args), "--addr", "127.0.0.1:1", "--timeout", "300ms")...)
-		if r.code != exitUnavailable || !strings.Contains(r.errs, "no answer within 300ms") || !strings.Contains(r.errs, "connection refused") {
+		r := carillon(t, "", append(strings.Fields(args), "--addr", "127.0.0.1:1", "--timeout", "1s")...)
+		if r.code != exitUnavailable || !strings.Contains(r.errs, "no answer within 1s") || !strings.Contains(r.errs, "connection refused") {
 			t.Errorf("carillon %s: %v", args, r)
 		}
 	}

@@ -31,11 +31,7 @@ type connection struct {
 }
 
 func (c *connection) flags(f *pflag.FlagSet) {
-	addr := os.Getenv("CARILLON_ADDR")
-	if addr == "" {
-		addr = defaultAddr
-	}
-	f.StringVar(&c.addr, "addr", addr, "client `address` of one or more nodes, separated by commas ($CARILLON_ADDR)")
+	f.StringVar(&c.addr, "addr", defaultAddr, "client `address` of one or more nodes, separated by commas ($CARILLON_ADDR)")
 	c.timeout = 10 * time.Second
 	positiveVar(f, &c.timeout, "timeout", "give up after this `time`, retries included")
 	f.StringVar(&c.tls, "tls", "", "use TLS with this `folder`, which has ca.crt and may have a client's certificate (default $CARILLON_TLS)")
@@ -61,7 +57,7 @@ func (c *connection) dial(ctx context.Context, errs io.Writer) (cl *client.Clien
 	if c.eachCall {
 		config.CallTimeout = c.timeout
 	}
-	config.TLS, config.Token = cmp.Or(c.tls, os.Getenv("CARILLON_TLS")), os.Getenv("CARILLON_TOKEN")
+	config.TLS, config.Token = c.tls, os.Getenv("CARILLON_TOKEN")
 	if c.tokenFile != "" {
 		config.TokenSource = (&tokenFile{path: c.tokenFile}).read
 		if config.Token, err = config.TokenSource(ctx); err != nil {
@@ -107,7 +103,12 @@ type session struct {
 	*client.Client
 	output    format
 	out, errs io.Writer
+	// testTime is that of the namespace on a server for tests; else zero.
+	testTime time.Time
 }
+
+// now is what the times of timers are shown from.
+func (s *session) now() time.Time { return cmp.Or(s.testTime, time.Now()) }
 
 // print prints one thing: as JSON, or a row for each value that is not empty.
 func (s *session) print(value any, rows []row) error { return printOne(s.out, s.output, value, rows) }
@@ -131,7 +132,11 @@ func (c *connection) ask(cmd *cobra.Command, answer func(ctx context.Context, s 
 	output.flag(cmd.Flags(), formatTable)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.do(cmd, func(ctx context.Context, cl *client.Client) error {
-			return answer(ctx, &session{cl, output, cmd.OutOrStdout(), cmd.ErrOrStderr()}, args)
+			s := &session{Client: cl, output: output, out: cmd.OutOrStdout(), errs: cmd.ErrOrStderr()}
+			if err := s.followTestClock(ctx, cmd, args); err != nil {
+				return err
+			}
+			return answer(ctx, s, args)
 		})
 	}
 	return cmd

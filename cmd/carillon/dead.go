@@ -57,7 +57,7 @@ func newDeadListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := printLetters(s, list, time.Now()); err != nil {
+		if err := printLetters(s, list, s.now()); err != nil {
 			return err
 		}
 		if more {
@@ -104,8 +104,10 @@ func lettersCommand(use lettersUse) *cobra.Command {
 				return usagef("%q and --all: only one can be given", args[0])
 			case !l.All && len(args) == 0:
 				return usagef("KEY is missing; --all means all; usage: %s", cmd.UseLine())
-			case l.Queue != "" && !l.All:
+			case l.Queue != "" && !l.All && onCommandLine(cmd.Flags(), "queue"):
 				return usagef("--queue goes with --all")
+			case !l.All:
+				l.Queue = ""
 			}
 			l.Keys, l.RequestID = args, cmp.Or(l.RequestID, rand.Text())
 			return nil

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,7 @@ const (
 	devMaxNodes    = 9
 	devDefaultPort = 7400
 
-	devLocalHost   = "127.0.0.1"
-	devHostInImage = "CARILLON_DEV_HOST"
+	devLocalHost = "127.0.0.1"
 
 	defaultDevLevel = "warn"
 	// devStop is how long a node of carillon dev may take to stop.
@@ -40,10 +38,10 @@ const (
 
 // devOptions are the flags of carillon dev.
 type devOptions struct {
-	nodes, port int
-	host, dir   string
-	logs        logFlags
-	each        node.Config // what the nodes have in common
+	nodes, port      int
+	host, dir, clock string
+	logs             logFlags
+	each             node.Config // what the nodes have in common
 }
 
 func newDevCommand() *cobra.Command {
@@ -67,7 +65,10 @@ Without --dir the data lies in a temporary folder that is removed at the end.`,
   carillon dev --nodes 1 --port 9000
   carillon dev --dir cluster    # keeps the timers for the next start`,
 		Args: arguments(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if o.each.TestClock, err = newClock(cmd.Context(), "UTC").read("clock", o.clock); err != nil {
+				return err
+			}
 			if !cmd.Flags().Changed("nodes") {
 				o.nodes = o.usualNodes()
 			}
@@ -77,14 +78,16 @@ Without --dir the data lies in a temporary folder that is removed at the end.`,
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVar(&o.nodes, "nodes", devNodes, fmt.Sprintf("how many nodes, 1 to %d", devMaxNodes))
-	f.StringVar(&o.host, "host", cmp.Or(os.Getenv(devHostInImage), devLocalHost), "listen for clients and HTTP on this `address`; 0.0.0.0 is all of this machine's")
+	f.StringVar(&o.host, "host", devLocalHost, "listen for clients and HTTP on this `address`; 0.0.0.0 is all of this machine's")
 	f.StringVar(&o.dir, "dir", "", "keep the data in this `folder`")
 	numberVar(f, &o.each.Shards, "shards", 0, node.MaxShards, fmt.Sprintf("shard `count`, fixed when the cluster is created (default %d)", node.DefaultShards))
 	f.IntVar(&o.port, "port", devDefaultPort, "the first node's port for clients")
+	f.StringVar(&o.clock, "clock", "", "for tests: one node, whose time stands at this `instant` until carillon clock advance")
 	logStoreFlag(f, &o.each.LogStore)
 	webhookAccess(f, &o.each.Webhooks)
 	httpHostsFlag(f, &o.each.HTTPHosts)
 	zoneInfoFlag(f, &o.each.ZoneInfo)
+	tracesFlag(f, &o.each.Traces)
 	o.logs.flags(f, defaultDevLevel)
 	return cmd
 }
@@ -115,7 +118,7 @@ func (o *devOptions) run(ctx context.Context, out, errs io.Writer) (err error) {
 	}
 	var nodes []*node.Node
 	for i := range o.nodes {
-		n, err := node.New(o.config(i, dir), node.Deps{Logger: logger})
+		n, err := node.New(o.config(i, dir), node.Deps{Logger: logger, LogLevel: level})
 		if err != nil {
 			return flagError(err)
 		}
@@ -143,6 +146,9 @@ func (o *devOptions) check() error {
 	}
 	if o.nodes < 1 || o.nodes > devMaxNodes {
 		return usagef("--nodes %d is not valid: 1 to %d", o.nodes, devMaxNodes)
+	}
+	if o.clock != "" && o.nodes > 1 {
+		return usagef("--clock needs one node and a folder of its own; there would be %d nodes", o.nodes)
 	}
 	if top := 65535 - devStep*(o.nodes-1) - devHTTP; o.port < 1 || o.port > top {
 		return usagef("--port %d is not valid: 1 to %d for %s", o.port, top, plural(o.nodes, "node"))
@@ -191,7 +197,7 @@ func (o *devOptions) usualNodes() int {
 	switch held := o.heldNodes(); {
 	case held > 0:
 		return held
-	case o.host == devLocalHost:
+	case o.host == devLocalHost && o.clock == "":
 		return devNodes
 	}
 	return 1
@@ -226,7 +232,10 @@ func (o *devOptions) greet(out io.Writer, nodes []*node.Node, dir, note string) 
 	fmt.Fprintf(out, "Carillon runs: %s in this process.\n\n", plural(o.nodes, "node"))
 	for i, n := range nodes {
 		a := n.Addrs()
-		fmt.Fprintf(out, "  %s  clients %s  health and metrics http://%s\n", devID(i), a.Client, a.HTTP)
+		fmt.Fprintf(out, "  %s  clients %s  web page and HTTP API http://%s\n", devID(i), a.Client, a.HTTP)
+	}
+	if o.clock != "" {
+		fmt.Fprintf(out, "  time stands still until: %s clock advance 3d\n", callName(os.Args[0]))
 	}
 	fmt.Fprintf(out, "  data in %s (%s)\n\nThree things to try, in another terminal:\n\n", dir, note)
 	if o.port != devDefaultPort {

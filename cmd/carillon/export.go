@@ -29,12 +29,11 @@ const importBatch = 1000
 func newExportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print the pending and paused timers of a namespace, a line of JSON each", Args: arguments(),
-		Long:    "Print the pending and paused timers of a namespace, a line of JSON each. They are read page by page, not at one instant as a backup is.",
+		Long:    "Print the pending and paused timers of a namespace, a line of JSON each. They are read page by page, not at one instant as a backup is, and without calendars.",
 		Example: "  carillon export > timers.jsonl\n  carillon export --namespace shop --prefix order- > orders.jsonl",
 	}
-	c, prefix := new(connection), cmd.Flags().String("prefix", "", "only the IDs that begin with this `text`")
-	c.flagsWithNamespace(cmd.Flags())
-	return c.operate(cmd, func(ctx context.Context, s *session, _ []string) error {
+	prefix := cmd.Flags().String("prefix", "", "only the IDs that begin with this `text`")
+	return operateTimers(cmd, func(ctx context.Context, s *session, _ []string) error {
 		out := bufio.NewWriter(s.out)
 		for t, err := range s.List(ctx, client.ListQuery{Prefix: *prefix, Limit: importBatch}) {
 			if err == nil {
@@ -60,9 +59,8 @@ Nothing is scheduled if a line cannot be read. A timer that is pending already s
 		Example: `  carillon import timers.jsonl
   echo '{"id": "tea", "due": "2030-01-31T08:00:00Z", "queue": "kitchen", "payload": "green"}' | carillon import -`,
 	}
-	c, replace := new(connection), cmd.Flags().Bool("replace", false, "replace timers that are pending already")
-	c.flagsWithNamespace(cmd.Flags())
-	return c.operate(cmd, func(ctx context.Context, s *session, args []string) error {
+	replace := cmd.Flags().Bool("replace", false, "replace timers that are pending already")
+	return operateTimers(cmd, func(ctx context.Context, s *session, args []string) error {
 		text, err := readText(cmd.InOrStdin(), args[0])
 		if err != nil {
 			return err
@@ -80,7 +78,7 @@ Nothing is scheduled if a line cannot be read. A timer that is pending already s
 			return s.importLines(ctx, lines, exists, &sum)
 		})
 		if err == nil && sum.Failed > 0 {
-			err = fmt.Errorf("import: %d timers were refused", sum.Failed)
+			err = fmt.Errorf("import: %s refused", plural(sum.Failed, "timer"))
 		}
 		return cmp.Or(err, s.print(sum, []row{{"imported", fmt.Sprint(sum.Imported)}, {"kept", fmt.Sprint(sum.Kept)}, {"failed", fmt.Sprint(sum.Failed)}}))
 	})
@@ -105,7 +103,7 @@ type timerLine struct {
 
 func eachBatch(text []byte, do func([]timerLine) error) error {
 	var batch []timerLine
-	clock, number := newClock(""), 0
+	clock, number := newClock(context.Background(), ""), 0
 	for raw := range bytes.Lines(text) {
 		if number++; len(bytes.TrimSpace(raw)) == 0 {
 			continue
@@ -137,7 +135,7 @@ func eachBatch(text []byte, do func([]timerLine) error) error {
 func (l *timerLine) timer() client.Timer {
 	t := l.Timer
 	if l.Attempt > 0 && l.NextDue.After(t.Due) {
-		t.Due = l.NextDue
+		t.Due, t.Local = l.NextDue, ""
 	}
 	if l.Revision != 0 && t.Repeat == (client.Repeat{}) {
 		t.Window = 0 // it has its place in it
@@ -184,6 +182,10 @@ func (s *session) importLines(ctx context.Context, lines []timerLine, exists cli
 	moves := slices.ContainsFunc(results, func(r client.ScheduleResult) bool { return r.Err == nil })
 	var again []timerLine // under a rate a batch may take longer than --timeout
 	for i, r := range results {
+		if l := of[i]; r.Err == nil && !r.Kept && l.Bound.After(s.now()) && l.Due.After(s.now()) { // only a touch gives it its bound
+			t := client.Timer{ID: l.ID, After: l.Due.Sub(s.now()), Queue: l.Queue, Webhook: l.Webhook}
+			_, r.Err = s.Touch(ctx, t, client.Touch{MaxWait: l.Bound.Sub(s.now()), KeepFirst: true})
+		}
 		if moves && errors.Is(r.Err, context.DeadlineExceeded) {
 			again = append(again, *of[i])
 		} else {
@@ -203,7 +205,7 @@ func (s *session) importPaused(ctx context.Context, l *timerLine) (client.Schedu
 	if l.TimeLeft > 0 {
 		move = client.Move{After: l.TimeLeft}
 	}
-	t.Due = soon.AddDate(50, 0, 0)
+	t.Due, t.Local = soon.AddDate(50, 0, 0), ""
 	for _, end := range []time.Time{t.Expiry, t.Repeat.End} {
 		if !end.IsZero() && end.Before(t.Due) {
 			t.Due = end.Add(-time.Millisecond)
@@ -212,7 +214,7 @@ func (s *session) importPaused(ctx context.Context, l *timerLine) (client.Schedu
 	if l.Due.IsZero() || t.Due.Before(soon) {
 		return client.Scheduled{}, &client.InvalidError{Field: "state", Value: "paused", Limit: "only with due, and at least a minute before the timer expires or ends"}
 	}
-	if t.Repeat.Every > 0 && t.Repeat.Start.IsZero() {
+	if (t.Repeat.Every > 0 || t.Repeat.Period != "") && t.Repeat.Start.IsZero() {
 		t.Repeat.Start = l.Due
 	}
 	ctx = context.WithoutCancel(ctx) // Ctrl-C leaves none half made

@@ -28,7 +28,7 @@ counts alone; BEFORE counts what was due before the first step, AFTER what lies 
 			if step := query.Step; cmd.Flags().Changed("step") && step != time.Second && step != time.Minute && step != time.Hour {
 				return usagef("--step %s is not valid: 1s, 1m or 1h", spanText(step))
 			}
-			query.From, err = newClock("").read("from", from)
+			query.From, err = newClock(cmd.Context(), "").read("from", from)
 			return err
 		},
 	}
@@ -43,7 +43,7 @@ counts alone; BEFORE counts what was due before the first step, AFTER what lies 
 		if err != nil {
 			return err
 		}
-		return printForecast(s, forecast, query.Steps, time.Now())
+		return printForecast(s, forecast, query.Steps, s.now())
 	})
 }
 
@@ -70,7 +70,11 @@ func printForecast(s *session, x client.Forecast, steps int, now time.Time) erro
 
 // printBars shows the steps in which something is due.
 func printBars(w io.Writer, x client.Forecast, totals []int64, now time.Time) error {
-	const width = 40
+	width := int64(40)
+	if t := terminalOf(w); t != nil {
+		const besideBars = 52
+		width = min(width, int64(t.columns-besideBars))
+	}
 	var most int64
 	for _, n := range totals {
 		most = max(most, n)

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -35,15 +37,16 @@ func spanText(d time.Duration) string {
 	return text + clock
 }
 
-// clock reads the instants of a command line. Times from now count by the clock of this machine.
+// clock reads the instants of a command line. Times from now count by the clock of this machine, or by a test clock.
 type clock struct {
 	input.Clock
 	zoneUsed bool // an instant was read by the time zone of --zone
 }
 
-func newClock(zone string) *clock {
+func newClock(ctx context.Context, zone string) *clock {
+	testTime, _ := ctx.Value(testTimeKey{}).(time.Time)
 	var zones *recur.Zones
-	return &clock{Clock: input.Clock{Now: time.Now(), Zone: zone, In: zones.In}}
+	return &clock{Clock: input.Clock{Now: cmp.Or(testTime, time.Now()), Zone: zone, In: zones.In}}
 }
 
 // read reads the instant of a flag; nothing is the zero time.

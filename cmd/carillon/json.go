@@ -16,33 +16,44 @@ import (
 // What the SDK returns is printed as JSON by this table: the fields of each type in their order, under the names of the contract. One with a
 // question mark is left out while it is empty. Times are written as the flags take them: 1h30m, 2d.
 var jsonFields = map[reflect.Type]string{
-	reflect.TypeFor[client.TimerStatus](): `namespace id state? due next_due? time_left? queue? webhook? payload? payload_base64? content_type?
-		headers? labels? repeat? fired? skipped? retry? window? expiry? at_most_once? priority? revision? attempt created? last_error? shard`,
+	reflect.TypeFor[client.TimerStatus](): `namespace id state? due local? local_due? bound? next_due? time_left? queue? webhook? payload? payload_base64? content_type?
+		headers? labels? repeat? fired? skipped? retry? window? expiry? at_most_once? priority? key? revision? attempt created? last_error? shard`,
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 	reflect.TypeFor[client.Namespace](): `name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease? initial_backoff?
 		max_backoff? retention? retention_count? retention_bytes?`,
-	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? zone? start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
+	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? period? zone? except? start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
 	reflect.TypeFor[client.RetryPolicy](): `lease? initial_backoff? max_backoff? multiplier? max_attempts?`,
 	reflect.TypeFor[client.Skipped]():     `overlap? misfire? merged? late?`,
 	reflect.TypeFor[client.Explanation](): `timer events`,
 	reflect.TypeFor[client.Event]():       `at kind node? epoch? text?`,
 	reflect.TypeFor[deadTimer]():          `key died reason last_error? attempts shard timer`,
-	reflect.TypeFor[scheduled]():          `id due? local? zone? revision kept? shard? delivery_under_way? request_id`,
+	reflect.TypeFor[scheduled]():          `id due? local? zone? revision kept? effect? changes? shard? delivery_under_way? request_id`,
 	reflect.TypeFor[cancelled]():          `id outcome revision request_id`,
 	reflect.TypeFor[received](): `namespace id queue payload? payload_base64? content_type? headers? labels? due handed_out received lease_end?
 		lateness_ms attempt last? at_most_once? epoch revision shard`,
 	reflect.TypeFor[client.Forecast]():       `start step series`,
 	reflect.TypeFor[client.ForecastSeries](): `namespace queue before counts after paused`,
-	reflect.TypeFor[client.Preview]():        `times more zone zone_version`,
+	reflect.TypeFor[client.Preview]():        `times more zone zone_version warnings?`,
 	reflect.TypeFor[client.PreviewTime]():    `due local zone_name notes?`,
 	reflect.TypeFor[client.ClusterStatus](): `cluster_id cluster_name? node_id version ready members members_alive shards shards_with_leader pending overdue
 		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
+	reflect.TypeFor[client.Queue]():          `name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused paused_until?`,
+	reflect.TypeFor[client.JobPlan]():        `count first_id? first_due?`,
+	reflect.TypeFor[client.Job]():            `name action selection state planned changed undone refusal? started undo_until?`,
+	reflect.TypeFor[client.Calendar]():       `name days`,
+	reflect.TypeFor[client.Clock]():          `now test`,
+	reflect.TypeFor[applied]():               `id effect changes? due? local?`,
 	reflect.TypeFor[client.ReplicaMove]():    `shard from to reason`,
 	reflect.TypeFor[client.ClusterChange]():  `map_version`,
 	reflect.TypeFor[backupFile]():            `file timers taken cluster_id paused?`,
 	reflect.TypeFor[imported]():              `imported kept failed`,
 	reflect.TypeFor[client.Member]():         `id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id troubles drained?`,
 	reflect.TypeFor[client.Shard]():          `id leader firing epoch replicas pending overdue applied_index troubles`,
+	reflect.TypeFor[topView]():               `status cluster nodes silent queues`,
+	reflect.TypeFor[topNode]():               `node not_ready? clock_offset disk_free_bytes pace`,
+	reflect.TypeFor[pace]():                  `fired_per_second retries_per_second writes_per_second lateness_median? lateness_p99?`,
+	reflect.TypeFor[client.LogLevel]():       `node level`,
+	reflect.TypeFor[namedContext]():          `name current addr namespace? tls`,
 	reflect.TypeFor[client.ReplicaTrouble](): `node shard failed reason`,
 }
 

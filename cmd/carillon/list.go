@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,8 +33,8 @@ func (l *filterFlags) flags(f *pflag.FlagSet) {
 	f.StringVar(&l.dueBefore, "due-before", "", "next due before this `instant`")
 }
 
-func (l *filterFlags) filter() (f client.Filter, err error) {
-	c := newClock("")
+func (l *filterFlags) filter(cmd *cobra.Command) (f client.Filter, err error) {
+	c := newClock(cmd.Context(), "")
 	f.Queue = l.queue
 	if f.Labels, err = parsePairs("--label", l.labels); err != nil {
 		return f, err
@@ -62,9 +63,9 @@ func newCountCommand() *cobra.Command {
   carillon count --label customer=7 --due-before 1h
   carillon count --state paused -o json | jq .count`,
 		Args: arguments(),
-		PreRunE: func(*cobra.Command, []string) (err error) {
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			query.Prefix = filters.prefix
-			query.Filter, err = filters.filter()
+			query.Filter, err = filters.filter(cmd)
 			return err
 		},
 	}
@@ -108,15 +109,15 @@ in the past is waiting for a worker, or is with one (firing).`,
 				limit = math.MaxInt
 			}
 			query.Prefix, query.Limit = filters.prefix, pageOf(limit)
-			query.Filter, err = filters.filter()
+			query.Filter, err = filters.filter(cmd)
 			return err
 		},
 	}
 	filters.flags(cmd.Flags())
 	numberVar(cmd.Flags(), &limit, "limit", 1, 0, "at most this `number` of timers")
 	cmd.Flags().BoolVar(&all, "all", false, "all timers, however many there are")
-	return ask(cmd, func(ctx context.Context, s *session, _ []string) error {
-		printer := &listPrinter{w: s.out, output: s.output, now: time.Now()}
+	return operateTimers(cmd, func(ctx context.Context, s *session, _ []string) error {
+		printer := &listPrinter{w: s.out, output: s.output, now: s.now()}
 		more, err := upTo(limit, s.List(ctx, query), printer.print)
 		if err != nil {
 			return err
@@ -131,8 +132,11 @@ in the past is waiting for a worker, or is with one (firing).`,
 	})
 }
 
-// pageOf is the page with which upTo needs the fewest calls: one more than the limit tells whether there are more.
-func pageOf(limit int) int { return min(limit, 999) + 1 }
+// longestPage is a quarter of what a node would give: timers may wait while a page is built.
+const longestPage = 250
+
+// pageOf is the page for upTo: one more than the limit tells whether there are more.
+func pageOf(limit int) int { return min(limit, longestPage-1) + 1 }
 
 // upTo calls f for so many items at most, and tells whether there are more.
 func upTo[T any](limit int, items iter.Seq2[T, error], f func(T) error) (more bool, err error) {
@@ -178,7 +182,7 @@ func (p *listPrinter) print(t client.TimerStatus) error {
 		next = distance(t.NextDue.Sub(p.now))
 	}
 	p.rows = append(p.rows, []string{
-		shown(t.ID), t.State.String(), dash(shortRepeat(t.Repeat)), stamp(t.Due), next, shown(target(t.Timer)), fmt.Sprint(t.Attempt),
+		shown(t.ID), t.State.String(), dash(shortRepeat(t.Repeat)), cmp.Or(localDue(t), stamp(t.Due)), next, shown(target(t.Timer)), fmt.Sprint(t.Attempt),
 		fmt.Sprint(len(t.Payload)), shortPairs(t.Labels),
 	})
 	if len(p.rows) == 1000 {

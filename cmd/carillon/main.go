@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -16,6 +18,11 @@ import (
 )
 
 func main() {
+	if len(os.Args) > 1 && (os.Args[1] == "list" || os.Args[1] == "export") {
+		// They read page after page, often on a node's machine: their collector is not to take all its processors.
+		runtime.GOMAXPROCS(1)
+		debug.SetGCPercent(400)
+	}
 	os.Exit(mainCode())
 }
 
@@ -40,9 +47,10 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	root.SetOut(out)
 	root.SetErr(errs)
 	started := false
-	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		started = true
 		tellOverridden(cmd)
+		return applySettings(cmd)
 	}
 	err := root.ExecuteContext(ctx)
 	if err == nil {
@@ -52,7 +60,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		err = &usageError{err}
 	}
 	if !errors.Is(err, errSilent) {
-		fmt.Fprintln(errs, "carillon: "+oneLine(err.Error()))
+		fmt.Fprintln(errs, terminalOf(errs).paint(red, "carillon:"), oneLine(err.Error()))
 	}
 	return exitCode(err)
 }
@@ -76,7 +84,10 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
-	root.CompletionOptions.HiddenDefaultCmd = true
+	root.Version = buildVersion()
+	root.SetVersionTemplate("carillon {{.Version}}\n")
+	root.PersistentFlags().String("config", "", "take options from this `file`; see carillon help config")
+	root.PersistentFlags().String("context", "", "ask the cluster that has this `name` in the config file")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return valueError(err) })
 	for _, g := range []struct {
 		title    string
@@ -84,12 +95,13 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 	}{
 		{"Run a cluster:", []*cobra.Command{newDevCommand(), newServerCommand(), newInspectCommand(), newRecoverCommand()}},
 		{"Use timers:", []*cobra.Command{
-			newScheduleCommand(), newPreviewCommand(), newGetCommand(), newExplainCommand(), newRescheduleCommand(), newCancelCommand(),
+			newScheduleCommand(), newTouchCommand(), newApplyCommand(), newPreviewCommand(), newGetCommand(), newExplainCommand(), newRescheduleCommand(), newCancelCommand(),
 			newPauseCommand(), newResumeCommand(), newFireCommand(), newListCommand(), newCountCommand(), newWorkCommand(), newDeadCommand(),
 		}},
+		{"Steer many timers:", []*cobra.Command{newQueueCommand(), newBulkCommand(), newCalendarCommand(), newClockCommand()}},
 		{"Keep timers in files:", []*cobra.Command{newBackupCommand(), newRestoreCommand(), newExportCommand(), newImportCommand()}},
 		{"Lock a cluster, and share it:", []*cobra.Command{newCertCommand(), newTokenCommand(), newNamespaceCommand()}},
-		{"Look at a cluster:", []*cobra.Command{newClusterCommand(), newForecastCommand(), newBenchCommand()}},
+		{"Look at a cluster:", []*cobra.Command{newTopCommand(), newClusterCommand(), newLogLevelCommand(), newForecastCommand(), newBenchCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, command := range g.commands {
@@ -97,7 +109,10 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 			root.AddCommand(command)
 		}
 	}
-	root.AddCommand(newVersionCommand())
+	root.AddCommand(newContextCommand(), newVersionCommand(), newManCommand(),
+		&cobra.Command{Use: "config", Short: "Options from the environment and from a file", Long: settingsHelp})
+	addCompletions(root)
+	fitHelp(root)
 	takeOnce(root, false)
 	return root
 }

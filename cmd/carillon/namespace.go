@@ -37,7 +37,7 @@ func settingsCommand(cmd *cobra.Command, call func(*client.Client, context.Conte
 	cmd.Args = arguments("NAME")
 	settingsFlags(cmd.Flags(), &settings)
 	return askCluster(cmd, func(ctx context.Context, s *session, args []string) error {
-		return s.printNamespace(call(s.Client, ctx, args[0], settings))
+		return printSingle(s, s.printNamespaces)(call(s.Client, ctx, args[0], settings))
 	})
 }
 
@@ -92,33 +92,41 @@ The cluster does that in pieces, while other timers fire. Until it is done the n
 		case all[i].Timers > 0 && !*sure:
 			return usagef("namespace %s has %s: --with-timers deletes it all the same, for ever", args[0], plural(int(all[i].Timers), "timer"))
 		}
-		if err = s.printNamespace(s.DeleteNamespace(ctx, args[0])); err == nil {
+		if err = printSingle(s, s.printNamespaces)(s.DeleteNamespace(ctx, args[0])); err == nil {
 			fmt.Fprintln(s.errs, "The cluster goes on deleting it. Tokens that had no other namespace are revoked.")
 		}
 		return err
 	})
 }
 
-func (s *session) printNamespace(ns client.Namespace, err error) error {
-	switch {
-	case err != nil:
-		return err
-	case s.output == formatJSON:
-		return printJSON(s.out, ns)
+// printSingle prints the answer of a call as a table of one row, or as an object of JSON.
+func printSingle[T any](s *session, table func([]T) error) func(T, error) error {
+	return func(one T, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case s.output == formatJSON:
+			return printJSON(s.out, one)
+		}
+		return table([]T{one})
 	}
-	return s.printNamespaces([]client.Namespace{ns})
+}
+
+// settingWords shows the settings that are set as their flags take them.
+func settingWords[S any](flags func(*pflag.FlagSet, *S), settings *S) (words []string) {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags(f, settings)
+	f.VisitAll(func(flag *pflag.Flag) {
+		if flag.Value.String() != "" {
+			words = append(words, fmt.Sprintf("%s=%s", flag.Name, flag.Value))
+		}
+	})
+	return words
 }
 
 func (s *session) printNamespaces(all []client.Namespace) error {
 	return printList(s, all, []string{"NAME", "TIMERS", "BYTES", "SETTINGS"}, func(ns client.Namespace) []any {
-		var words []string
-		f := pflag.NewFlagSet("", pflag.ContinueOnError)
-		settingsFlags(f, &ns.NamespaceSettings)
-		f.VisitAll(func(flag *pflag.Flag) {
-			if flag.Value.String() != "" {
-				words = append(words, fmt.Sprintf("%s=%s", flag.Name, flag.Value))
-			}
-		})
+		words := settingWords(settingsFlags, &ns.NamespaceSettings)
 		if ns.Deleting {
 			words = []string{"(deleting)"}
 		} else if !ns.Created {

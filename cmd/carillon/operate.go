@@ -19,6 +19,13 @@ func (c *connection) operate(cmd *cobra.Command, answer func(ctx context.Context
 	return c.ask(cmd, func(_ context.Context, s *session, args []string) error { return answer(cmd.Context(), s, args) })
 }
 
+// operateTimers is operate for a command about the timers of one namespace.
+func operateTimers(cmd *cobra.Command, answer func(ctx context.Context, s *session, args []string) error) *cobra.Command {
+	c := new(connection)
+	c.flagsWithNamespace(cmd.Flags())
+	return c.operate(cmd, answer)
+}
+
 // operateCluster is operate for a command that is not about the timers of one namespace.
 func operateCluster(cmd *cobra.Command, answer func(ctx context.Context, s *session, args []string) error) *cobra.Command {
 	c := new(connection)
@@ -97,7 +104,7 @@ func leaveFlags(cmd *cobra.Command) *client.LeaveOptions {
 
 func newDrainCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "ReplicaMove all replicas of a node to others, and keep them away", Args: arguments("NODE"),
+		Use: "drain NODE", Short: "Move all replicas of a node to others, and keep them away", Args: arguments("NODE"),
 		Example: "  carillon cluster drain n2\n  carillon cluster drain n2 --undo",
 	}
 	o, undo := leaveFlags(cmd), cmd.Flags().Bool("undo", false, "give the node its share again; it also calls off a remove or replace")

@@ -17,6 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/carillon-timers/carillon/node"
 )
 
 // TestMain lets the test's own binary be the command, so that a shell can run the examples.
@@ -24,6 +26,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("CARILLON_TEST_AS_COMMAND") != "" {
 		os.Exit(mainCode())
 	}
+	_ = os.Setenv("CARILLON_CONFIG", os.DevNull) // not that of who runs the tests
 	os.Exit(m.Run())
 }
 
@@ -34,9 +37,8 @@ type example struct {
 	wants   []string
 }
 
-func readExamples(t *testing.T) (list []example) {
+func readExamples(t *testing.T, name string) (list []example) {
 	t.Helper()
-	const name = "testdata/options.txt"
 	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
@@ -57,6 +59,16 @@ func readExamples(t *testing.T) (list []example) {
 // Every example is run, and says what is written there.
 func TestOptionsExamples(t *testing.T) {
 	startNode(t)
+	runExamples(t, "testdata/options.txt")
+}
+
+// So are those that travel in time.
+func TestTravelExamples(t *testing.T) {
+	startNode(t, func(c *node.Config, _ *node.Deps) { c.TestClock = time.Date(2030, 3, 30, 0, 0, 0, 0, time.UTC) })
+	runExamples(t, "testdata/travel.txt")
+}
+
+func runExamples(t *testing.T, name string) {
 	putInPath(t)
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/gone" {
@@ -66,7 +78,7 @@ func TestOptionsExamples(t *testing.T) {
 	defer hook.Close()
 	t.Setenv("HOOK", hook.URL)
 	began := time.Now()
-	examples := readExamples(t)
+	examples := readExamples(t, name)
 	for _, x := range examples {
 		out, _ := shell(t, x.command)
 		if what := missing(out, x.wants); what != "" {
@@ -187,7 +199,7 @@ func oneSpace(r rune) rune {
 // An example uses each option of each command of a client.
 func TestOptionsAreUsed(t *testing.T) {
 	used := map[string]string{}
-	for _, x := range readExamples(t) {
+	for _, x := range append(readExamples(t, "testdata/options.txt"), readExamples(t, "testdata/travel.txt")...) {
 		for _, line := range strings.Split(x.command, "carillon ")[1:] {
 			for _, path := range []string{strings.Join(strings.Fields(line + " x")[:2], " "), strings.Fields(line)[0]} {
 				used[path] += " " + line + " "
@@ -240,6 +252,17 @@ func TestReadmeExamples(t *testing.T) {
 	}
 }
 
+// The README shows the examples that make clients runs.
+func TestReadmeHasTheExamplesOfOtherLanguages(t *testing.T) {
+	t.Parallel()
+	readme, _ := os.ReadFile("../../README.md")
+	for _, name := range []string{"python/example.py", "js/example.mjs"} {
+		if example, err := os.ReadFile("../../client/" + name); err != nil || !bytes.Contains(readme, example) {
+			t.Errorf("the README differs from %s: %v", name, err)
+		}
+	}
+}
+
 // The program of the README compiles as it stands.
 func TestReadmeProgram(t *testing.T) {
 	t.Parallel()
@@ -258,7 +281,7 @@ func TestReadmeProgram(t *testing.T) {
 	}
 }
 
-var commandPath = regexp.MustCompile(`carillon [a-z-]+( (create|update|delete|revoke|list|redrive|purge|status|members|shards|drain|remove|replace|copies|split)\b)?`)
+var commandPath = regexp.MustCompile(`carillon [a-z-]+( (create|update|delete|revoke|list|redrive|purge|status|members|shards|drain|remove|replace|copies|split|set|pause|resume|cancel|move|stop|undo|show|advance)\b)?`)
 
 // The examples of each help are command lines that are understood: that nobody answers is all that is wrong.
 func TestHelpExamples(t *testing.T) {
@@ -279,6 +302,7 @@ func TestHelpExamples(t *testing.T) {
 			if strings.Contains(line, "--addr") { // there may be somebody
 				continue
 			}
+			line = strings.ReplaceAll(line, "schedules.yaml", "testdata/schedules.yaml")
 			line = commandPath.ReplaceAllString(line, "$0 --timeout 20ms")
 			ran++
 			if out, code := shell(t, line); code != exitUnavailable || !strings.Contains(out, "no answer within 20ms") {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -40,23 +42,29 @@ func printOne(w io.Writer, f format, value any, rows []row) error {
 	if f == formatJSON {
 		return printJSON(w, value)
 	}
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	var filled [][]string
 	for _, r := range rows {
 		if r.value != "" {
-			fmt.Fprintf(tw, "%s\t%s\n", r.name, r.value)
+			filled = append(filled, []string{r.name, r.value})
 		}
 	}
-	return tw.Flush()
+	return printTable(w, nil, filled)
 }
 
-// printTable prints rows under a header.
+// printTable prints rows, under a header if there is one.
 func printTable(w io.Writer, header []string, rows [][]string) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, strings.Join(header, "\t"))
+	if t := terminalOf(w); t != nil {
+		return t.printTable(header, rows)
+	}
+	buffered := bufio.NewWriter(w) // tabwriter writes cell by cell
+	tw := tabwriter.NewWriter(buffered, 0, 0, 2, ' ', 0)
+	if header != nil {
+		fmt.Fprintln(tw, strings.Join(header, "\t"))
+	}
 	for _, r := range rows {
 		fmt.Fprintln(tw, strings.Join(r, "\t"))
 	}
-	return tw.Flush()
+	return cmp.Or(tw.Flush(), buffered.Flush())
 }
 
 // printList prints things as a list of JSON, or as a table with a row for each.

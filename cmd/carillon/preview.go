@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -16,13 +17,14 @@ func newPreviewCommand() *cobra.Command {
 	var from string
 	query := client.PreviewQuery{Count: 10}
 	cmd := &cobra.Command{
-		Use:   "preview (--cron EXPRESSION [--zone ZONE] | --every TIME)",
+		Use:   "preview (--cron EXPRESSION | --every TIME | --period PERIOD) [--zone ZONE]",
 		Short: "Show when a repeat would be due",
 		Long: `Show when a repeat would be due, in UTC and by the clock of its zone. Nothing is scheduled.
 
 A cron expression has five fields (minute, hour, day of month, month, day of week), six with seconds in front, or is one of
 @yearly, @monthly, @weekly, @daily, @hourly. Months and weekdays may be named, 0 and 7 are Sunday. A day must match both day
-fields if one of them begins with *, else one of them.
+fields if one of them begins with *, else one of them. A day of the month may be L (the last), L-2, 15W (the weekday nearest to
+the 15th) or LW; a day of the week MON#1 (the first Monday) or FRIL (the last Friday).
 
 If the hour field begins with *, the schedule follows real time. Else it follows the clock on the wall: local times that a
 change of the clock skips are due once, together, right afterwards; a local time that occurs twice is due the first time.`,
@@ -32,8 +34,8 @@ change of the clock skips are due once, together, right afterwards; a local time
   carillon preview --cron "0 0 29 2 *" -o json | jq -r '.times[].due'`,
 		Args: arguments(),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
-			f, c := cmd.Flags(), newClock(rule.Zone)
-			if !f.Changed("cron") && !f.Changed("every") {
+			f, c := cmd.Flags(), newClock(cmd.Context(), rule.Zone)
+			if !repeats(f) {
 				return usagef("--cron or --every is needed")
 			}
 			if query.Repeat, err = rule.rule(f, c); err != nil {
@@ -48,10 +50,14 @@ change of the clock skips are due once, together, right afterwards; a local time
 	rule.flags(cmd.Flags(), "--from")
 	cmd.Flags().StringVar(&from, "from", "", "show what is due after this `instant` (default now)")
 	numberVar(cmd.Flags(), &query.Count, "count", 1, 1000, "show this `number` of due times, at most 1000")
-	return askCluster(cmd, func(ctx context.Context, s *session, _ []string) error {
+	return ask(cmd, func(ctx context.Context, s *session, _ []string) error {
+		query.From = cmp.Or(query.From, s.testTime)
 		preview, err := s.Preview(ctx, query)
 		if err != nil {
 			return err
+		}
+		for _, warning := range preview.Warnings {
+			fmt.Fprintln(s.errs, "carillon: warning: "+warning)
 		}
 		return printPreview(s.out, s.output, preview)
 	})

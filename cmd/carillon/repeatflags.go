@@ -1,6 +1,8 @@
 package main
 
 import (
+	"strings"
+
 	"github.com/spf13/pflag"
 
 	"github.com/carillon-timers/carillon/client"
@@ -10,21 +12,32 @@ import (
 type ruleFlags struct {
 	client.Repeat
 	start, end string
+	except     []string
 }
 
 func (r *ruleFlags) flags(f *pflag.FlagSet, startDefault string) {
 	positiveVar(f, &r.Every, "every", "repeat each `time`, to the millisecond: 1500ms, 5s, 1h30m, 2d, 1w")
 	f.BoolVar(&r.FixedDelay, "fixed-delay", false, "count --every from the ack of the delivery before, not from its due time")
-	f.StringVar(&r.Cron, "cron", "", "repeat by a cron `expression`: \"0 9 * * 1-5\", @daily")
-	f.StringVar(&r.Zone, "zone", "", "the IANA time `zone` of --cron (default UTC) and of local times: Europe/Berlin")
-	f.StringVar(&r.start, "start", "", "the earliest `instant`; --every counts from it (default "+startDefault+")")
+	f.StringVar(&r.Cron, "cron", "", "repeat by a cron `expression`: \"0 9 * * 1-5\", @daily; several are parted by ;")
+	f.StringVar(&r.Period, "period", "", "repeat each `period` by the calendar, at the same local time: 3d, 2w, 1mo, 1y")
+	f.StringArrayVar(&r.except, "except", nil, "leave these `days` out: 2030-05-01, 2030-08-01..2030-08-15, or a calendar; can be repeated")
+	f.StringVar(&r.Zone, "zone", "", "the IANA time `zone` of --cron, --period and --except (default UTC) and of local times: Europe/Berlin")
+	f.StringVar(&r.start, "start", "", "the earliest `instant`; a period counts from it (default "+startDefault+")")
 	f.StringVar(&r.end, "end", "", "the latest `instant`")
+}
+
+// repeats says that a rule is given.
+func repeats(f *pflag.FlagSet) bool {
+	return f.Changed("cron") || f.Changed("every") || f.Changed("period")
 }
 
 // rule is the repeat that the flags say; the zero value if they say none.
 func (r *ruleFlags) rule(f *pflag.FlagSet, c *clock) (rule client.Repeat, err error) {
 	cron, every := f.Changed("cron"), f.Changed("every")
+	r.Except = strings.Join(r.except, ", ")
 	switch {
+	case f.Changed("period") && (cron || every || r.Period == ""):
+		return rule, usagef("--period %q is not valid: as 2w or 1mo, and without --cron and --every", r.Period)
 	case cron && every:
 		return rule, usagef("--cron %s and --every %s: only one can be given", r.Cron, spanText(r.Every))
 	case cron && r.Cron == "":
@@ -42,8 +55,8 @@ func (r *ruleFlags) rule(f *pflag.FlagSet, c *clock) (rule client.Repeat, err er
 
 // checkZone refuses a time zone that nothing was read by.
 func (r *ruleFlags) checkZone(f *pflag.FlagSet, c *clock) error {
-	if f.Changed("zone") && !f.Changed("cron") && !c.zoneUsed {
-		return usagef("--zone goes with --cron, or with a local time as in --at \"2030-01-31 08:00\"")
+	if onCommandLine(f, "zone") && !f.Changed("cron") && r.Period == "" && r.Except == "" && !c.zoneUsed {
+		return usagef("--zone goes with --cron, or with a local time as in --at \"2030-01-31 08:00\"; days that keep their local time are --period 1d")
 	}
 	return nil
 }
@@ -67,20 +80,20 @@ func (r *repeatFlags) flags(f *pflag.FlagSet) {
 		"skip drops it, one keeps the newest for afterwards, allow makes each a timer of its own")
 }
 
-// repeat is what the flags say; the zero value if there is no --every and no --cron.
+// repeat is what the flags say; the zero value if they say no rule.
 func (r *repeatFlags) repeat(f *pflag.FlagSet, c *clock) (rule client.Repeat, err error) {
 	if rule, err = r.rule(f, c); err != nil {
 		return rule, err
 	}
-	if !f.Changed("cron") && !f.Changed("every") {
-		for _, name := range []string{"start", "end", "count", "misfire", "catch-up", "max-late", "overlap"} {
-			if f.Changed(name) {
+	if !repeats(f) {
+		for _, name := range []string{"except", "start", "end", "count", "misfire", "catch-up", "max-late", "overlap"} {
+			if onCommandLine(f, name) {
 				return rule, usagef("--%s goes with --every or --cron", name)
 			}
 		}
 		return client.Repeat{}, nil
 	}
-	if f.Changed("catch-up") && r.misfire != "all" {
+	if onCommandLine(f, "catch-up") && r.misfire != "all" {
 		return rule, usagef("--catch-up goes with --misfire all")
 	}
 	rule.MaxCount = int64(r.count)

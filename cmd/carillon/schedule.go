@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -73,11 +74,11 @@ func newScheduleCommand() *cobra.Command {
 	var flags scheduleFlags
 	var timer client.Timer
 	cmd := &cobra.Command{
-		Use:   "schedule ID (--in TIME | --at INSTANT | --every TIME | --cron EXPRESSION) (--queue QUEUE | --webhook URL)",
+		Use:   "schedule ID (--in TIME | --at INSTANT | --every TIME | --cron EXPRESSION | --period PERIOD) (--queue QUEUE | --webhook URL)",
 		Short: "Schedule a timer",
 		Long: `Schedule a timer. When the command ends with exit code 0, the timer is on the disks of a majority.
 
-A timer fires once (--in, --at), or again and again (--every, --cron; then --in or --at is the first due time, if it is given).
+A timer fires once (--in, --at), or again and again (--every, --cron, --period; then --in or --at is the first due time, if it is given).
 "carillon preview" shows when a repeat would be due. A delivery that fails, or is not answered within --lease, is tried again
 after --backoff, twice as long each time, until it is acked, expires, or was tried --max-attempts times.
 
@@ -98,6 +99,10 @@ If the outcome is not known (exit code 4), run the command again with the same -
 	flags.flags(cmd.Flags())
 	return ask(cmd, func(ctx context.Context, s *session, _ []string) error {
 		t, err := s.Schedule(ctx, timer)
+		if timer.Local != "" && lacksLocal(err) {
+			timer.Local = ""
+			t, err = s.Schedule(ctx, timer)
+		}
 		if err != nil {
 			return again(err, timer.RequestID)
 		}
@@ -124,9 +129,38 @@ func (s *scheduleFlags) flags(f *pflag.FlagSet) {
 	f.StringVar(&s.expires, "expires", "", "the `instant` after which a delivery is of no use, RFC 3339 or a time from now")
 	f.BoolVar(&s.timer.AtMostOnce, "at-most-once", false, "complete it before it is handed out: never twice, but lost if its worker fails")
 	f.IntVar(&s.timer.Priority, "priority", 0, "of the timers that are due and wait for room, a higher `number` goes first, 0 to 9")
+	f.StringVar(&s.timer.Key, "key", "", "the `key` whose limits in the queue it shares with others: a customer")
 	f.StringVar(&s.ifExists, "if-exists", "fail", "`what` to do if a pending timer has the ID: fail, replace or keep")
 	revisionVar(f, &s.timer.ExpectedRevision, "with --if-exists replace: only if this is the timer's `revision`")
 	requestIDVar(f, &s.timer.RequestID)
+}
+
+// flagsBut adds the flags of schedule but some, which keep their defaults.
+func (s *scheduleFlags) flagsBut(f *pflag.FlagSet, names string) {
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	s.flags(all)
+	f.SortFlags = false
+	all.VisitAll(func(flag *pflag.Flag) {
+		if !slices.Contains(strings.Fields(names), flag.Name) {
+			f.AddFlag(flag)
+		}
+	})
+}
+
+// lacksLocal says that the cluster has nodes which know no local times. They take the instant.
+func lacksLocal(err error) bool {
+	refused, _ := errors.AsType[*client.InvalidError](err)
+	return refused != nil && (refused.Field == "local" || refused.Field == "Timer")
+}
+
+// local is --at with its zone, if that is a local time.
+func (s *scheduleFlags) local() string {
+	for _, text := range []string{s.at, s.at + " " + s.Zone} {
+		if _, zone, ok := input.Local(text); ok && !strings.Contains(zone, " ") && !strings.EqualFold(zone, "UTC") {
+			return text
+		}
+	}
+	return ""
 }
 
 // again says how a command whose outcome is not known is repeated.
@@ -139,7 +173,7 @@ func again(err error, requestID string) error {
 
 // read builds the timer from the flags.
 func (s *scheduleFlags) read(cmd *cobra.Command, id string) (t client.Timer, err error) {
-	f, c := cmd.Flags(), newClock(s.Zone)
+	f, c := cmd.Flags(), newClock(cmd.Context(), s.Zone)
 	t = s.timer
 	t.ID = id
 	if t.Repeat, err = s.repeat(f, c); err != nil {
@@ -147,6 +181,9 @@ func (s *scheduleFlags) read(cmd *cobra.Command, id string) (t client.Timer, err
 	}
 	if t.Due, t.After, err = s.parse(t.Repeat != client.Repeat{}, c); err != nil {
 		return t, err
+	}
+	if !repeats(f) && t.Window == 0 {
+		t.Local = s.local()
 	}
 	if err = s.checkRest(f); err != nil {
 		return t, err
@@ -170,7 +207,10 @@ func (s *scheduleFlags) read(cmd *cobra.Command, id string) (t client.Timer, err
 	if t.RequestID == "" {
 		t.RequestID = rand.Text()
 	}
-	t.Payload, err = readData(cmd.Context(), s.data, cmd.InOrStdin())
+	if t.Payload == nil { // standard input is read once
+		t.Payload, err = readData(cmd.Context(), s.data, cmd.InOrStdin())
+		s.timer.Payload = t.Payload
+	}
 	return t, err
 }
 
@@ -247,7 +287,7 @@ type scheduled struct {
 // localText is the due time by the clock of its zone, with the day of the week.
 func localText(t client.Scheduled) string {
 	at, err := time.Parse(time.RFC3339, t.Local)
-	if err != nil { // it is no repeat by cron
+	if err != nil { // it follows no zone
 		return ""
 	}
 	return at.Format("Mon ") + t.Local + " in " + t.Zone
@@ -256,14 +296,15 @@ func localText(t client.Scheduled) string {
 func printScheduled(s *session, timer client.Timer, t client.Scheduled) error {
 	rows := []row{
 		{"id", shown(timer.ID)},
-		{"due", when(t.Due, time.Now())},
+		{"effect", effectTexts[t.Effect]},
+		{"due", when(t.Due, s.now())},
 		{"local", localText(t)},
 		{"repeat", repeatText(timer.Repeat)},
 		{"revision", fmt.Sprint(t.Revision)},
 		{"shard", fmt.Sprint(t.Shard)},
 	}
 	if t.Kept {
-		rows[3].value = "" // it may not be that of the timer that stays
+		rows[4].value = "" // it may not be that of the timer that stays
 		rows = append(rows, row{"kept", "yes: a pending timer had the ID and stays as it is"})
 	}
 	if t.DeliveryUnderWay {

@@ -61,7 +61,7 @@ come later for it.`,
   carillon server --id n1 --dir d1 --bootstrap-expect 1    # a cluster of one`,
 		Args: arguments(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			logger, _, err := logs.logger(cmd.ErrOrStderr())
+			logger, level, err := logs.logger(cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -78,7 +78,7 @@ come later for it.`,
 				defer pages.Wait()
 				defer cancel()
 			}
-			return serve(cmd.Context(), c, node.Deps{Logger: logger}, cmd.OutOrStdout())
+			return serve(cmd.Context(), c, node.Deps{Logger: logger, LogLevel: level}, cmd.OutOrStdout())
 		},
 	}
 	serverFlags(cmd.Flags(), &c)
@@ -94,7 +94,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.ClientAddr, "client", c.ClientAddr, "listen here for clients, `host:port`")
 	f.StringVar(&c.PeerAddr, "peer", c.PeerAddr, "listen here for the other nodes, `host:port`")
 	f.StringVar(&c.GossipAddr, "gossip", c.GossipAddr, "listen here for gossip, `host:port` (TCP and UDP)")
-	f.StringVar(&c.HTTPAddr, "http", c.HTTPAddr, "listen here for health and metrics, `host:port`; empty for none")
+	f.StringVar(&c.HTTPAddr, "http", c.HTTPAddr, "listen here for the web page, the HTTP API and metrics, `host:port`; empty for none")
 	f.StringVar(&c.Cluster, "cluster", "", "the cluster's `name`, the same on all nodes; nodes with another are ignored (default the one that the folder keeps, else none)")
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
@@ -109,11 +109,13 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	spanVar(f, &c.ClockGuard, "clock-guard", "how far this node's clock may be off the other nodes' before it leads nothing")
 	factorVar(f, &c.Timeouts, "timeouts", "multiply the time-outs by this `factor`, the same on all nodes, for slow disks and far networks; a dead node is missed as much later")
 	logStoreFlag(f, &c.LogStore)
+	numberVar(f, &c.AppendEntries, "append-entries", 1, 64, "send a follower at most this `number` of log entries at once; fewer suit a slow link (default 16)")
 	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot of a shard after this `number` of log entries, or 64 MiB of log")
 	numberVar(f, &c.MinFreeMiB, "min-free", 1, 1<<30, "refuse new timers while fewer `MiB` of the disk are free (default 1024, or a third of a small disk)")
 	lockFlags(f, c)
 	webhookFlags(f, &c.Webhooks)
 	zoneInfoFlag(f, &c.ZoneInfo)
+	tracesFlag(f, &c.Traces)
 	f.IntVar(&c.Loops, "loops", c.Loops, "how many timer loops fire the shards")
 	f.BoolVar(&c.PProf, "pprof", false, "serve /debug/pprof on the HTTP address")
 }
@@ -136,7 +138,11 @@ func httpHostsFlag(f *pflag.FlagSet, hosts *[]string) {
 	f.StringSliceVar(hosts, "http-hosts", nil, "answer HTTP only under these `names`, beside addresses and localhost")
 }
 
-// logStoreFlag and zoneInfoFlag are also options of dev.
+// tracesFlag, logStoreFlag and zoneInfoFlag are also options of dev.
+func tracesFlag(f *pflag.FlagSet, url *string) {
+	f.StringVar(url, "traces", "", "send OpenTelemetry traces to this `URL` of OTLP over HTTP, as http://collector:4318 (default none)")
+}
+
 func logStoreFlag(f *pflag.FlagSet, kind *string) {
 	f.StringVar(kind, "log-store", "", "the `kind` of the shards' logs: segment (one for all) or bolt (a file each); fixed when the folder is made (default segment)")
 }
@@ -148,6 +154,7 @@ func zoneInfoFlag(f *pflag.FlagSet, path *string) {
 
 // configFlags are the flags of the fields of node.Config that a command line can get wrong.
 var configFlags = map[string]string{
+	"TestClock": "clock", "Traces": "traces",
 	"ID": "id", "Cluster": "cluster", "Copies": "copies", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
 	"BootstrapExpect": "bootstrap-expect", "Shards": "shards", "AdvertiseHost": "advertise", "AdvertiseClientAddr": "advertise-client",
 	"AdvertisePeerAddr": "advertise-peer", "AdvertiseGossipAddr": "advertise-gossip", "AdvertiseHTTPAddr": "advertise-http",

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // screen is where a command that runs on prints; it can be read meanwhile.
@@ -73,25 +74,16 @@ func (r *running) end(t *testing.T) time.Duration {
 	return time.Since(began)
 }
 
-// freeBase finds a port such that those of one node of carillon dev are free.
+// freeBase reserves the ports of up to two nodes of carillon dev.
 func freeBase(t *testing.T) int {
 	t.Helper()
-	for range 100 {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := ln.Addr().(*net.TCPAddr).Port
-		if err := ln.Close(); err != nil {
-			t.Fatal(err)
-		}
-		o := devOptions{nodes: 1, host: devLocalHost, port: port}
-		if o.check() == nil && o.checkPorts() == nil {
-			return port
-		}
+	var ports local.Ports
+	t.Cleanup(ports.Release)
+	port, err := ports.ReserveDev(2)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free ports")
-	return 0
+	return port
 }
 
 func TestServer(t *testing.T) {

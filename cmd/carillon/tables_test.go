@@ -47,8 +47,6 @@ func checkTables(t *testing.T, page, want string) {
 
 // The tables of OPTIONS.md are made from the flags, so they tell of each option, and of none that is not there.
 func TestOptionsTables(t *testing.T) {
-	t.Setenv("CARILLON_ADDR", "")
-	t.Setenv(devHostInImage, "")
 	checkTables(t, "OPTIONS.md", optionTables())
 }
 

@@ -35,6 +35,8 @@ func shortRepeat(r client.Repeat) string {
 	switch {
 	case r.Cron != "":
 		return shown(r.Cron + " " + cmp.Or(r.Zone, "UTC"))
+	case r.Period != "":
+		return shown("every " + r.Period + " " + cmp.Or(r.Zone, "UTC"))
 	case r.Every != 0 && r.FixedDelay:
 		return spanText(r.Every) + " after ack"
 	case r.Every != 0:
@@ -50,7 +52,7 @@ func repeatText(r client.Repeat) string {
 		return ""
 	}
 	for _, part := range []struct{ name, value string }{
-		{"from", stamp(r.Start)}, {"until", stamp(r.End)}, {"misfire", misfireText(r)}, {"overlap", overlapText(r)},
+		{"except", shown(r.Except)}, {"from", stamp(r.Start)}, {"until", stamp(r.End)}, {"misfire", misfireText(r)}, {"overlap", overlapText(r)},
 	} {
 		if part.value != "" {
 			text += ", " + part.name + " " + part.value
@@ -131,6 +133,14 @@ func nextRow(t client.TimerStatus, now time.Time) row {
 	return row{}
 }
 
+// localDue is the due time by the clock of the timer's zone; nothing if that shows UTC.
+func localDue(t client.TimerStatus) string {
+	if strings.HasSuffix(t.LocalDue, "Z") {
+		return ""
+	}
+	return t.LocalDue
+}
+
 func timerRows(t client.TimerStatus, now time.Time) []row {
 	guarantee, priority := "", ""
 	if t.AtMostOnce {
@@ -144,6 +154,8 @@ func timerRows(t client.TimerStatus, now time.Time) []row {
 		{"namespace", t.Namespace},
 		{"state", t.State.String()},
 		{"due", when(t.Due, now)},
+		{"local", cmp.Or(shown(t.Local), localDue(t))},
+		{"at the latest", when(t.Bound, now)},
 		nextRow(t, now),
 		{"repeat", repeatText(t.Repeat)},
 		{"fired", firedText(t)},
@@ -158,6 +170,7 @@ func timerRows(t client.TimerStatus, now time.Time) []row {
 		{"expires", when(t.Expiry, now)},
 		{"guarantee", guarantee},
 		{"priority", priority},
+		{"key", shown(t.Key)},
 		{"retry", retryText(t.Retry)},
 		{"failed attempts", fmt.Sprint(t.Attempt)},
 		{"last error", shown(t.LastError)},

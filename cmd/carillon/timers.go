@@ -24,7 +24,7 @@ func newGetCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.print(t, timerRows(t, time.Now()))
+		return s.print(t, timerRows(t, s.now()))
 	})
 }
 
@@ -80,7 +80,7 @@ func changing(cmd *cobra.Command, x *client.Change, change func(context.Context,
 		if err != nil {
 			return again(err, t.RequestID)
 		}
-		rows := []row{{"id", shown(id)}, {"due", when(t.Due, time.Now())}, {"revision", fmt.Sprint(t.Revision)}}
+		rows := []row{{"id", shown(id)}, {"due", when(t.Due, s.now())}, {"revision", fmt.Sprint(t.Revision)}}
 		if t.DeliveryUnderWay {
 			rows = append(rows, row{"delivery", "the timer as it was is with a consumer, which goes on"})
 		}
@@ -99,8 +99,8 @@ func newRescheduleCommand() *cobra.Command {
 paused. One that has fired or was cancelled cannot be moved.`,
 		Example: `  carillon reschedule order-42/expire --in 30m
   carillon reschedule order-42/expire --at 2030-01-31T08:00:00Z`,
-		PreRunE: func(*cobra.Command, []string) (err error) {
-			move.Due, move.After, err = at.parse(false, newClock(""))
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			move.Due, move.After, err = at.parse(false, newClock(cmd.Context(), ""))
 			return err
 		},
 	}
@@ -168,7 +168,7 @@ node and error, changes of leader, and why it was late. A finished timer is kept
 		if err != nil {
 			return err
 		}
-		return printExplanation(s.out, s.output, x, time.Now())
+		return printExplanation(s.out, s.output, x, s.now())
 	})
 }
 

@@ -7,7 +7,9 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"os/exec"
 	"os/signal"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -33,9 +35,9 @@ type workFlags struct {
 func newWorkCommand() *cobra.Command {
 	var w workFlags
 	cmd := &cobra.Command{
-		Use:   "work QUEUE [-- COMMAND [ARG...]]",
-		Short: "Receive what falls due on a queue",
-		Long: `Receive what falls due on a queue, until Ctrl-C. Each delivery is printed as a line of JSON and acked.
+		Use:   "work QUEUE... [-- COMMAND [ARG...]]",
+		Short: "Receive what falls due on queues",
+		Long: `Receive what falls due on one or several queues, until Ctrl-C. Each delivery is printed as a line of JSON and acked.
 
 With a COMMAND, the command runs for each delivery instead, with the payload on standard input; exit code 0 acks, any
 other one lets the timer be delivered again after its back-off, and that of --refuse-code sends it to the dead letters. The
@@ -55,23 +57,26 @@ lateness_ms is how long after its due time the delivery arrived, by the clock of
 back-offs. handed_out is the leader's clock.`,
 		Example: `  carillon work demo
   carillon work demo --count 1 | jq -r .payload
-  carillon work mail --concurrency 4 -- ./send-mail.sh
+  carillon work mail newsletters --concurrency 4 -- ./send-mail.sh
   carillon work videos --stop-timeout 10m --refuse-code 65 -- ./encode.sh
   carillon work demo -- sh -c 'echo "$CARILLON_ID: $(cat)"'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch dash := cmd.ArgsLenAtDash(); {
 			case dash == 0 || len(args) == 0:
 				return usagef("QUEUE is missing; usage: %s", cmd.UseLine())
-			case dash < 0 && len(args) > 1:
-				return usagef("%q is one argument too many; a command comes after --", args[1])
-			case dash > 1:
-				return usagef("%q is one argument too many; usage: %s", args[1], cmd.UseLine())
-			case dash == 1 && len(args) == 1:
+			case dash < 0:
+				return checkNoCommand(args)
+			case dash == len(args):
 				return usagef("COMMAND is missing after --")
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, args []string) error { return w.run(cmd, args[0], args[1:]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if dash := cmd.ArgsLenAtDash(); dash > 0 {
+				return w.run(cmd, args[:dash], args[dash:])
+			}
+			return w.run(cmd, args, nil)
+		},
 	}
 	f := cmd.Flags()
 	w.Concurrency, w.DrainTimeout = client.DefaultConcurrency, client.DefaultDrainTimeout
@@ -87,8 +92,25 @@ back-offs. handed_out is the leader's clock.`,
 	return cmd
 }
 
-func (w *workFlags) run(cmd *cobra.Command, queue string, command []string) error {
-	if (w.refuseCode > 0 || cmd.Flags().Changed("extend")) && len(command) == 0 {
+// checkNoCommand catches a forgotten --, with which deliveries would be acked though no command has run.
+func checkNoCommand(queues []string) error {
+	for i, word := range queues[1:] {
+		file, err := os.Stat(word)
+		_, noProgram := exec.LookPath(word)
+		if looksLikePath(word) || err == nil && !file.IsDir() || i == 0 && noProgram == nil {
+			return usagef("%q looks like a program or a file; a command comes after --, and a queue of that name first", word)
+		}
+	}
+	return nil
+}
+
+// looksLikePath says that a word is a path, or a usual command.
+func looksLikePath(arg string) bool {
+	return strings.HasPrefix(strings.TrimLeft(arg, "."), "/") || slices.Contains([]string{"sh", "bash", "cat", "echo", "python", "python3", "node"}, arg)
+}
+
+func (w *workFlags) run(cmd *cobra.Command, queues, command []string) error {
+	if (onCommandLine(cmd.Flags(), "refuse-code") || onCommandLine(cmd.Flags(), "extend")) && len(command) == 0 {
 		return usagef("--refuse-code and --extend are for a COMMAND")
 	}
 	errs := &lockedWriter{w: cmd.ErrOrStderr()}
@@ -114,7 +136,7 @@ func (w *workFlags) run(cmd *cobra.Command, queue string, command []string) erro
 		w.Concurrency = min(w.Concurrency, w.count)
 		handle = countdown(w.count, handle, ctx.Done(), func() { cancel(nil) })
 	}
-	if err := c.Work(ctx, queue, handle, w.WorkOptions); err != nil {
+	if err := c.WorkQueues(ctx, queues, handle, w.WorkOptions); err != nil {
 		return err
 	}
 	if err := context.Cause(ctx); errors.Is(err, errOutput) {

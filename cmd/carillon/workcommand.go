@@ -138,8 +138,11 @@ func (c *workCommand) extending(ctx context.Context, d client.Delivery) (stop fu
 
 // environment tells a command about its delivery. A value with a NUL cannot be in an environment and is left out.
 func environment(d client.Delivery) []string {
-	var env []string
+	var env, changed []string
 	add := func(name, value string) {
+		if os.Getenv("CARILLON_"+name) != value || isOfDelivery("CARILLON_"+name) {
+			changed = append(changed, "CARILLON_"+name)
+		}
 		if !strings.Contains(value, "\x00") {
 			env = append(env, "CARILLON_"+name+"="+value)
 		}
@@ -164,7 +167,7 @@ func environment(d client.Delivery) []string {
 	add("REVISION", strconv.FormatInt(d.Revision, 10))
 	add("SHARD", strconv.Itoa(d.Shard))
 	add("CONTENT_TYPE", d.ContentType)
-	return env
+	return append(env, ofDelivery+"="+strings.Join(changed, " "))
 }
 
 func flagText(b bool) string {

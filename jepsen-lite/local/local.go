@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -189,41 +187,6 @@ func StopAll(processes ...*Process) {
 		all.Go(p.Stop)
 	}
 	all.Wait()
-}
-
-// FreePorts finds ports of 127.0.0.1 that are free for TCP and UDP now. They lie below those that systems give to outgoing connections: a
-// process that is down for seconds must find its port free when it is back.
-func FreePorts(n int) ([]int, error) {
-	var ports []int
-	var err error
-	for range 100 * n {
-		if len(ports) == n {
-			return ports, nil
-		}
-		port := 10_000 + rand.IntN(20_000)
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
-		var ln net.Listener
-		if ln, err = net.Listen("tcp", addr); err != nil {
-			continue
-		}
-		defer shut(ln)
-		var udp net.PacketConn
-		if udp, err = net.ListenPacket("udp", addr); err != nil {
-			continue
-		}
-		defer udp.Close()
-		ports = append(ports, port)
-	}
-	return nil, fmt.Errorf("find %d free ports: %w", n, err)
-}
-
-// shut closes a TCP port so that nobody listens there when it returns. A process that is being started holds all that is open here until
-// it runs its program; what is shut down is so for it, too.
-func shut(ln net.Listener) {
-	if raw, err := ln.(*net.TCPListener).SyscallConn(); err == nil { // else it is closed
-		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) }) // as above
-	}
-	_ = ln.Close() // nobody listens either way
 }
 
 // Pause waits, or returns the context's error.

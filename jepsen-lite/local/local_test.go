@@ -108,3 +108,23 @@ func TestShutPortRefuses(t *testing.T) {
 	close(stop)
 	starters.Wait()
 }
+
+// A test took a free port for carillon dev, and the next one, which that needs too, was somebody else's.
+func TestPortsAreHandedOutOnce(t *testing.T) {
+	t.Parallel()
+	seen := map[int]bool{}
+	for range 80 {
+		var ports Ports
+		t.Cleanup(ports.Release)
+		port, err := ports.ReserveDev(2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, offset := range []int{0, 1, 2, 80, 100, 101, 102, 180} {
+			if seen[port+offset] {
+				t.Errorf("port %d was handed out twice", port+offset)
+			}
+			seen[port+offset] = true
+		}
+	}
+}

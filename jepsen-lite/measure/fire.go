@@ -71,7 +71,12 @@ func (a *arrivals) sum(due func(int64) time.Time) fires {
 // fire has timers fall due at a rate, or all at one instant if that is 0, and measures how late the handler gets them. All are scheduled
 // before. Strike, if there is one, is called after a third of the time.
 func (d *driver) fire(ctx context.Context, target string, count int64, rate float64, strike func() error) (fires, error) {
-	a := newArrivals(count)
+	return d.fireInto(ctx, target, newArrivals(count), rate, strike)
+}
+
+// fireInto is fire for a caller who chooses the IDs.
+func (d *driver) fireInto(ctx context.Context, target string, a *arrivals, rate float64, strike func() error) (fires, error) {
+	count := int64(len(a.at))
 	base := time.Now().Add(fireAhead + time.Duration(count)*time.Second/fireFill)
 	due := func(i int64) time.Time { // whole milliseconds: nothing finer is promised by any of the systems
 		if rate > 0 {

@@ -32,6 +32,8 @@ var stages = [][]step{
 		{"T6", rate("T6", "schedules/s, 512 callers", "4x NATS", 512, 1)},
 		{"T7", rate("T7", "schedules/s, 8 callers with batches of 500", "6x NATS, 1.5x PostgreSQL", 8, 500)},
 	},
+	{{"T16", (*driver).touches}},
+	{{"T17", (*driver).neighbours}},
 	{{"T11", (*driver).strikes}},
 	{{"T12 T13 T15", (*driver).pile}, {"T15", (*driver).firesOfMany}, {"T13 T15", (*driver).restart}},
 }

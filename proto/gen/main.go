@@ -61,6 +61,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(bin)
+	out := output{}
 	for _, p := range plugins {
 		exe := filepath.Join(bin, filepath.Base(p.pkg))
 		if err := command(ctx, nil, nil, "go", "build", "-o", exe, p.pkg); err != nil {
@@ -70,19 +71,25 @@ func run(ctx context.Context) error {
 		request.FileToGenerate = slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.HasPrefix(file, p.only) })
 		response, err := generate(ctx, exe, request)
 		if err == nil {
-			err = write(response)
+			err = out.add(response)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", filepath.Base(p.pkg), err)
 		}
 	}
-	request.Parameter = nil
+	request.Parameter, request.FileToGenerate = nil, files
+	if err := keepComments(request, out); err != nil {
+		return err
+	}
 	request.FileToGenerate = []string{"carillonlog/v1/directory.proto", "carillonlog/v1/log.proto"}
-	return lookForUnknown(request)
+	if err := lookForUnknown(request, out); err != nil {
+		return err
+	}
+	return out.write()
 }
 
 // lookForUnknown gives each message of what lies on disks a method that finds a field of a newer version, also in what the message holds.
-func lookForUnknown(request *pluginpb.CodeGeneratorRequest) error {
+func lookForUnknown(request *pluginpb.CodeGeneratorRequest, out output) error {
 	plugin, err := protogen.Options{}.New(request)
 	if err != nil {
 		return err
@@ -106,7 +113,7 @@ func lookForUnknown(request *pluginpb.CodeGeneratorRequest) error {
 			g.P("return len(m.unknownFields) > 0\n}")
 		}
 	}
-	return write(plugin.Response())
+	return out.add(plugin.Response())
 }
 
 func protoFiles() ([]string, error) {
@@ -164,12 +171,27 @@ func generate(ctx context.Context, exe string, request *pluginpb.CodeGeneratorRe
 	return response, proto.Unmarshal(out.Bytes(), response)
 }
 
-func write(response *pluginpb.CodeGeneratorResponse) error {
+// output is the generated files, by their names.
+type output map[string]string
+
+func (o output) add(response *pluginpb.CodeGeneratorResponse) error {
 	if response.Error != nil {
 		return errors.New(response.GetError())
 	}
 	for _, f := range response.File {
-		if err := os.WriteFile(filepath.Join(root, f.GetName()), []byte(f.GetContent()), 0o644); err != nil {
+		o[f.GetName()] = f.GetContent()
+	}
+	return nil
+}
+
+// write leaves alone what has not changed: a build may be reading it.
+func (o output) write() error {
+	for name, text := range o {
+		path := filepath.Join(root, name)
+		if has, err := os.ReadFile(path); err == nil && string(has) == text {
+			continue
+		}
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -59,6 +60,15 @@ func (c Clock) Instant(text string) (t time.Time, local bool, err error) {
 		return t, false, ErrInstant
 	}
 	return c.Now.Add(d).Truncate(time.Millisecond), false, nil
+}
+
+// Local reads a local time with the name of its zone and no offset; the time is given as if it were UTC.
+func Local(text string) (wall time.Time, zone string, ok bool) {
+	wall, _, err := Clock{In: func(name string, local time.Time) (time.Time, error) {
+		zone = name
+		return local, nil
+	}}.Instant(text)
+	return wall, zone, err == nil && zone != "" && !strings.Contains(text, "[")
 }
 
 // unix reads Unix seconds and milliseconds from the year 2001 on: no number is both.
@@ -221,10 +231,21 @@ var (
 	ErrWord = errors.New("base64 is needed, as aGVsbG8=, and this reads as a text")
 )
 
-// word is what people write and encoders hardly ever: one of 400 texts of 8 letters for random bytes, one of 30,000 of 12 letters.
-var word = regexp.MustCompile(`^([A-Za-z]?[a-z]+|[0-9]+)([-_][a-z0-9]+)*[0-9]*$`)
+// word is what people write and encoders hardly ever. Capitals alone are none: small numbers are encoded so, as in AQID.
+var word = regexp.MustCompile(`^(` + strings.Join([]string{
+	`([A-Za-z]?[a-z]+|[0-9]+)([-_][a-z0-9]+)*[0-9]*`,                   // order-42
+	`[0-9a-f-]{8,}|[0-9A-F]{8}(-[0-9A-F]{4,}){4}`,                      // a hash, a UUID
+	`[A-Z]?` + spoken + `([-_]?[A-Z]` + spoken + `|I[Dd])+[-_]?[0-9]*`, // userName
+	`[A-Z]{3,}([-_][0-9]{2,})+|` + shouted + `([-_]` + shouted + `)+`,  // ORDER-42, SEND_REMINDER
+}, "|") + `)$`)
 
-const longestWord = 40
+const (
+	// spoken and shouted are three letters or more that have vowels, as words do.
+	spoken  = `([b-pr-y]{1,2}[aeiouy][a-z]|[aeiouy][a-z]{2})([b-pr-y]{0,2}[aeiouy])*[b-pr-y]{0,2}`
+	shouted = `([B-Z]{1,2}[AEIOUY][B-Z]|[AEIOUY][B-Z]{2})([B-Z]{0,2}[EIOUY]|[B-Z]{1,2}A)*[B-Z]{0,2}`
+
+	longestWord = 128
+)
 
 // Bytes reads base64: with either alphabet, padded or not, but nothing that no encoder writes. A word that can be decoded to bytes which are
 // no text comes with them and ErrWord: only its writer knows what was meant.
@@ -271,6 +292,25 @@ func Amount(text string) (int64, error) {
 		return 0, errNoAmount
 	}
 	return int64(math.Round(n)), nil
+}
+
+var errRate = errors.New("a rate is needed, as 5/s, 100/m or 1/10m")
+
+// Rate reads a count for a time, or for a second, and returns the time for each; 0 for a count of 0.
+func Rate(text string) (gap time.Duration, err error) {
+	count, per, _ := strings.Cut(text, "/")
+	if per = cmp.Or(strings.TrimSpace(per), "s"); run(per, unicode.IsLetter) > 0 {
+		per = "1" + per
+	}
+	n, err := strconv.ParseFloat(strings.TrimSpace(count), 64)
+	span, wrong := Span(per)
+	switch {
+	case err != nil || wrong != nil || span <= 0 || !(n >= 0):
+		return 0, errRate
+	case n == 0:
+		return 0, nil
+	}
+	return time.Duration(min(max(1, float64(span)/n), 1<<62)), nil
 }
 
 // Secret is the one word of a file, as os.ReadFile returns it. No error names the file: somebody may have given the secret in its place.

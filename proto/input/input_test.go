@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 	"unicode/utf16"
@@ -105,6 +107,9 @@ func TestBytes(t *testing.T) {
 	}
 	for text, want := range map[string]error{
 		"order-42": ErrWord, "test": ErrWord, "report42": ErrWord, "foo": ErrWord, "Test": ErrWord, "20300131": ErrWord, "invoice-2030-001": ErrWord,
+		"userName": ErrWord, "sendReminder": ErrWord, "OrderExpired": ErrWord, "orderId1": ErrWord, "ORDER-42": ErrWord, "INV-2030-001": ErrWord, "CART_EXPIRED": ErrWord,
+		"550e8400-e29b-41d4-a716-446655440000": ErrWord, "550E8400-E29B-41D4-A716-446655440000": ErrWord, strings.Repeat("9f86d081", 8): ErrWord,
+		"order-550e8400-e29b-41d4-a716-446655440000-1": ErrWord,
 		"report": ErrBase64, "42": ErrBase64, "hello world": ErrBase64, "a": ErrBase64, "aGl=": ErrBase64, "aGk=\n": ErrBase64, "{}": ErrBase64, "aGk==": ErrBase64,
 	} {
 		if got, err := Bytes(text); err != want {
@@ -117,6 +122,25 @@ func TestBytes(t *testing.T) {
 			if got, err := Bytes(e.EncodeToString(b)); !bytes.Equal(got, b) || err != nil {
 				t.Errorf("%q: %q, %v", e.EncodeToString(b), got, err)
 			}
+		}
+	}
+}
+
+// Released programs send bytes without a content type: how many of them are taken for words is the price of TestBytes.
+func TestFewBytesAreTakenForWords(t *testing.T) {
+	t.Parallel()
+	random := rand.NewChaCha8([32]byte{1})
+	for _, c := range [][2]int{{6, 100}, {8, 0}, {9, 3}, {12, 0}} {
+		size, most := c[0], c[1]
+		words, b := 0, make([]byte, size)
+		for range 30_000 {
+			_, _ = random.Read(b)
+			if _, err := Bytes(base64.StdEncoding.EncodeToString(b)); err != nil {
+				words++
+			}
+		}
+		if words > most {
+			t.Errorf("%d of 30,000 payloads of %d bytes, at most %d", words, size, most)
 		}
 	}
 }

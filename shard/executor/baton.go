@@ -180,7 +180,7 @@ func (e *Exec) soonest(ops []raftfsm.Op) int64 {
 	at, leads := int64(never), e.leads.Load()
 	for i := range ops {
 		switch op := &ops[i]; {
-		case op.Kind == raftfsm.Reset:
+		case op.Kind == raftfsm.Reset || e.Throttled():
 			return 0
 		case op.Kind == raftfsm.Arm && leads:
 			at = min(at, int64(op.When))

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/wheel"
 	"github.com/carillon-timers/carillon/wheel/mpsc"
@@ -31,6 +32,8 @@ type Exec struct {
 	retryAt atomic.Int64
 	// unsent counts the at-most-once timers that are completed and were not handed out yet.
 	unsent atomic.Int64
+	// permitted is how many permits there are, below, and awaited how many of them others may wait for.
+	permitted, awaited atomic.Int64
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -60,6 +63,8 @@ type Exec struct {
 	ahead map[Queue]*aheadList
 	news  []Queue
 	taken taken
+	// permits are what deliveries count for in their queues' limits, by revision.
+	permits map[uint64]permit
 }
 
 // hand is the side of an Exec that the baton holder alone touches. Its mutex is never waited for but by Remove and by
@@ -136,7 +141,7 @@ func newExec(l *Loop, o Options, start int64) *Exec {
 	e := &Exec{
 		o: o.withDefaults(), loop: l,
 		slots: new(slotTable), lists: make(map[Queue]*readyList), calls: make(map[Queue]bool),
-		ahead: make(map[Queue]*aheadList),
+		ahead: make(map[Queue]*aheadList), permits: make(map[uint64]permit),
 	}
 	e.hand.newWheel(start)
 	e.hand.next = never
@@ -181,6 +186,7 @@ func (e *Exec) beginTerm() {
 	e.term++
 	e.rearm, e.frozen = nil, false
 	e.unaskAll()
+	e.releaseAll()
 	if e.slots.len() > 0 {
 		e.former = append(e.former, e.slots)
 		e.slots = new(slotTable)
@@ -203,10 +209,17 @@ func (e *Exec) wake() {
 	e.loop.wake()
 }
 
-// retryIn has the Deliverer told of all that is ready after a while, unless that is on its way already.
+// retryIn has the Deliverer told of all that is ready after a while, unless that is to be sooner.
 func (e *Exec) retryIn(now reading, wait time.Duration) {
-	if e.retryAt.CompareAndSwap(0, int64(now.since+wait)) {
-		e.wake()
+	for at := max(1, int64(now.since+wait)); ; {
+		set := e.retryAt.Load()
+		if set != 0 && set <= at {
+			return
+		}
+		if e.retryAt.CompareAndSwap(set, at) {
+			e.wake()
+			return
+		}
 	}
 }
 
@@ -225,11 +238,58 @@ func (e *Exec) Stats() ExecStats {
 	s.Overdue = s.Ready + s.Held
 	s.CatchingUp = e.leading && e.limit != never
 	for _, l := range e.lists {
-		if head, ok := l.head(); ok && (s.OldestDue == 0 || head.due < s.OldestDue) {
-			s.OldestDue = head.due
+		if due := e.oldest(l); due > 0 && (s.OldestDue == 0 || due < s.OldestDue) {
+			s.OldestDue = due
 		}
 	}
 	return s
+}
+
+// Depths adds what is ready and out in the queues of a namespace, or of all if none is named.
+func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	now := e.loop.clock.read().millis
+	for q, l := range e.lists {
+		if l.len() > l.stale && (namespace == "" || namespace == q.Namespace) {
+			d := of(q.Stream())
+			d.Ready += int64(l.len() - l.stale)
+			if due := e.oldest(l); due > 0 {
+				d.OverdueMs = max(d.OverdueMs, now-due)
+			}
+		}
+	}
+	e.slots.each(stateOut, func(_ uint32, s *slotState) {
+		if namespace == "" || namespace == s.record.Namespace {
+			of(queueOf(s.record).Stream()).Out++
+		}
+	})
+}
+
+// oldest is the due time of what has waited longest in a list; 0 if nothing does. The caller holds mu.
+func (e *Exec) oldest(l *readyList) int64 {
+	first, found := e.first(l, &l.entries)
+	for _, line := range l.lines {
+		if head, ok := e.first(l, &line.entries); ok && (!found || head.before(first)) {
+			first, found = head, true
+		}
+	}
+	return first.due
+}
+
+// first is the next of some entries of a list, after those that are stale were dropped. The caller holds mu.
+func (e *Exec) first(l *readyList, of *entries) (readyEntry, bool) {
+	for {
+		head, ok := of.head()
+		if !ok || e.live(head) {
+			return head, ok
+		}
+		if of.pop(); of != &l.entries {
+			l.lined--
+		}
+		l.stale--
+		e.stats.dropped.Add(1)
+	}
 }
 
 // list returns the ready list of a queue, a new one if it has none. The caller holds mu.
@@ -254,6 +314,7 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 	l := s.list
 	ready := s.state == stateReady
 	e.unask(s)
+	e.leavePermit(s)
 	e.slots.clear(slot)
 	if !ready {
 		return

@@ -479,3 +479,10 @@ func seeded(t *testing.T) *rand.Rand {
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 1))
 }
+
+func (f *fakeTable) Key(slot uint32) raftfsm.Key {
+	if r := f.Record(slot); r != nil {
+		return raftfsm.KeyOf(r.ID, r.Extra.GetKey())
+	}
+	return 0
+}

@@ -303,3 +303,5 @@ func BenchmarkPile(b *testing.B) {
 		b.ReportMetric(0, "ns/op")
 	}
 }
+
+func (l *leanTable) Key(uint32) raftfsm.Key { return 0 }

@@ -68,6 +68,11 @@ func (e *Exec) takeOver(out []Out) {
 		e.slots.put(ref.Slot, slotState{
 			revision: ref.Revision, at: end, record: record, span: uint32(min(max(0, end-t.HandedOut), math.MaxUint32)), state: stateOut,
 		})
+		if throttle := e.throttleOf(queueOf(record)); throttle != nil {
+			key := e.o.Table.Key(ref.Slot)
+			throttle.inherit(key)
+			e.grant(ref.Revision, permit{throttle: throttle, queue: queueOf(record), key: key})
+		}
 		e.inherited[ref.Slot] = before{ref.Revision, t.Epoch}
 	}
 }

@@ -51,6 +51,8 @@ type Table interface {
 	HandOut(epoch uint64, now int64, refs []raftfsm.Ref, out []raftfsm.Handed) []raftfsm.Handed
 	// Record returns what lies in a slot; nil if it is free.
 	Record(slot uint32) *raftfsm.Record
+	// Key is that of the timer in a slot.
+	Key(slot uint32) raftfsm.Key
 	// Locate appends a ref for each token: the slot of its timer, with revision 0 if the delivery is settled.
 	Locate(tokens []raftfsm.Token, out []raftfsm.Ref) []raftfsm.Ref
 }
@@ -84,17 +86,21 @@ type Options struct {
 	LeaseHeld func() bool
 	// Limiter bounds what is handed out; may be nil.
 	Limiter Limiter
+	// Meter counts it by queue; may be nil.
+	Meter *Meter
 	// Settle takes commands to be proposed: the Retry of leases that lapsed, and what follows from verdicts of the table (Advance,
 	// Expire, Complete ahead). It never blocks, and says whether it took them. If they are lost they come again. done, if it is
 	// not nil, is called under no lock with their results when all of them are applied here, or never. Default: dropped.
 	Settle func(cmds []*raftfsm.Command, done func([]raftfsm.Result)) bool
 }
 
-// Limiter bounds the deliveries of namespaces. It must be quick, and call nothing of the executor.
+// Limiter bounds the deliveries of namespaces and queues. It must be quick, and call nothing of an Exec.
 type Limiter interface {
 	// Allow says how many there may be now, if the namespace has a limit. Then Spend is told how many there were.
 	Allow(namespace string) (deliveries int, limited bool)
 	Spend(namespace string, deliveries int)
+	// Throttle is that of a queue; nil if it has no limits.
+	Throttle(stream Queue) *Throttle
 }
 
 func (o LoopOptions) withDefaults() LoopOptions {

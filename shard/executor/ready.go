@@ -1,6 +1,10 @@
 package executor
 
-import "container/heap"
+import (
+	"container/heap"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
 
 // readyEntry is a slot that is due and waits to be taken: 32 bytes, no payload.
 type readyEntry struct {
@@ -19,12 +23,14 @@ func (a readyEntry) before(b readyEntry) bool {
 	return a.accepted < b.accepted
 }
 
-// readyList holds what is due in one queue in the order of (due, acceptance). What comes in order is nearly all; the rest, accepted late with
-// a due time in the past, lies in a heap. The smaller head is next. Guarded by its Exec's mu.
+// readyList holds what is due in one queue. Guarded by its Exec's mu.
 type readyList struct {
-	queue   Queue
-	inOrder []readyEntry
-	heap    entryHeap
+	queue Queue
+	entries
+	// lines have the entries whose keys are at a limit, lined of them in all; byKey finds them (lines.go).
+	lines lineHeap
+	byKey map[raftfsm.Key]*line
+	lined int
 	// stale counts entries whose slot has moved on; they are dropped when they come up, or all at once when they are many.
 	stale int
 	// touched is the turn in which the Deliverer was last to be told.
@@ -34,9 +40,32 @@ type readyList struct {
 // staleKept is how many stale entries are put up with in any case.
 const staleKept = 64
 
-func (l *readyList) len() int { return len(l.inOrder) + len(l.heap) }
+func (l *readyList) len() int { return l.entries.len() + l.lined }
 
-func (l *readyList) push(e readyEntry) {
+// dropStale rebuilds the list without the entries for which live says no, if they are more than half of it. Its cost is
+// that of one step for each entry that became stale since the last time.
+func (l *readyList) dropStale(live func(readyEntry) bool) {
+	if l.stale <= staleKept || l.stale <= l.len()/2 {
+		return
+	}
+	l.keep(live)
+	l.stale, l.lined = 0, 0
+	for _, line := range l.lines {
+		line.keep(live)
+		l.lined += line.len()
+	}
+}
+
+// entries are in the order of (due, acceptance). What comes in order is nearly all; the rest, accepted late with a due time in the past, lies in
+// a heap. The smaller head is next.
+type entries struct {
+	inOrder []readyEntry
+	heap    entryHeap
+}
+
+func (l *entries) len() int { return len(l.inOrder) + len(l.heap) }
+
+func (l *entries) push(e readyEntry) {
 	if n := len(l.inOrder); n == 0 || l.inOrder[n-1].before(e) {
 		l.inOrder = append(l.inOrder, e)
 		return
@@ -46,12 +75,12 @@ func (l *readyList) push(e readyEntry) {
 }
 
 // heapNext says that the next entry is the heap's.
-func (l *readyList) heapNext() bool {
+func (l *entries) heapNext() bool {
 	return len(l.heap) > 0 && (len(l.inOrder) == 0 || l.heap[0].before(l.inOrder[0]))
 }
 
 // head returns the next entry without taking it.
-func (l *readyList) head() (readyEntry, bool) {
+func (l *entries) head() (readyEntry, bool) {
 	switch {
 	case l.len() == 0:
 		return readyEntry{}, false
@@ -62,7 +91,7 @@ func (l *readyList) head() (readyEntry, bool) {
 }
 
 // pop takes the entry that head returned.
-func (l *readyList) pop() {
+func (l *entries) pop() {
 	if !l.heapNext() {
 		l.inOrder = l.inOrder[1:]
 		return
@@ -76,15 +105,10 @@ func (l *readyList) pop() {
 	}
 }
 
-// dropStale rebuilds the list without the entries for which live says no, if they are more than half of it. Its cost is
-// that of one step for each entry that became stale since the last time.
-func (l *readyList) dropStale(live func(readyEntry) bool) {
-	if l.stale <= staleKept || l.stale <= l.len()/2 {
-		return
-	}
-	fresh := readyList{queue: l.queue, touched: l.touched}
-	for _, entries := range [][]readyEntry{l.inOrder, l.heap} {
-		for _, e := range entries {
+func (l *entries) keep(live func(readyEntry) bool) {
+	var fresh entries
+	for _, part := range [][]readyEntry{l.inOrder, l.heap} {
+		for _, e := range part {
 			if live(e) {
 				fresh.push(e)
 			}
@@ -93,7 +117,7 @@ func (l *readyList) dropStale(live func(readyEntry) bool) {
 	*l = fresh
 }
 
-// entryHeap is the heap of a readyList.
+// entryHeap is the heap of entries.
 type entryHeap []readyEntry
 
 func (h entryHeap) Len() int           { return len(h) }

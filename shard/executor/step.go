@@ -105,6 +105,7 @@ func (e *Exec) reset() {
 	e.limit = 0
 	e.slots, e.lists, e.former, e.rearm = new(slotTable), make(map[Queue]*readyList), nil, nil
 	e.unaskAll()
+	e.releaseAll()
 }
 
 // reconcile makes the executor forget what it knew of slots that ops have changed: the timer's lease was answered, or it
@@ -258,7 +259,7 @@ func (e *Exec) forgetChanged(slots []uint32, infos []raftfsm.DueInfo) {
 
 // place decides what becomes of one slot and returns when it is to come out of the wheel next. The caller holds mu.
 func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *work) int64 {
-	if info.Spawns || info.Expiry != 0 {
+	if info.Spawns || info.Corrects || info.Expiry != 0 {
 		if at, ok := e.unattended(slot, info, now, w); ok {
 			return at
 		}

@@ -35,6 +35,7 @@ func (e *Exec) Take(q Queue, max int) []Delivery {
 	asked, term := e.taken.asked, e.term
 	e.taken.asked = nil
 	e.mu.Unlock()
+	e.o.Meter.fired(q.Stream(), out, now.nanos/1000)
 	if early {
 		e.retryIn(now, leaseRetry)
 	}
@@ -87,9 +88,10 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 	if out == nil && room > 0 {
 		out = make([]Delivery, 0, min(room, l.len()))
 	}
-	t := &e.taken
+	t, throttle := &e.taken, e.throttleOf(q)
+	e.callLines(l, now)
 	for room > 0 && !early && len(t.asked) < handOutSlice {
-		if early = e.pick(l, min(room, handOutSlice), floorMillis(now.nanos)); len(t.refs) == 0 {
+		if early = e.pick(l, min(room, handOutSlice), throttle, now); len(t.refs) == 0 {
 			break
 		}
 		t.handed = e.o.Table.HandOut(e.epoch, now.millis, t.refs, t.handed[:0])
@@ -97,6 +99,7 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 			switch h := t.handed[i]; h.Verdict {
 			case raftfsm.Refused:
 				e.refuse(t.refs[i], t.entries[i])
+				e.release(t.refs[i].Revision, true)
 			case raftfsm.Give:
 				out = append(out, e.handOut(t.entries[i], h.Record, now))
 				room--
@@ -105,38 +108,43 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 				room--
 			default:
 				e.ask(h, t.entries[i], now)
+				e.release(t.refs[i].Revision, true)
 			}
 		}
 	}
 	clear(t.handed)
 	if l.len() == 0 {
 		delete(e.lists, l.queue)
+	} else if len(l.lines) > 0 {
+		e.retryIn(now, l.lines[0].at-now.since)
 	}
 	return out, early
 }
 
-// pick pops up to n entries that are not stale, into taken.
-func (e *Exec) pick(l *readyList, n int, wall int64) (early bool) {
+// pick pops up to n entries that are not stale, and that the throttle lets pass, into taken.
+func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) (early bool) {
 	t := &e.taken
 	t.entries, t.refs = t.entries[:0], t.refs[:0]
-	for len(t.refs) < n {
-		head, ok := l.head()
-		if !ok {
+	for lined := 0; len(t.refs) < n; {
+		head, ok := e.first(l, &l.entries)
+		switch {
+		case !ok || head.due >= e.limit:
 			return false
-		}
-		if !e.live(head) {
-			l.pop()
-			l.stale--
-			e.stats.dropped.Add(1)
-			continue
-		}
-		if head.due >= e.limit {
-			return false
-		}
-		if head.due > wall {
+		case head.due > floorMillis(now.nanos):
 			return true
+		case lined == lineSlice:
+			e.retryIn(now, 0)
+			return false
 		}
-		l.pop()
+		if l.pop(); throttle != nil || len(l.lines) > 0 {
+			switch e.admit(l, head, throttle, now) {
+			case queueHolds:
+				return false
+			case keyHolds:
+				lined++
+				continue
+			}
+		}
 		t.entries = append(t.entries, head)
 		t.refs = append(t.refs, raftfsm.Ref{Slot: head.slot, Revision: head.revision})
 	}

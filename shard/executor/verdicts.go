@@ -169,11 +169,11 @@ func (e *Exec) unaskAll() {
 	}
 }
 
-// unattended settles what needs no consumer: a timer that has expired, and a repeat that makes timers of its due times. It says
-// when the slot is to come out of the wheel again, or false if it is neither. The caller holds mu.
+// unattended settles what needs no consumer: a timer that has expired or is to be corrected, and a repeat that makes timers of its due times. It says
+// when the slot is to come out of the wheel again, or false if it is none. The caller holds mu.
 func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work) (at int64, ok bool) {
 	expired := info.Expiry != 0 && now >= info.Expiry
-	if !expired && (!info.Spawns || info.NextDue > now) || info.Held || info.Handed {
+	if !expired && (!info.Spawns && !info.Corrects || info.NextDue > now) || info.Held || info.Handed {
 		return 0, false
 	}
 	if s := e.slots.get(slot); s != nil && s.asked && s.at > now {
@@ -195,7 +195,11 @@ func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work
 		e.stats.expired.Add(1)
 		w.settle(e, expireOf(r))
 	} else {
-		w.settle(e, advanceOf(r))
+		cmd := advanceOf(r)
+		if info.Corrects {
+			cmd.GetAdvance().Next = &logv1.Next{} // tells it from one that adds timers
+		}
+		w.settle(e, cmd)
 	}
 	at = now + askAgain
 	e.asking++

@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,6 +13,8 @@ import (
 const (
 	// persistPiece is how much of a snapshot is written at once.
 	persistPiece = 128 << 10
+	// persistAhead is how much of its rests a snapshot may make up for.
+	persistAhead = 50 * time.Millisecond
 	// persistFlush is how much is written between flushes: a flush of all at the end would hold up those of the log.
 	persistFlush = 4 << 20
 	// persistHaste is how many times faster than its rate a snapshot is written at most, while the log outgrows its threshold.
@@ -53,11 +56,25 @@ type paced struct {
 	wait      time.Duration // for what was written
 }
 
+// Rest gives the processor up for a moment, which counts as a wait for the next bytes. To yield within the process is not enough: the
+// replicas of a group sort their snapshots at the same instant, and workers may share their machines.
+func (p *paced) Rest() {
+	if p.haste() > 1 {
+		runtime.Gosched()
+		return
+	}
+	select {
+	case <-time.After(time.Millisecond):
+		p.wait = max(p.wait-time.Millisecond, -persistAhead)
+	case <-p.stop:
+	}
+}
+
 func (p *paced) Write(b []byte) (done int, err error) {
 	for done < len(b) {
 		select {
 		case <-time.After(p.wait.Truncate(time.Millisecond)):
-			p.wait %= time.Millisecond
+			p.wait = min(p.wait, p.wait%time.Millisecond)
 		case <-p.stop:
 			return done, ErrUnavailable
 		}

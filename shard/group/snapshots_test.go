@@ -206,3 +206,23 @@ func TestSnapshotThatCannotBeReadNow(t *testing.T) {
 		}
 	}
 }
+
+// Rests count as waits, up to a bound, and there are none in haste.
+func TestSnapshotRests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			haste float64
+			rests int
+			want  time.Duration
+		}{{1, 20, time.Second}, {1, 300, 1300*time.Millisecond - persistAhead}, {2, 300, time.Second / 2}} {
+			p, begin := &paced{w: io.Discard, rate: 1 << 20, haste: func() float64 { return c.haste }}, time.Now()
+			for range c.rests {
+				p.Rest()
+			}
+			if _, err := p.Write(make([]byte, 1<<20+1)); err != nil || time.Since(begin) != c.want {
+				t.Errorf("%+v: it took %v, %v", c, time.Since(begin), err)
+			}
+		}
+	})
+}

@@ -13,9 +13,6 @@ import (
 // ErrTransfer: leadership was not handed over; the group goes on as before.
 var ErrTransfer = errors.New("leadership was not transferred")
 
-// tellLimit bounds how long a hand-over waits for what State.Pause has returned.
-const tellLimit = 250 * time.Millisecond
-
 // transferTimeouts is how many election time-outs a transfer may take.
 const transferTimeouts = 4
 
@@ -75,7 +72,7 @@ func (r *replica) mayLead(node string) bool {
 // handOver empties the window, then asks Raft and waits until the term is over and the next leader is known.
 func (r *replica) handOver(ctx context.Context, t *term, to string) error {
 	if tell := r.state.Pause(t.epoch, to); tell != nil {
-		limit, cancel := context.WithTimeout(ctx, tellLimit)
+		limit, cancel := context.WithTimeout(ctx, r.c.ElectionTimeout/2)
 		tell(limit)
 		cancel()
 	}

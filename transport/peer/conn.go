@@ -51,6 +51,7 @@ type conn struct {
 	buf     []byte                    // touched by whose turn it is to write
 	left    []byte                    // touched by whose turn it is to write; the end of buf that the socket did not take
 	written atomic.Int64              // when something was written, as the time after since
+	heard   atomic.Int64              // when the reader last came for more, in the same way
 
 	mu          sync.Mutex
 	lastID      uint64                        // guarded by mu
@@ -126,8 +127,9 @@ func (d *deadlineReader) Read(p []byte) (int, error) {
 		}
 		d.ahead = nil
 	}
-	dead := d.c.m.c.DeadAfter
-	if present := now(); present.Sub(d.moved) > dead/16 {
+	dead, present := d.c.m.c.DeadAfter, now()
+	d.c.heard.Store(int64(present.Sub(d.c.since)))
+	if present.Sub(d.moved) > dead/16 {
 		_ = d.r.SetReadDeadline(present.Add(dead + dead/16))
 		d.moved = present
 	}

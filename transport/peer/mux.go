@@ -220,6 +220,15 @@ func (m *Mux) linkTo(node string) *link {
 	return l
 }
 
+// Hears says that a node is connected, and has not let a sign of life stay out.
+func (m *Mux) Hears(node string) bool {
+	l := m.linkTo(node)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := l.active
+	return c != nil && now().Sub(c.since)-time.Duration(c.heard.Load()) < c.pause()*3/2
+}
+
 // Group opens the Raft transport of a group: shards by their number, the directory at 65,535. Its LocalAddr is the
 // node ID, and so are the addresses that it is given. It takes heartbeats to Raft's main loop and has pre-vote and
 // pipeline. Close, or a second Group with the same number, ends it; so a replica that is opened again cannot share

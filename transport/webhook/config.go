@@ -12,6 +12,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/tracing"
 )
 
 // Limits of a Poster's configuration.
@@ -33,6 +34,7 @@ const (
 
 // Config says how a Poster posts. It is copied in New.
 type Config struct {
+	Tracer *tracing.Tracer // nil for none
 	// Now is the wall clock: signatures, Retry-After and leases. Monotonic is for durations. Both are needed.
 	Now, Monotonic func() time.Time
 	// Logger takes the logs; slog.Default by default.

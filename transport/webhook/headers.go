@@ -133,7 +133,8 @@ type job struct {
 	// due is when the firing was due, Unix milliseconds.
 	due int64
 	// once is true if the timer is at-most-once: it is settled already.
-	once bool
+	once  bool
+	trace map[string]string // the headers that carry it on; touched by who posts
 }
 
 const (

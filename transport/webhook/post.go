@@ -30,7 +30,14 @@ const (
 // serve posts a delivery and settles it.
 func (p *Poster) serve(j *job) {
 	began := p.config.Monotonic()
+	var posted func(failure string)
+	j.trace, posted = p.config.Tracer.Post(j.Delivery, j.host.name)
 	v, answer := p.postGuarded(j)
+	if v.outcome == OK {
+		posted("")
+	} else {
+		posted(v.text)
+	}
 	took := p.config.Monotonic().Sub(began)
 	p.took[v.outcome].Observe(took.Microseconds())
 	v.free = p.hold(j.host, v) || v.outcome == Returned
@@ -130,6 +137,9 @@ func (p *Poster) request(ctx context.Context, j *job, t target, first bool) *htt
 		header = ownHeaders(j.Record.Headers)
 	}
 	describe(header, j)
+	for name, value := range j.trace {
+		header.Set(name, value)
+	}
 	sign(header, j.id, p.config.Now(), j.Record.Payload, p.secrets.Load().of(j.Record.Namespace, t.url.Hostname()))
 	if header.Get("User-Agent") == "" {
 		header.Set("User-Agent", p.config.UserAgent)

@@ -1605,6 +1605,270 @@ func (x *EndRestoreRequest) GetAbort() bool {
 	return false
 }
 
+type VitalsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VitalsRequest) Reset() {
+	*x = VitalsRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VitalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VitalsRequest) ProtoMessage() {}
+
+func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VitalsRequest.ProtoReflect.Descriptor instead.
+func (*VitalsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+type VitalsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Nodes []*NodeVitals          `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Silent are the members that did not answer, or run a version without this call.
+	Silent        []string `protobuf:"bytes,2,rep,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VitalsResponse) Reset() {
+	*x = VitalsResponse{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VitalsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VitalsResponse) ProtoMessage() {}
+
+func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VitalsResponse.ProtoReflect.Descriptor instead.
+func (*VitalsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *VitalsResponse) GetNodes() []*NodeVitals {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *VitalsResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+type NodeVitals struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Boot_id is another after each start: the counts begin anew then.
+	BootId string `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	// Not_ready says why the node is not ready; empty if it is.
+	NotReady string `protobuf:"bytes,3,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
+	// Clock_offset is how far its clock is ahead of the median of all.
+	ClockOffset   *durationpb.Duration `protobuf:"bytes,4,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
+	DiskFreeBytes int64                `protobuf:"varint,5,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	LogLevel      string               `protobuf:"bytes,6,opt,name=log_level,json=logLevel,proto3" json:"log_level,omitempty"`
+	// Fired counts the deliveries handed out, redelivered those that were not a timer's first, writes the schedules, answers and other changes.
+	Fired       int64 `protobuf:"varint,7,opt,name=fired,proto3" json:"fired,omitempty"`
+	Redelivered int64 `protobuf:"varint,8,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	Writes      int64 `protobuf:"varint,9,opt,name=writes,proto3" json:"writes,omitempty"`
+	// Lateness counts first deliveries by the time from due to handed out. The key is the upper end of a bucket, in microseconds.
+	Lateness      map[int64]int64 `protobuf:"bytes,10,rep,name=lateness,proto3" json:"lateness,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeVitals) Reset() {
+	*x = NodeVitals{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeVitals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeVitals) ProtoMessage() {}
+
+func (x *NodeVitals) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeVitals.ProtoReflect.Descriptor instead.
+func (*NodeVitals) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *NodeVitals) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeVitals) GetBootId() string {
+	if x != nil {
+		return x.BootId
+	}
+	return ""
+}
+
+func (x *NodeVitals) GetNotReady() string {
+	if x != nil {
+		return x.NotReady
+	}
+	return ""
+}
+
+func (x *NodeVitals) GetClockOffset() *durationpb.Duration {
+	if x != nil {
+		return x.ClockOffset
+	}
+	return nil
+}
+
+func (x *NodeVitals) GetDiskFreeBytes() int64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *NodeVitals) GetLogLevel() string {
+	if x != nil {
+		return x.LogLevel
+	}
+	return ""
+}
+
+func (x *NodeVitals) GetFired() int64 {
+	if x != nil {
+		return x.Fired
+	}
+	return 0
+}
+
+func (x *NodeVitals) GetRedelivered() int64 {
+	if x != nil {
+		return x.Redelivered
+	}
+	return 0
+}
+
+func (x *NodeVitals) GetWrites() int64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *NodeVitals) GetLateness() map[int64]int64 {
+	if x != nil {
+		return x.Lateness
+	}
+	return nil
+}
+
+type SetLogLevelRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Level is debug, info, warn or error.
+	Level string `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`
+	// Node is the one that is meant; empty means all.
+	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLogLevelRequest) Reset() {
+	*x = SetLogLevelRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLogLevelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLogLevelRequest) ProtoMessage() {}
+
+func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
+func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SetLogLevelRequest) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *SetLogLevelRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
 var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_cluster_proto_rawDesc = "" +
@@ -1730,12 +1994,37 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x16\n" +
 	"\x06paused\x18\x03 \x01(\x03R\x06paused\")\n" +
 	"\x11EndRestoreRequest\x12\x14\n" +
-	"\x05abort\x18\x01 \x01(\bR\x05abort2\x81\x06\n" +
+	"\x05abort\x18\x01 \x01(\bR\x05abort\"\x0f\n" +
+	"\rVitalsRequest\"W\n" +
+	"\x0eVitalsResponse\x12-\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x17.carillon.v1.NodeVitalsR\x05nodes\x12\x16\n" +
+	"\x06silent\x18\x02 \x03(\tR\x06silent\"\xa9\x03\n" +
+	"\n" +
+	"NodeVitals\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x17\n" +
+	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x1b\n" +
+	"\tnot_ready\x18\x03 \x01(\tR\bnotReady\x12<\n" +
+	"\fclock_offset\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x05 \x01(\x03R\rdiskFreeBytes\x12\x1b\n" +
+	"\tlog_level\x18\x06 \x01(\tR\blogLevel\x12\x14\n" +
+	"\x05fired\x18\a \x01(\x03R\x05fired\x12 \n" +
+	"\vredelivered\x18\b \x01(\x03R\vredelivered\x12\x16\n" +
+	"\x06writes\x18\t \x01(\x03R\x06writes\x12A\n" +
+	"\blateness\x18\n" +
+	" \x03(\v2%.carillon.v1.NodeVitals.LatenessEntryR\blateness\x1a;\n" +
+	"\rLatenessEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x03R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\">\n" +
+	"\x12SetLogLevelRequest\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node2\x91\a\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
 	"\x06Shards\x12\x1a.carillon.v1.ShardsRequest\x1a\x1b.carillon.v1.ShardsResponse\x12G\n" +
-	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12?\n" +
+	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12A\n" +
+	"\x06Vitals\x12\x1a.carillon.v1.VitalsRequest\x1a\x1b.carillon.v1.VitalsResponse\x12K\n" +
+	"\vSetLogLevel\x12\x1f.carillon.v1.SetLogLevelRequest\x1a\x1b.carillon.v1.VitalsResponse\x12?\n" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
 	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12?\n" +
@@ -1757,7 +2046,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -1782,50 +2071,62 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*RestoreRequest)(nil),        // 20: carillon.v1.RestoreRequest
 	(*RestoreResponse)(nil),       // 21: carillon.v1.RestoreResponse
 	(*EndRestoreRequest)(nil),     // 22: carillon.v1.EndRestoreRequest
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+	(*VitalsRequest)(nil),         // 23: carillon.v1.VitalsRequest
+	(*VitalsResponse)(nil),        // 24: carillon.v1.VitalsResponse
+	(*NodeVitals)(nil),            // 25: carillon.v1.NodeVitals
+	(*SetLogLevelRequest)(nil),    // 26: carillon.v1.SetLogLevelRequest
+	nil,                           // 27: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	23, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	28, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	24, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	29, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	12, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
 	5,  // 4: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
 	2,  // 5: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
 	8,  // 6: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
 	2,  // 7: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	23, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	24, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	23, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	24, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	28, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	29, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	28, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	29, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
 	11, // 12: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	0,  // 13: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	3,  // 14: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	6,  // 15: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	9,  // 16: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	14, // 17: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	15, // 18: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	16, // 19: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	17, // 20: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	18, // 21: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	20, // 22: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	22, // 23: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 24: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	4,  // 25: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	7,  // 26: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	10, // 27: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	13, // 28: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	13, // 29: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	13, // 30: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	13, // 31: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	19, // 32: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	21, // 33: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	13, // 34: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	24, // [24:35] is the sub-list for method output_type
-	13, // [13:24] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	25, // 13: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
+	29, // 14: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	27, // 15: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	0,  // 16: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	3,  // 17: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	6,  // 18: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	9,  // 19: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	23, // 20: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	26, // 21: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	14, // 22: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	15, // 23: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	16, // 24: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	17, // 25: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	18, // 26: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	20, // 27: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	22, // 28: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 29: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	4,  // 30: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	7,  // 31: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	10, // 32: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	24, // 33: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	24, // 34: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	13, // 35: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	13, // 36: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	13, // 37: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	13, // 38: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	19, // 39: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	21, // 40: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	13, // 41: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	29, // [29:42] is the sub-list for method output_type
+	16, // [16:29] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -1839,7 +2140,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

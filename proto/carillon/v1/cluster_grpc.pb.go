@@ -21,17 +21,19 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName     = "/carillon.v1.Cluster/Status"
-	Cluster_Members_FullMethodName    = "/carillon.v1.Cluster/Members"
-	Cluster_Shards_FullMethodName     = "/carillon.v1.Cluster/Shards"
-	Cluster_Forecast_FullMethodName   = "/carillon.v1.Cluster/Forecast"
-	Cluster_Drain_FullMethodName      = "/carillon.v1.Cluster/Drain"
-	Cluster_Remove_FullMethodName     = "/carillon.v1.Cluster/Remove"
-	Cluster_SetCopies_FullMethodName  = "/carillon.v1.Cluster/SetCopies"
-	Cluster_Split_FullMethodName      = "/carillon.v1.Cluster/Split"
-	Cluster_Backup_FullMethodName     = "/carillon.v1.Cluster/Backup"
-	Cluster_Restore_FullMethodName    = "/carillon.v1.Cluster/Restore"
-	Cluster_EndRestore_FullMethodName = "/carillon.v1.Cluster/EndRestore"
+	Cluster_Status_FullMethodName      = "/carillon.v1.Cluster/Status"
+	Cluster_Members_FullMethodName     = "/carillon.v1.Cluster/Members"
+	Cluster_Shards_FullMethodName      = "/carillon.v1.Cluster/Shards"
+	Cluster_Forecast_FullMethodName    = "/carillon.v1.Cluster/Forecast"
+	Cluster_Vitals_FullMethodName      = "/carillon.v1.Cluster/Vitals"
+	Cluster_SetLogLevel_FullMethodName = "/carillon.v1.Cluster/SetLogLevel"
+	Cluster_Drain_FullMethodName       = "/carillon.v1.Cluster/Drain"
+	Cluster_Remove_FullMethodName      = "/carillon.v1.Cluster/Remove"
+	Cluster_SetCopies_FullMethodName   = "/carillon.v1.Cluster/SetCopies"
+	Cluster_Split_FullMethodName       = "/carillon.v1.Cluster/Split"
+	Cluster_Backup_FullMethodName      = "/carillon.v1.Cluster/Backup"
+	Cluster_Restore_FullMethodName     = "/carillon.v1.Cluster/Restore"
+	Cluster_EndRestore_FullMethodName  = "/carillon.v1.Cluster/EndRestore"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -48,6 +50,10 @@ type ClusterClient interface {
 	Shards(ctx context.Context, in *ShardsRequest, opts ...grpc.CallOption) (*ShardsResponse, error)
 	// Forecast counts what falls due, exactly, as the leaders see it.
 	Forecast(ctx context.Context, in *ForecastRequest, opts ...grpc.CallOption) (*ForecastResponse, error)
+	// Vitals are what each node that answers has counted since its start. Rates are the difference of two answers.
+	Vitals(ctx context.Context, in *VitalsRequest, opts ...grpc.CallOption) (*VitalsResponse, error)
+	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
+	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*VitalsResponse, error)
 	// Drain moves all replicas of a node to others, and keeps them away.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Remove drains a node, dead or alive, and ends its membership.
@@ -106,6 +112,26 @@ func (c *clusterClient) Forecast(ctx context.Context, in *ForecastRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ForecastResponse)
 	err := c.cc.Invoke(ctx, Cluster_Forecast_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Vitals(ctx context.Context, in *VitalsRequest, opts ...grpc.CallOption) (*VitalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VitalsResponse)
+	err := c.cc.Invoke(ctx, Cluster_Vitals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*VitalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VitalsResponse)
+	err := c.cc.Invoke(ctx, Cluster_SetLogLevel_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -208,6 +234,10 @@ type ClusterServer interface {
 	Shards(context.Context, *ShardsRequest) (*ShardsResponse, error)
 	// Forecast counts what falls due, exactly, as the leaders see it.
 	Forecast(context.Context, *ForecastRequest) (*ForecastResponse, error)
+	// Vitals are what each node that answers has counted since its start. Rates are the difference of two answers.
+	Vitals(context.Context, *VitalsRequest) (*VitalsResponse, error)
+	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
+	SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error)
 	// Drain moves all replicas of a node to others, and keeps them away.
 	Drain(context.Context, *DrainRequest) (*ChangeResponse, error)
 	// Remove drains a node, dead or alive, and ends its membership.
@@ -243,6 +273,12 @@ func (UnimplementedClusterServer) Shards(context.Context, *ShardsRequest) (*Shar
 }
 func (UnimplementedClusterServer) Forecast(context.Context, *ForecastRequest) (*ForecastResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forecast not implemented")
+}
+func (UnimplementedClusterServer) Vitals(context.Context, *VitalsRequest) (*VitalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Vitals not implemented")
+}
+func (UnimplementedClusterServer) SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetLogLevel not implemented")
 }
 func (UnimplementedClusterServer) Drain(context.Context, *DrainRequest) (*ChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
@@ -354,6 +390,42 @@ func _Cluster_Forecast_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Forecast(ctx, req.(*ForecastRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Vitals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VitalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Vitals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Vitals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Vitals(ctx, req.(*VitalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_SetLogLevel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetLogLevelRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).SetLogLevel(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_SetLogLevel_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).SetLogLevel(ctx, req.(*SetLogLevelRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -488,6 +560,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Forecast",
 			Handler:    _Cluster_Forecast_Handler,
+		},
+		{
+			MethodName: "Vitals",
+			Handler:    _Cluster_Vitals_Handler,
+		},
+		{
+			MethodName: "SetLogLevel",
+			Handler:    _Cluster_SetLogLevel_Handler,
 		},
 		{
 			MethodName: "Drain",

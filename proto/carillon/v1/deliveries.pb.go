@@ -132,6 +132,148 @@ func (DeadReason) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{1}
 }
 
+type ReceiveRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Queue and queues together name 1 to 64 queues. None is preferred.
+	Queue  string   `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Queues []string `protobuf:"bytes,3,rep,name=queues,proto3" json:"queues,omitempty"`
+	// Max is the most deliveries of the answer, 1 to 1,000; 0 means 1. An answer also ends at about 1 MiB.
+	Max int32 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
+	// Wait is how long to wait for the first, at most 5 min; unset means not at all.
+	Wait *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Ack settles the deliveries as done before they are sent: if the answer is lost, they do not come again.
+	Ack           bool `protobuf:"varint,6,opt,name=ack,proto3" json:"ack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiveRequest) Reset() {
+	*x = ReceiveRequest{}
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiveRequest) ProtoMessage() {}
+
+func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
+func (*ReceiveRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ReceiveRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ReceiveRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ReceiveRequest) GetQueues() []string {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *ReceiveRequest) GetMax() int32 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *ReceiveRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *ReceiveRequest) GetAck() bool {
+	if x != nil {
+		return x.Ack
+	}
+	return false
+}
+
+type ReceiveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Deliveries are none if the wait is over.
+	Deliveries []*Delivery `protobuf:"bytes,1,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	// Ready is for the nodes among each other: the asked one may have something to take.
+	Ready         bool `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiveResponse) Reset() {
+	*x = ReceiveResponse{}
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiveResponse) ProtoMessage() {}
+
+func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
+func (*ReceiveResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReceiveResponse) GetDeliveries() []*Delivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+func (x *ReceiveResponse) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
 type WorkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Start *WorkStart             `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
@@ -154,7 +296,7 @@ type WorkRequest struct {
 
 func (x *WorkRequest) Reset() {
 	*x = WorkRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[0]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +308,7 @@ func (x *WorkRequest) String() string {
 func (*WorkRequest) ProtoMessage() {}
 
 func (x *WorkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[0]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +321,7 @@ func (x *WorkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRequest.ProtoReflect.Descriptor instead.
 func (*WorkRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{0}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *WorkRequest) GetStart() *WorkStart {
@@ -242,7 +384,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[1]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +396,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[1]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +409,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{1}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Extend) GetToken() []byte {
@@ -296,7 +438,7 @@ type WorkStart struct {
 
 func (x *WorkStart) Reset() {
 	*x = WorkStart{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[2]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +450,7 @@ func (x *WorkStart) String() string {
 func (*WorkStart) ProtoMessage() {}
 
 func (x *WorkStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[2]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +463,7 @@ func (x *WorkStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStart.ProtoReflect.Descriptor instead.
 func (*WorkStart) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{2}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WorkStart) GetNamespace() string {
@@ -360,7 +502,7 @@ type Nack struct {
 
 func (x *Nack) Reset() {
 	*x = Nack{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[3]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +514,7 @@ func (x *Nack) String() string {
 func (*Nack) ProtoMessage() {}
 
 func (x *Nack) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[3]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +527,7 @@ func (x *Nack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nack.ProtoReflect.Descriptor instead.
 func (*Nack) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Nack) GetToken() []byte {
@@ -429,7 +571,7 @@ type WorkResponse struct {
 
 func (x *WorkResponse) Reset() {
 	*x = WorkResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[4]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +583,7 @@ func (x *WorkResponse) String() string {
 func (*WorkResponse) ProtoMessage() {}
 
 func (x *WorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[4]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +596,7 @@ func (x *WorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
 func (*WorkResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WorkResponse) GetDeliveries() []*Delivery {
@@ -487,7 +629,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[5]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -499,7 +641,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[5]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -512,7 +654,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Heartbeat) GetNow() *timestamppb.Timestamp {
@@ -549,14 +691,16 @@ type Delivery struct {
 	// Last is true if a failure of this attempt is the end: the dead letters.
 	Last bool `protobuf:"varint,16,opt,name=last,proto3" json:"last,omitempty"`
 	// Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing.
-	Guarantee     Guarantee `protobuf:"varint,17,opt,name=guarantee,proto3,enum=carillon.v1.Guarantee" json:"guarantee,omitempty"`
+	Guarantee Guarantee `protobuf:"varint,17,opt,name=guarantee,proto3,enum=carillon.v1.Guarantee" json:"guarantee,omitempty"`
+	// Text is the payload if that is a text; only in answers over HTTP.
+	Text          string `protobuf:"bytes,30,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[6]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +712,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[6]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +725,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Delivery) GetNamespace() string {
@@ -703,6 +847,13 @@ func (x *Delivery) GetGuarantee() Guarantee {
 	return Guarantee_GUARANTEE_UNSPECIFIED
 }
 
+func (x *Delivery) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type Settled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -713,7 +864,7 @@ type Settled struct {
 
 func (x *Settled) Reset() {
 	*x = Settled{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[7]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +876,7 @@ func (x *Settled) String() string {
 func (*Settled) ProtoMessage() {}
 
 func (x *Settled) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[7]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +889,7 @@ func (x *Settled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settled.ProtoReflect.Descriptor instead.
 func (*Settled) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Settled) GetToken() []byte {
@@ -764,7 +915,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[8]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +927,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[8]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +940,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AckRequest) GetTokens() [][]byte {
@@ -808,7 +959,7 @@ type NackRequest struct {
 
 func (x *NackRequest) Reset() {
 	*x = NackRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[9]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +971,7 @@ func (x *NackRequest) String() string {
 func (*NackRequest) ProtoMessage() {}
 
 func (x *NackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[9]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +984,7 @@ func (x *NackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackRequest.ProtoReflect.Descriptor instead.
 func (*NackRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NackRequest) GetNacks() []*Nack {
@@ -853,7 +1004,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[10]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1016,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[10]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1029,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SettleResponse) GetSettled() []*Settled {
@@ -897,7 +1048,7 @@ type ExtendLeaseRequest struct {
 
 func (x *ExtendLeaseRequest) Reset() {
 	*x = ExtendLeaseRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[11]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1060,7 @@ func (x *ExtendLeaseRequest) String() string {
 func (*ExtendLeaseRequest) ProtoMessage() {}
 
 func (x *ExtendLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[11]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1073,7 @@ func (x *ExtendLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendLeaseRequest.ProtoReflect.Descriptor instead.
 func (*ExtendLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExtendLeaseRequest) GetItems() []*Extend {
@@ -942,7 +1093,7 @@ type ExtendLeaseResponse struct {
 
 func (x *ExtendLeaseResponse) Reset() {
 	*x = ExtendLeaseResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[12]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1105,7 @@ func (x *ExtendLeaseResponse) String() string {
 func (*ExtendLeaseResponse) ProtoMessage() {}
 
 func (x *ExtendLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[12]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1118,7 @@ func (x *ExtendLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendLeaseResponse.ProtoReflect.Descriptor instead.
 func (*ExtendLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExtendLeaseResponse) GetResults() []*Extended {
@@ -988,7 +1139,7 @@ type Extended struct {
 
 func (x *Extended) Reset() {
 	*x = Extended{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[13]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1151,7 @@ func (x *Extended) String() string {
 func (*Extended) ProtoMessage() {}
 
 func (x *Extended) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[13]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1164,7 @@ func (x *Extended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extended.ProtoReflect.Descriptor instead.
 func (*Extended) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Extended) GetToken() []byte {
@@ -1044,7 +1195,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[14]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1207,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[14]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1220,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDeadLettersRequest) GetNamespace() string {
@@ -1110,7 +1261,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[15]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1273,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[15]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1286,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -1171,7 +1322,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[16]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1334,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[16]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1347,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeadLetter) GetKey() string {
@@ -1268,7 +1419,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[17]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1431,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[17]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1444,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RedriveRequest) GetNamespace() string {
@@ -1337,7 +1488,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1500,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1513,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RedriveResponse) GetRedriven() int64 {
@@ -1396,7 +1547,7 @@ type LetterError struct {
 
 func (x *LetterError) Reset() {
 	*x = LetterError{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1559,7 @@ func (x *LetterError) String() string {
 func (*LetterError) ProtoMessage() {}
 
 func (x *LetterError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1572,7 @@ func (x *LetterError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LetterError.ProtoReflect.Descriptor instead.
 func (*LetterError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LetterError) GetKey() string {
@@ -1451,7 +1602,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1614,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1627,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PurgeRequest) GetNamespace() string {
@@ -1518,7 +1669,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1681,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1694,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PurgeResponse) GetPurged() int64 {
@@ -1571,7 +1722,19 @@ var File_carillon_v1_deliveries_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\n" +
-	"\x1ccarillon/v1/deliveries.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18carillon/v1/timers.proto\"\xf5\x01\n" +
+	"\x1ccarillon/v1/deliveries.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18carillon/v1/timers.proto\"\xaf\x01\n" +
+	"\x0eReceiveRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06queues\x18\x03 \x03(\tR\x06queues\x12\x10\n" +
+	"\x03max\x18\x04 \x01(\x05R\x03max\x12-\n" +
+	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x10\n" +
+	"\x03ack\x18\x06 \x01(\bR\x03ack\"^\n" +
+	"\x0fReceiveResponse\x125\n" +
+	"\n" +
+	"deliveries\x18\x01 \x03(\v2\x15.carillon.v1.DeliveryR\n" +
+	"deliveries\x12\x14\n" +
+	"\x05ready\x18\x02 \x01(\bR\x05ready\"\xf5\x01\n" +
 	"\vWorkRequest\x12,\n" +
 	"\x05start\x18\x01 \x01(\v2\x16.carillon.v1.WorkStartR\x05start\x12\x18\n" +
 	"\acredits\x18\x02 \x01(\x05R\acredits\x12\x12\n" +
@@ -1599,7 +1762,7 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\asettled\x18\x02 \x03(\v2\x14.carillon.v1.SettledR\asettled\x124\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x16.carillon.v1.HeartbeatR\theartbeat\"9\n" +
 	"\tHeartbeat\x12,\n" +
-	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\xdf\x05\n" +
+	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\xf3\x05\n" +
 	"\bDelivery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -1619,7 +1782,8 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\aattempt\x18\x0e \x01(\x05R\aattempt\x12\x14\n" +
 	"\x05shard\x18\x0f \x01(\x05R\x05shard\x12\x12\n" +
 	"\x04last\x18\x10 \x01(\bR\x04last\x124\n" +
-	"\tguarantee\x18\x11 \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x1a:\n" +
+	"\tguarantee\x18\x11 \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x12\x12\n" +
+	"\x04text\x18\x1e \x01(\tR\x04text\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -1695,10 +1859,11 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"DeadReason\x12\x1b\n" +
 	"\x17DEAD_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DEAD_REASON_ATTEMPTS\x10\x01\x12\x17\n" +
-	"\x13DEAD_REASON_REFUSED\x10\x022\xff\x03\n" +
+	"\x13DEAD_REASON_REFUSED\x10\x022\xc5\x04\n" +
 	"\n" +
 	"Deliveries\x12?\n" +
-	"\x04Work\x12\x18.carillon.v1.WorkRequest\x1a\x19.carillon.v1.WorkResponse(\x010\x01\x12;\n" +
+	"\x04Work\x12\x18.carillon.v1.WorkRequest\x1a\x19.carillon.v1.WorkResponse(\x010\x01\x12D\n" +
+	"\aReceive\x12\x1b.carillon.v1.ReceiveRequest\x1a\x1c.carillon.v1.ReceiveResponse\x12;\n" +
 	"\x03Ack\x12\x17.carillon.v1.AckRequest\x1a\x1b.carillon.v1.SettleResponse\x12=\n" +
 	"\x04Nack\x12\x18.carillon.v1.NackRequest\x1a\x1b.carillon.v1.SettleResponse\x12P\n" +
 	"\vExtendLease\x12\x1f.carillon.v1.ExtendLeaseRequest\x1a .carillon.v1.ExtendLeaseResponse\x12\\\n" +
@@ -1719,88 +1884,94 @@ func file_carillon_v1_deliveries_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_deliveries_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_carillon_v1_deliveries_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_carillon_v1_deliveries_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_carillon_v1_deliveries_proto_goTypes = []any{
 	(SettleOutcome)(0),              // 0: carillon.v1.SettleOutcome
 	(DeadReason)(0),                 // 1: carillon.v1.DeadReason
-	(*WorkRequest)(nil),             // 2: carillon.v1.WorkRequest
-	(*Extend)(nil),                  // 3: carillon.v1.Extend
-	(*WorkStart)(nil),               // 4: carillon.v1.WorkStart
-	(*Nack)(nil),                    // 5: carillon.v1.Nack
-	(*WorkResponse)(nil),            // 6: carillon.v1.WorkResponse
-	(*Heartbeat)(nil),               // 7: carillon.v1.Heartbeat
-	(*Delivery)(nil),                // 8: carillon.v1.Delivery
-	(*Settled)(nil),                 // 9: carillon.v1.Settled
-	(*AckRequest)(nil),              // 10: carillon.v1.AckRequest
-	(*NackRequest)(nil),             // 11: carillon.v1.NackRequest
-	(*SettleResponse)(nil),          // 12: carillon.v1.SettleResponse
-	(*ExtendLeaseRequest)(nil),      // 13: carillon.v1.ExtendLeaseRequest
-	(*ExtendLeaseResponse)(nil),     // 14: carillon.v1.ExtendLeaseResponse
-	(*Extended)(nil),                // 15: carillon.v1.Extended
-	(*ListDeadLettersRequest)(nil),  // 16: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil), // 17: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),              // 18: carillon.v1.DeadLetter
-	(*RedriveRequest)(nil),          // 19: carillon.v1.RedriveRequest
-	(*RedriveResponse)(nil),         // 20: carillon.v1.RedriveResponse
-	(*LetterError)(nil),             // 21: carillon.v1.LetterError
-	(*PurgeRequest)(nil),            // 22: carillon.v1.PurgeRequest
-	(*PurgeResponse)(nil),           // 23: carillon.v1.PurgeResponse
-	nil,                             // 24: carillon.v1.Delivery.HeadersEntry
-	nil,                             // 25: carillon.v1.Delivery.LabelsEntry
-	(*durationpb.Duration)(nil),     // 26: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
-	(Guarantee)(0),                  // 28: carillon.v1.Guarantee
-	(*Timer)(nil),                   // 29: carillon.v1.Timer
-	(*ItemError)(nil),               // 30: carillon.v1.ItemError
+	(*ReceiveRequest)(nil),          // 2: carillon.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 3: carillon.v1.ReceiveResponse
+	(*WorkRequest)(nil),             // 4: carillon.v1.WorkRequest
+	(*Extend)(nil),                  // 5: carillon.v1.Extend
+	(*WorkStart)(nil),               // 6: carillon.v1.WorkStart
+	(*Nack)(nil),                    // 7: carillon.v1.Nack
+	(*WorkResponse)(nil),            // 8: carillon.v1.WorkResponse
+	(*Heartbeat)(nil),               // 9: carillon.v1.Heartbeat
+	(*Delivery)(nil),                // 10: carillon.v1.Delivery
+	(*Settled)(nil),                 // 11: carillon.v1.Settled
+	(*AckRequest)(nil),              // 12: carillon.v1.AckRequest
+	(*NackRequest)(nil),             // 13: carillon.v1.NackRequest
+	(*SettleResponse)(nil),          // 14: carillon.v1.SettleResponse
+	(*ExtendLeaseRequest)(nil),      // 15: carillon.v1.ExtendLeaseRequest
+	(*ExtendLeaseResponse)(nil),     // 16: carillon.v1.ExtendLeaseResponse
+	(*Extended)(nil),                // 17: carillon.v1.Extended
+	(*ListDeadLettersRequest)(nil),  // 18: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil), // 19: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),              // 20: carillon.v1.DeadLetter
+	(*RedriveRequest)(nil),          // 21: carillon.v1.RedriveRequest
+	(*RedriveResponse)(nil),         // 22: carillon.v1.RedriveResponse
+	(*LetterError)(nil),             // 23: carillon.v1.LetterError
+	(*PurgeRequest)(nil),            // 24: carillon.v1.PurgeRequest
+	(*PurgeResponse)(nil),           // 25: carillon.v1.PurgeResponse
+	nil,                             // 26: carillon.v1.Delivery.HeadersEntry
+	nil,                             // 27: carillon.v1.Delivery.LabelsEntry
+	(*durationpb.Duration)(nil),     // 28: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 29: google.protobuf.Timestamp
+	(Guarantee)(0),                  // 30: carillon.v1.Guarantee
+	(*Timer)(nil),                   // 31: carillon.v1.Timer
+	(*ItemError)(nil),               // 32: carillon.v1.ItemError
 }
 var file_carillon_v1_deliveries_proto_depIdxs = []int32{
-	4,  // 0: carillon.v1.WorkRequest.start:type_name -> carillon.v1.WorkStart
-	5,  // 1: carillon.v1.WorkRequest.nacks:type_name -> carillon.v1.Nack
-	3,  // 2: carillon.v1.WorkRequest.extends:type_name -> carillon.v1.Extend
-	26, // 3: carillon.v1.Extend.lease:type_name -> google.protobuf.Duration
-	26, // 4: carillon.v1.Nack.delay:type_name -> google.protobuf.Duration
-	8,  // 5: carillon.v1.WorkResponse.deliveries:type_name -> carillon.v1.Delivery
-	9,  // 6: carillon.v1.WorkResponse.settled:type_name -> carillon.v1.Settled
-	7,  // 7: carillon.v1.WorkResponse.heartbeat:type_name -> carillon.v1.Heartbeat
-	27, // 8: carillon.v1.Heartbeat.now:type_name -> google.protobuf.Timestamp
-	24, // 9: carillon.v1.Delivery.headers:type_name -> carillon.v1.Delivery.HeadersEntry
-	25, // 10: carillon.v1.Delivery.labels:type_name -> carillon.v1.Delivery.LabelsEntry
-	27, // 11: carillon.v1.Delivery.due:type_name -> google.protobuf.Timestamp
-	27, // 12: carillon.v1.Delivery.handed_out:type_name -> google.protobuf.Timestamp
-	27, // 13: carillon.v1.Delivery.lease_end:type_name -> google.protobuf.Timestamp
-	28, // 14: carillon.v1.Delivery.guarantee:type_name -> carillon.v1.Guarantee
-	0,  // 15: carillon.v1.Settled.outcome:type_name -> carillon.v1.SettleOutcome
-	5,  // 16: carillon.v1.NackRequest.nacks:type_name -> carillon.v1.Nack
-	9,  // 17: carillon.v1.SettleResponse.settled:type_name -> carillon.v1.Settled
-	3,  // 18: carillon.v1.ExtendLeaseRequest.items:type_name -> carillon.v1.Extend
-	15, // 19: carillon.v1.ExtendLeaseResponse.results:type_name -> carillon.v1.Extended
-	27, // 20: carillon.v1.Extended.lease_end:type_name -> google.protobuf.Timestamp
-	18, // 21: carillon.v1.ListDeadLettersResponse.letters:type_name -> carillon.v1.DeadLetter
-	29, // 22: carillon.v1.DeadLetter.timer:type_name -> carillon.v1.Timer
-	1,  // 23: carillon.v1.DeadLetter.reason:type_name -> carillon.v1.DeadReason
-	27, // 24: carillon.v1.DeadLetter.died:type_name -> google.protobuf.Timestamp
-	21, // 25: carillon.v1.RedriveResponse.failed:type_name -> carillon.v1.LetterError
-	30, // 26: carillon.v1.LetterError.error:type_name -> carillon.v1.ItemError
-	21, // 27: carillon.v1.PurgeResponse.failed:type_name -> carillon.v1.LetterError
-	2,  // 28: carillon.v1.Deliveries.Work:input_type -> carillon.v1.WorkRequest
-	10, // 29: carillon.v1.Deliveries.Ack:input_type -> carillon.v1.AckRequest
-	11, // 30: carillon.v1.Deliveries.Nack:input_type -> carillon.v1.NackRequest
-	13, // 31: carillon.v1.Deliveries.ExtendLease:input_type -> carillon.v1.ExtendLeaseRequest
-	16, // 32: carillon.v1.Deliveries.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	19, // 33: carillon.v1.Deliveries.Redrive:input_type -> carillon.v1.RedriveRequest
-	22, // 34: carillon.v1.Deliveries.Purge:input_type -> carillon.v1.PurgeRequest
-	6,  // 35: carillon.v1.Deliveries.Work:output_type -> carillon.v1.WorkResponse
-	12, // 36: carillon.v1.Deliveries.Ack:output_type -> carillon.v1.SettleResponse
-	12, // 37: carillon.v1.Deliveries.Nack:output_type -> carillon.v1.SettleResponse
-	14, // 38: carillon.v1.Deliveries.ExtendLease:output_type -> carillon.v1.ExtendLeaseResponse
-	17, // 39: carillon.v1.Deliveries.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	20, // 40: carillon.v1.Deliveries.Redrive:output_type -> carillon.v1.RedriveResponse
-	23, // 41: carillon.v1.Deliveries.Purge:output_type -> carillon.v1.PurgeResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	28, // 0: carillon.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	10, // 1: carillon.v1.ReceiveResponse.deliveries:type_name -> carillon.v1.Delivery
+	6,  // 2: carillon.v1.WorkRequest.start:type_name -> carillon.v1.WorkStart
+	7,  // 3: carillon.v1.WorkRequest.nacks:type_name -> carillon.v1.Nack
+	5,  // 4: carillon.v1.WorkRequest.extends:type_name -> carillon.v1.Extend
+	28, // 5: carillon.v1.Extend.lease:type_name -> google.protobuf.Duration
+	28, // 6: carillon.v1.Nack.delay:type_name -> google.protobuf.Duration
+	10, // 7: carillon.v1.WorkResponse.deliveries:type_name -> carillon.v1.Delivery
+	11, // 8: carillon.v1.WorkResponse.settled:type_name -> carillon.v1.Settled
+	9,  // 9: carillon.v1.WorkResponse.heartbeat:type_name -> carillon.v1.Heartbeat
+	29, // 10: carillon.v1.Heartbeat.now:type_name -> google.protobuf.Timestamp
+	26, // 11: carillon.v1.Delivery.headers:type_name -> carillon.v1.Delivery.HeadersEntry
+	27, // 12: carillon.v1.Delivery.labels:type_name -> carillon.v1.Delivery.LabelsEntry
+	29, // 13: carillon.v1.Delivery.due:type_name -> google.protobuf.Timestamp
+	29, // 14: carillon.v1.Delivery.handed_out:type_name -> google.protobuf.Timestamp
+	29, // 15: carillon.v1.Delivery.lease_end:type_name -> google.protobuf.Timestamp
+	30, // 16: carillon.v1.Delivery.guarantee:type_name -> carillon.v1.Guarantee
+	0,  // 17: carillon.v1.Settled.outcome:type_name -> carillon.v1.SettleOutcome
+	7,  // 18: carillon.v1.NackRequest.nacks:type_name -> carillon.v1.Nack
+	11, // 19: carillon.v1.SettleResponse.settled:type_name -> carillon.v1.Settled
+	5,  // 20: carillon.v1.ExtendLeaseRequest.items:type_name -> carillon.v1.Extend
+	17, // 21: carillon.v1.ExtendLeaseResponse.results:type_name -> carillon.v1.Extended
+	29, // 22: carillon.v1.Extended.lease_end:type_name -> google.protobuf.Timestamp
+	20, // 23: carillon.v1.ListDeadLettersResponse.letters:type_name -> carillon.v1.DeadLetter
+	31, // 24: carillon.v1.DeadLetter.timer:type_name -> carillon.v1.Timer
+	1,  // 25: carillon.v1.DeadLetter.reason:type_name -> carillon.v1.DeadReason
+	29, // 26: carillon.v1.DeadLetter.died:type_name -> google.protobuf.Timestamp
+	23, // 27: carillon.v1.RedriveResponse.failed:type_name -> carillon.v1.LetterError
+	32, // 28: carillon.v1.LetterError.error:type_name -> carillon.v1.ItemError
+	23, // 29: carillon.v1.PurgeResponse.failed:type_name -> carillon.v1.LetterError
+	4,  // 30: carillon.v1.Deliveries.Work:input_type -> carillon.v1.WorkRequest
+	2,  // 31: carillon.v1.Deliveries.Receive:input_type -> carillon.v1.ReceiveRequest
+	12, // 32: carillon.v1.Deliveries.Ack:input_type -> carillon.v1.AckRequest
+	13, // 33: carillon.v1.Deliveries.Nack:input_type -> carillon.v1.NackRequest
+	15, // 34: carillon.v1.Deliveries.ExtendLease:input_type -> carillon.v1.ExtendLeaseRequest
+	18, // 35: carillon.v1.Deliveries.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	21, // 36: carillon.v1.Deliveries.Redrive:input_type -> carillon.v1.RedriveRequest
+	24, // 37: carillon.v1.Deliveries.Purge:input_type -> carillon.v1.PurgeRequest
+	8,  // 38: carillon.v1.Deliveries.Work:output_type -> carillon.v1.WorkResponse
+	3,  // 39: carillon.v1.Deliveries.Receive:output_type -> carillon.v1.ReceiveResponse
+	14, // 40: carillon.v1.Deliveries.Ack:output_type -> carillon.v1.SettleResponse
+	14, // 41: carillon.v1.Deliveries.Nack:output_type -> carillon.v1.SettleResponse
+	16, // 42: carillon.v1.Deliveries.ExtendLease:output_type -> carillon.v1.ExtendLeaseResponse
+	19, // 43: carillon.v1.Deliveries.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	22, // 44: carillon.v1.Deliveries.Redrive:output_type -> carillon.v1.RedriveResponse
+	25, // 45: carillon.v1.Deliveries.Purge:output_type -> carillon.v1.PurgeResponse
+	38, // [38:46] is the sub-list for method output_type
+	30, // [30:38] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_deliveries_proto_init() }
@@ -1815,7 +1986,7 @@ func file_carillon_v1_deliveries_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_deliveries_proto_rawDesc), len(file_carillon_v1_deliveries_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

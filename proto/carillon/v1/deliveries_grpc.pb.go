@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Deliveries_Work_FullMethodName            = "/carillon.v1.Deliveries/Work"
+	Deliveries_Receive_FullMethodName         = "/carillon.v1.Deliveries/Receive"
 	Deliveries_Ack_FullMethodName             = "/carillon.v1.Deliveries/Ack"
 	Deliveries_Nack_FullMethodName            = "/carillon.v1.Deliveries/Nack"
 	Deliveries_ExtendLease_FullMethodName     = "/carillon.v1.Deliveries/ExtendLease"
@@ -43,7 +44,11 @@ type DeliveriesClient interface {
 	// has: Ack, Nack, or another stream, take the answer while the lease lasts. Who cannot reach a member opens its stream at any
 	// other, with the header carillon-node: ID.
 	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
-	// Ack settles deliveries as done, through any node: for workers whose stream broke.
+	// Receive takes deliveries of one or several queues through any node, and waits if none is due. It answers as soon as it has any. Each
+	// is the caller's until its lease ends: Ack, Nack and ExtendLease take its token. What was taken for a caller that has gone away goes to
+	// others at once, and no attempt is counted; what is lost on the way comes again when its lease ends.
+	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
+	// Ack settles deliveries as done, through any node: those of Receive, and of a stream that broke.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Nack settles deliveries as failed, through any node.
 	Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*SettleResponse, error)
@@ -78,6 +83,16 @@ func (c *deliveriesClient) Work(ctx context.Context, opts ...grpc.CallOption) (g
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Deliveries_WorkClient = grpc.BidiStreamingClient[WorkRequest, WorkResponse]
+
+func (c *deliveriesClient) Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReceiveResponse)
+	err := c.cc.Invoke(ctx, Deliveries_Receive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *deliveriesClient) Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -152,7 +167,11 @@ type DeliveriesServer interface {
 	// has: Ack, Nack, or another stream, take the answer while the lease lasts. Who cannot reach a member opens its stream at any
 	// other, with the header carillon-node: ID.
 	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
-	// Ack settles deliveries as done, through any node: for workers whose stream broke.
+	// Receive takes deliveries of one or several queues through any node, and waits if none is due. It answers as soon as it has any. Each
+	// is the caller's until its lease ends: Ack, Nack and ExtendLease take its token. What was taken for a caller that has gone away goes to
+	// others at once, and no attempt is counted; what is lost on the way comes again when its lease ends.
+	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
+	// Ack settles deliveries as done, through any node: those of Receive, and of a stream that broke.
 	Ack(context.Context, *AckRequest) (*SettleResponse, error)
 	// Nack settles deliveries as failed, through any node.
 	Nack(context.Context, *NackRequest) (*SettleResponse, error)
@@ -177,6 +196,9 @@ type UnimplementedDeliveriesServer struct{}
 
 func (UnimplementedDeliveriesServer) Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error {
 	return status.Error(codes.Unimplemented, "method Work not implemented")
+}
+func (UnimplementedDeliveriesServer) Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Receive not implemented")
 }
 func (UnimplementedDeliveriesServer) Ack(context.Context, *AckRequest) (*SettleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ack not implemented")
@@ -223,6 +245,24 @@ func _Deliveries_Work_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Deliveries_WorkServer = grpc.BidiStreamingServer[WorkRequest, WorkResponse]
+
+func _Deliveries_Receive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReceiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DeliveriesServer).Receive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Deliveries_Receive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DeliveriesServer).Receive(ctx, req.(*ReceiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Deliveries_Ack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AckRequest)
@@ -339,6 +379,10 @@ var Deliveries_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "carillon.v1.Deliveries",
 	HandlerType: (*DeliveriesServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Receive",
+			Handler:    _Deliveries_Receive_Handler,
+		},
 		{
 			MethodName: "Ack",
 			Handler:    _Deliveries_Ack_Handler,

@@ -274,6 +274,11 @@ const (
 	IfExists_IF_EXISTS_REPLACE IfExists = 2
 	// Keep leaves the old timer and answers with its revision and kept = true.
 	IfExists_IF_EXISTS_KEEP IfExists = 3
+	// Touch moves it to the delay from now, which seldom needs the disks. If it has been handed out, the new timer takes its place. Not with a
+	// repeat, a window or an expiry. A touch that is repeated may count as one more.
+	IfExists_IF_EXISTS_TOUCH IfExists = 4
+	// Apply, for a repeat, changes the settings that differ and leaves the rest: a due time that has come, a delivery, a pause, the grid, the count.
+	IfExists_IF_EXISTS_APPLY IfExists = 5
 )
 
 // Enum value maps for IfExists.
@@ -283,12 +288,16 @@ var (
 		1: "IF_EXISTS_FAIL",
 		2: "IF_EXISTS_REPLACE",
 		3: "IF_EXISTS_KEEP",
+		4: "IF_EXISTS_TOUCH",
+		5: "IF_EXISTS_APPLY",
 	}
 	IfExists_value = map[string]int32{
 		"IF_EXISTS_UNSPECIFIED": 0,
 		"IF_EXISTS_FAIL":        1,
 		"IF_EXISTS_REPLACE":     2,
 		"IF_EXISTS_KEEP":        3,
+		"IF_EXISTS_TOUCH":       4,
+		"IF_EXISTS_APPLY":       5,
 	}
 )
 
@@ -317,6 +326,73 @@ func (x IfExists) Number() protoreflect.EnumNumber {
 // Deprecated: Use IfExists.Descriptor instead.
 func (IfExists) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+}
+
+// Effect is what a touch or an apply has done.
+type Effect int32
+
+const (
+	Effect_EFFECT_UNSPECIFIED Effect = 0
+	// Made: there was no such timer.
+	Effect_EFFECT_MADE Effect = 1
+	// Moved: it is due after the delay.
+	Effect_EFFECT_MOVED Effect = 2
+	// AtBound: it is due earlier, because of max_wait.
+	Effect_EFFECT_AT_BOUND Effect = 3
+	// FiredBefore: it had been handed out, within the retention, and was made anew.
+	Effect_EFFECT_FIRED_BEFORE Effect = 4
+	// Changed and Unchanged are those of an apply.
+	Effect_EFFECT_CHANGED   Effect = 5
+	Effect_EFFECT_UNCHANGED Effect = 6
+)
+
+// Enum value maps for Effect.
+var (
+	Effect_name = map[int32]string{
+		0: "EFFECT_UNSPECIFIED",
+		1: "EFFECT_MADE",
+		2: "EFFECT_MOVED",
+		3: "EFFECT_AT_BOUND",
+		4: "EFFECT_FIRED_BEFORE",
+		5: "EFFECT_CHANGED",
+		6: "EFFECT_UNCHANGED",
+	}
+	Effect_value = map[string]int32{
+		"EFFECT_UNSPECIFIED":  0,
+		"EFFECT_MADE":         1,
+		"EFFECT_MOVED":        2,
+		"EFFECT_AT_BOUND":     3,
+		"EFFECT_FIRED_BEFORE": 4,
+		"EFFECT_CHANGED":      5,
+		"EFFECT_UNCHANGED":    6,
+	}
+)
+
+func (x Effect) Enum() *Effect {
+	p := new(Effect)
+	*p = x
+	return p
+}
+
+func (x Effect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Effect) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
+}
+
+func (Effect) Type() protoreflect.EnumType {
+	return &file_carillon_v1_timers_proto_enumTypes[5]
+}
+
+func (x Effect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Effect.Descriptor instead.
+func (Effect) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
 }
 
 // CancelOutcome has three answers; a timer that is not known is the error NOT_FOUND.
@@ -360,11 +436,11 @@ func (x CancelOutcome) String() string {
 }
 
 func (CancelOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[6].Descriptor()
 }
 
 func (CancelOutcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[5]
+	return &file_carillon_v1_timers_proto_enumTypes[6]
 }
 
 func (x CancelOutcome) Number() protoreflect.EnumNumber {
@@ -373,7 +449,7 @@ func (x CancelOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CancelOutcome.Descriptor instead.
 func (CancelOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
 }
 
 // Timer is what a client schedules.
@@ -424,7 +500,12 @@ type Timer struct {
 	Text string `protobuf:"bytes,16,opt,name=text,proto3" json:"text,omitempty"`
 	// Priority is 0 (the default) to 9. Of the timers of a queue, or of a webhook's host, that are due and wait for room, those with the higher go
 	// first; but one in 16 deliveries goes to those that are passed over.
-	Priority      int32 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
+	Priority int32 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Key, at most 255 bytes, names the timers of a queue that share its limits for each key (QueueSettings): those of one customer.
+	Key string `protobuf:"bytes,18,opt,name=key,proto3" json:"key,omitempty"`
+	// Local is the due time by the clock of a zone, "2030-03-31 09:00 Europe/Berlin", and stays that when the zone's law changes. It counts in the
+	// place of due. Not with a delay, a repeat or a window.
+	Local         string `protobuf:"bytes,19,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +681,20 @@ func (x *Timer) GetPriority() int32 {
 	return 0
 }
 
+func (x *Timer) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Timer) GetLocal() string {
+	if x != nil {
+		return x.Local
+	}
+	return ""
+}
+
 type isTimer_When interface {
 	isTimer_When()
 }
@@ -726,8 +821,9 @@ type Repeat struct {
 	//
 	//	*Repeat_Every
 	//	*Repeat_Cron
+	//	*Repeat_Period
 	Rule isRepeat_Rule `protobuf_oneof:"rule"`
-	// Zone is the IANA name of the time zone that cron follows; empty means UTC. It has no influence on periods. The time
+	// Zone is the IANA name of the time zone that cron, period and except follow; empty means UTC. The time
 	// zones are those that the server has embedded, see PreviewResponse.
 	Zone string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	// FixedDelay counts the period from the ack of one delivery to the next due time; only with every.
@@ -742,8 +838,11 @@ type Repeat struct {
 	// MaxCatchUp is for MISFIRE_ALL: 1 to 1,000; 0 means 1.
 	MaxCatchUp int32 `protobuf:"varint,9,opt,name=max_catch_up,json=maxCatchUp,proto3" json:"max_catch_up,omitempty"`
 	// MaxLateness drops due times that are later than that; unset means no bound.
-	MaxLateness   *durationpb.Duration `protobuf:"bytes,10,opt,name=max_lateness,json=maxLateness,proto3" json:"max_lateness,omitempty"`
-	Overlap       Overlap              `protobuf:"varint,11,opt,name=overlap,proto3,enum=carillon.v1.Overlap" json:"overlap,omitempty"`
+	MaxLateness *durationpb.Duration `protobuf:"bytes,10,opt,name=max_lateness,json=maxLateness,proto3" json:"max_lateness,omitempty"`
+	Overlap     Overlap              `protobuf:"varint,11,opt,name=overlap,proto3,enum=carillon.v1.Overlap" json:"overlap,omitempty"`
+	// Except has the days on which nothing is due, parted by commas, at most 1,024 bytes: dates, ranges and names of calendars, as
+	// "2030-05-01, 2030-08-01..2030-08-15, holidays". Not with fixed_delay.
+	Except        string `protobuf:"bytes,13,opt,name=except,proto3" json:"except,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -798,6 +897,15 @@ func (x *Repeat) GetCron() string {
 	if x != nil {
 		if x, ok := x.Rule.(*Repeat_Cron); ok {
 			return x.Cron
+		}
+	}
+	return ""
+}
+
+func (x *Repeat) GetPeriod() string {
+	if x != nil {
+		if x, ok := x.Rule.(*Repeat_Period); ok {
+			return x.Period
 		}
 	}
 	return ""
@@ -866,6 +974,13 @@ func (x *Repeat) GetOverlap() Overlap {
 	return Overlap_OVERLAP_UNSPECIFIED
 }
 
+func (x *Repeat) GetExcept() string {
+	if x != nil {
+		return x.Except
+	}
+	return ""
+}
+
 type isRepeat_Rule interface {
 	isRepeat_Rule()
 }
@@ -879,7 +994,8 @@ type Repeat_Cron struct {
 	// Cron is an expression of five fields (minute, hour, day of month, month, day of week), of six with seconds in
 	// front, a macro (@yearly, @monthly, @weekly, @daily, @hourly), or @every with a duration; at most 256 bytes of ASCII.
 	// Months and weekdays may be named; 0 and 7 are Sunday. A day must match both day fields if one of them begins
-	// with "*", else one of them.
+	// with "*", else one of them. A day of the month may be L (the last), L-2, 15W (the weekday nearest to the 15th) or LW; a day of the week
+	// MON#1 (the first Monday) or FRIL (the last Friday). Several expressions are parted by ";".
 	//
 	// An hour field that begins with "*" follows real time. Every other follows the clock on the wall: local times that
 	// a change of the clock skips are due once, together, at the first instant afterwards; a local time that occurs
@@ -887,9 +1003,16 @@ type Repeat_Cron struct {
 	Cron string `protobuf:"bytes,2,opt,name=cron,proto3,oneof"`
 }
 
+type Repeat_Period struct {
+	// Period is so many days, weeks, months or years, "3d", "2w", "1mo", "1y", at the local time of start. A month that lacks its day has its last.
+	Period string `protobuf:"bytes,12,opt,name=period,proto3,oneof"`
+}
+
 func (*Repeat_Every) isRepeat_Rule() {}
 
 func (*Repeat_Cron) isRepeat_Rule() {}
+
+func (*Repeat_Period) isRepeat_Rule() {}
 
 // TimerStatus is a timer as the cluster keeps it.
 type TimerStatus struct {
@@ -915,7 +1038,11 @@ type TimerStatus struct {
 	// Skipped counts the due times of a repeat that were not fired; unset if there are none. It is not kept of a finished timer.
 	Skipped *Skipped `protobuf:"bytes,11,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Text is the payload of the timer if that is a text; only in answers over HTTP.
-	Text          string `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
+	// LocalDue is the due time in RFC 3339 with the offset of the timer's zone, if it has one.
+	LocalDue string `protobuf:"bytes,13,opt,name=local_due,json=localDue,proto3" json:"local_due,omitempty"`
+	// Bound is the instant beyond which no touch moves it; unset if there is none.
+	Bound         *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=bound,proto3" json:"bound,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1034,6 +1161,20 @@ func (x *TimerStatus) GetText() string {
 	return ""
 }
 
+func (x *TimerStatus) GetLocalDue() string {
+	if x != nil {
+		return x.LocalDue
+	}
+	return ""
+}
+
+func (x *TimerStatus) GetBound() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Bound
+	}
+	return nil
+}
+
 // Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1115,8 +1256,17 @@ type ScheduleRequest struct {
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// ExpectedRevision, if not 0, must be the timer's revision (with if_exists REPLACE).
 	ExpectedRevision int64 `protobuf:"varint,4,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// MaxWait, with TOUCH, bounds the due time to so long after the first touch.
+	MaxWait *durationpb.Duration `protobuf:"bytes,5,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
+	// KeepFirst, with TOUCH, leaves payload and settings those of the first touch. Else a touch that brings others is written to the disks.
+	KeepFirst bool `protobuf:"varint,6,opt,name=keep_first,json=keepFirst,proto3" json:"keep_first,omitempty"`
+	// Slack, with TOUCH, is how late the timer may ring after a change of leader, and so how often a touch is written: 1 ms to 24 h; by default 30 s,
+	// or 25 delays if that is less.
+	Slack *durationpb.Duration `protobuf:"bytes,7,opt,name=slack,proto3" json:"slack,omitempty"`
+	// Plan, with APPLY, changes nothing, and answers as if.
+	Plan          bool `protobuf:"varint,8,opt,name=plan,proto3" json:"plan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScheduleRequest) Reset() {
@@ -1177,6 +1327,34 @@ func (x *ScheduleRequest) GetExpectedRevision() int64 {
 	return 0
 }
 
+func (x *ScheduleRequest) GetMaxWait() *durationpb.Duration {
+	if x != nil {
+		return x.MaxWait
+	}
+	return nil
+}
+
+func (x *ScheduleRequest) GetKeepFirst() bool {
+	if x != nil {
+		return x.KeepFirst
+	}
+	return false
+}
+
+func (x *ScheduleRequest) GetSlack() *durationpb.Duration {
+	if x != nil {
+		return x.Slack
+	}
+	return nil
+}
+
+func (x *ScheduleRequest) GetPlan() bool {
+	if x != nil {
+		return x.Plan
+	}
+	return false
+}
+
 type ScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Due is the absolute due time in whole milliseconds.
@@ -1185,15 +1363,17 @@ type ScheduleResponse struct {
 	// Kept is true if if_exists was KEEP and the timer existed.
 	Kept  bool  `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`
 	Shard int32 `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`
-	// Local is the due time by the clock of the time zone that the repeat follows, with the offset, and zone the name of that; only of a repeat
-	// by cron.
+	// Local is the due time by the clock of the time zone that the timer follows, with the offset, and zone the name of that.
 	Local string `protobuf:"bytes,5,opt,name=local,proto3" json:"local,omitempty"`
 	Zone  string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
 	// DeliveryUnderWay is true if the timer is, or may be, with a consumer as it was before: that goes on, and its answer counts for nothing. So
 	// in the answers of Reschedule, Resume and FireNow. Of Pause the answer still counts.
-	DeliveryUnderWay bool `protobuf:"varint,7,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	DeliveryUnderWay bool   `protobuf:"varint,7,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
+	Effect           Effect `protobuf:"varint,8,opt,name=effect,proto3,enum=carillon.v1.Effect" json:"effect,omitempty"`
+	// Changes names the settings that an apply found to differ, parted by ", ".
+	Changes       string `protobuf:"bytes,9,opt,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScheduleResponse) Reset() {
@@ -1273,6 +1453,20 @@ func (x *ScheduleResponse) GetDeliveryUnderWay() bool {
 		return x.DeliveryUnderWay
 	}
 	return false
+}
+
+func (x *ScheduleResponse) GetEffect() Effect {
+	if x != nil {
+		return x.Effect
+	}
+	return Effect_EFFECT_UNSPECIFIED
+}
+
+func (x *ScheduleResponse) GetChanges() string {
+	if x != nil {
+		return x.Changes
+	}
+	return ""
 }
 
 type ScheduleBatchRequest struct {
@@ -2988,7 +3182,9 @@ type PreviewRequest struct {
 	// from it.
 	From *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Count is how many are shown, 1 to 1,000; 0 means 10.
-	Count         int32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Count int32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// Namespace has the calendars that the repeat names.
+	Namespace     string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3044,6 +3240,13 @@ func (x *PreviewRequest) GetCount() int32 {
 	return 0
 }
 
+func (x *PreviewRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 type PreviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Times are in order. None is more than 100 years after from and start.
@@ -3053,7 +3256,9 @@ type PreviewResponse struct {
 	// Zone is the time zone of the local times.
 	Zone string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	// ZoneVersion is the release of the IANA time zone database that the node uses.
-	ZoneVersion   string `protobuf:"bytes,4,opt,name=zone_version,json=zoneVersion,proto3" json:"zone_version,omitempty"`
+	ZoneVersion string `protobuf:"bytes,4,opt,name=zone_version,json=zoneVersion,proto3" json:"zone_version,omitempty"`
+	// Warnings say what is valid, and likely not meant.
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3114,6 +3319,13 @@ func (x *PreviewResponse) GetZoneVersion() string {
 		return x.ZoneVersion
 	}
 	return ""
+}
+
+func (x *PreviewResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // PreviewTime is one due time.
@@ -3192,7 +3404,7 @@ var File_carillon_v1_timers_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
-	"\x18carillon/v1/timers.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xaf\x06\n" +
+	"\x18carillon/v1/timers.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd7\x06\n" +
 	"\x05Timer\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12.\n" +
@@ -3211,7 +3423,9 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x06expiry\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x06expiry\x124\n" +
 	"\tguarantee\x18\x0f \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x12\x12\n" +
 	"\x04text\x18\x10 \x01(\tR\x04text\x12\x1a\n" +
-	"\bpriority\x18\x11 \x01(\x05R\bpriority\x1a:\n" +
+	"\bpriority\x18\x11 \x01(\x05R\bpriority\x12\x10\n" +
+	"\x03key\x18\x12 \x01(\tR\x03key\x12\x14\n" +
+	"\x05local\x18\x13 \x01(\tR\x05local\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -3228,10 +3442,11 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x04 \x01(\x01R\n" +
 	"multiplier\x12!\n" +
-	"\fmax_attempts\x18\x05 \x01(\x05R\vmaxAttempts\"\xcb\x03\n" +
+	"\fmax_attempts\x18\x05 \x01(\x05R\vmaxAttempts\"\xfd\x03\n" +
 	"\x06Repeat\x121\n" +
 	"\x05every\x18\x01 \x01(\v2\x19.google.protobuf.DurationH\x00R\x05every\x12\x14\n" +
-	"\x04cron\x18\x02 \x01(\tH\x00R\x04cron\x12\x12\n" +
+	"\x04cron\x18\x02 \x01(\tH\x00R\x04cron\x12\x18\n" +
+	"\x06period\x18\f \x01(\tH\x00R\x06period\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x1f\n" +
 	"\vfixed_delay\x18\x04 \x01(\bR\n" +
 	"fixedDelay\x120\n" +
@@ -3243,8 +3458,9 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"maxCatchUp\x12<\n" +
 	"\fmax_lateness\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vmaxLateness\x12.\n" +
-	"\aoverlap\x18\v \x01(\x0e2\x14.carillon.v1.OverlapR\aoverlapB\x06\n" +
-	"\x04rule\"\xcb\x03\n" +
+	"\aoverlap\x18\v \x01(\x0e2\x14.carillon.v1.OverlapR\aoverlap\x12\x16\n" +
+	"\x06except\x18\r \x01(\tR\x06exceptB\x06\n" +
+	"\x04rule\"\x9a\x04\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x12.carillon.v1.StateR\x05state\x12\x1a\n" +
@@ -3259,18 +3475,25 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\ttime_left\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\btimeLeft\x12.\n" +
 	"\askipped\x18\v \x01(\v2\x14.carillon.v1.SkippedR\askipped\x12\x12\n" +
-	"\x04text\x18\f \x01(\tR\x04text\"i\n" +
+	"\x04text\x18\f \x01(\tR\x04text\x12\x1b\n" +
+	"\tlocal_due\x18\r \x01(\tR\blocalDue\x120\n" +
+	"\x05bound\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x05bound\"i\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
 	"\x06merged\x18\x03 \x01(\x03R\x06merged\x12\x12\n" +
-	"\x04late\x18\x04 \x01(\x03R\x04late\"\xbb\x01\n" +
+	"\x04late\x18\x04 \x01(\x03R\x04late\"\xd5\x02\n" +
 	"\x0fScheduleRequest\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x122\n" +
 	"\tif_exists\x18\x02 \x01(\x0e2\x15.carillon.v1.IfExistsR\bifExists\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12+\n" +
-	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\"\xde\x01\n" +
+	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\x124\n" +
+	"\bmax_wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x12\x1d\n" +
+	"\n" +
+	"keep_first\x18\x06 \x01(\bR\tkeepFirst\x12/\n" +
+	"\x05slack\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
+	"\x04plan\x18\b \x01(\bR\x04plan\"\xa5\x02\n" +
 	"\x10ScheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
@@ -3278,7 +3501,9 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x05shard\x18\x04 \x01(\x05R\x05shard\x12\x14\n" +
 	"\x05local\x18\x05 \x01(\tR\x05local\x12\x12\n" +
 	"\x04zone\x18\x06 \x01(\tR\x04zone\x12,\n" +
-	"\x12delivery_under_way\x18\a \x01(\bR\x10deliveryUnderWay\"b\n" +
+	"\x12delivery_under_way\x18\a \x01(\bR\x10deliveryUnderWay\x12+\n" +
+	"\x06effect\x18\b \x01(\x0e2\x13.carillon.v1.EffectR\x06effect\x12\x18\n" +
+	"\achanges\x18\t \x01(\tR\achanges\"b\n" +
 	"\x14ScheduleBatchRequest\x122\n" +
 	"\x05items\x18\x01 \x03(\v2\x1c.carillon.v1.ScheduleRequestR\x05items\x12\x16\n" +
 	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"N\n" +
@@ -3400,16 +3625,18 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x03R\x05epoch\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"\x83\x01\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"\xa1\x01\n" +
 	"\x0ePreviewRequest\x12+\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x13.carillon.v1.RepeatR\x06repeat\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x05R\x05count\"\x8c\x01\n" +
+	"\x05count\x18\x03 \x01(\x05R\x05count\x12\x1c\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\"\xa8\x01\n" +
 	"\x0fPreviewResponse\x12.\n" +
 	"\x05times\x18\x01 \x03(\v2\x18.carillon.v1.PreviewTimeR\x05times\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12!\n" +
-	"\fzone_version\x18\x04 \x01(\tR\vzoneVersion\"\x84\x01\n" +
+	"\fzone_version\x18\x04 \x01(\tR\vzoneVersion\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x84\x01\n" +
 	"\vPreviewTime\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\tR\x05local\x12\x1b\n" +
@@ -3438,20 +3665,32 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\fSTATE_PAUSED\x10\x05\x12\x0e\n" +
 	"\n" +
 	"STATE_DEAD\x10\x06\x12\x11\n" +
-	"\rSTATE_EXPIRED\x10\a*d\n" +
+	"\rSTATE_EXPIRED\x10\a*\x8e\x01\n" +
 	"\bIfExists\x12\x19\n" +
 	"\x15IF_EXISTS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eIF_EXISTS_FAIL\x10\x01\x12\x15\n" +
 	"\x11IF_EXISTS_REPLACE\x10\x02\x12\x12\n" +
-	"\x0eIF_EXISTS_KEEP\x10\x03*\x82\x01\n" +
+	"\x0eIF_EXISTS_KEEP\x10\x03\x12\x13\n" +
+	"\x0fIF_EXISTS_TOUCH\x10\x04\x12\x13\n" +
+	"\x0fIF_EXISTS_APPLY\x10\x05*\x9b\x01\n" +
+	"\x06Effect\x12\x16\n" +
+	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vEFFECT_MADE\x10\x01\x12\x10\n" +
+	"\fEFFECT_MOVED\x10\x02\x12\x13\n" +
+	"\x0fEFFECT_AT_BOUND\x10\x03\x12\x17\n" +
+	"\x13EFFECT_FIRED_BEFORE\x10\x04\x12\x12\n" +
+	"\x0eEFFECT_CHANGED\x10\x05\x12\x14\n" +
+	"\x10EFFECT_UNCHANGED\x10\x06*\x82\x01\n" +
 	"\rCancelOutcome\x12\x1e\n" +
 	"\x1aCANCEL_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CANCEL_OUTCOME_CANCELLED\x10\x01\x12\x19\n" +
 	"\x15CANCEL_OUTCOME_FIRING\x10\x02\x12\x18\n" +
-	"\x14CANCEL_OUTCOME_FIRED\x10\x032\x99\a\n" +
+	"\x14CANCEL_OUTCOME_FIRED\x10\x032\xa5\b\n" +
 	"\x06Timers\x12G\n" +
 	"\bSchedule\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x12V\n" +
-	"\rScheduleBatch\x12!.carillon.v1.ScheduleBatchRequest\x1a\".carillon.v1.ScheduleBatchResponse\x128\n" +
+	"\rScheduleBatch\x12!.carillon.v1.ScheduleBatchRequest\x1a\".carillon.v1.ScheduleBatchResponse\x12D\n" +
+	"\x05Touch\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x12D\n" +
+	"\x05Apply\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x128\n" +
 	"\x03Get\x12\x17.carillon.v1.GetRequest\x1a\x18.carillon.v1.GetResponse\x12;\n" +
 	"\x04List\x12\x18.carillon.v1.ListRequest\x1a\x19.carillon.v1.ListResponse\x12A\n" +
 	"\x06Cancel\x12\x1a.carillon.v1.CancelRequest\x1a\x1b.carillon.v1.CancelResponse\x12>\n" +
@@ -3477,7 +3716,7 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_timers_proto_rawDescData
 }
 
-var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
 var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
@@ -3485,140 +3724,149 @@ var file_carillon_v1_timers_proto_goTypes = []any{
 	(Overlap)(0),                  // 2: carillon.v1.Overlap
 	(State)(0),                    // 3: carillon.v1.State
 	(IfExists)(0),                 // 4: carillon.v1.IfExists
-	(CancelOutcome)(0),            // 5: carillon.v1.CancelOutcome
-	(*Timer)(nil),                 // 6: carillon.v1.Timer
-	(*RetryPolicy)(nil),           // 7: carillon.v1.RetryPolicy
-	(*Repeat)(nil),                // 8: carillon.v1.Repeat
-	(*TimerStatus)(nil),           // 9: carillon.v1.TimerStatus
-	(*Skipped)(nil),               // 10: carillon.v1.Skipped
-	(*ScheduleRequest)(nil),       // 11: carillon.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 12: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 13: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 14: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 15: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 16: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 17: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 18: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 19: carillon.v1.ListRequest
-	(*Filter)(nil),                // 20: carillon.v1.Filter
-	(*CountRequest)(nil),          // 21: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 22: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 23: carillon.v1.ListResponse
-	(*CancelRequest)(nil),         // 24: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 25: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 26: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 27: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 28: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 29: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 30: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 31: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 32: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 33: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 34: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 35: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 36: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 37: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 38: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 39: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 40: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 41: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 42: carillon.v1.PreviewTime
-	nil,                           // 43: carillon.v1.Timer.HeadersEntry
-	nil,                           // 44: carillon.v1.Timer.LabelsEntry
-	nil,                           // 45: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 46: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 47: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 48: google.protobuf.Duration
+	(Effect)(0),                   // 5: carillon.v1.Effect
+	(CancelOutcome)(0),            // 6: carillon.v1.CancelOutcome
+	(*Timer)(nil),                 // 7: carillon.v1.Timer
+	(*RetryPolicy)(nil),           // 8: carillon.v1.RetryPolicy
+	(*Repeat)(nil),                // 9: carillon.v1.Repeat
+	(*TimerStatus)(nil),           // 10: carillon.v1.TimerStatus
+	(*Skipped)(nil),               // 11: carillon.v1.Skipped
+	(*ScheduleRequest)(nil),       // 12: carillon.v1.ScheduleRequest
+	(*ScheduleResponse)(nil),      // 13: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 14: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 15: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 16: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 17: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 18: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 19: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 20: carillon.v1.ListRequest
+	(*Filter)(nil),                // 21: carillon.v1.Filter
+	(*CountRequest)(nil),          // 22: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 23: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 24: carillon.v1.ListResponse
+	(*CancelRequest)(nil),         // 25: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 26: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 27: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 28: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 29: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 30: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 31: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 32: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 33: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 34: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 35: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 36: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 37: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 38: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 39: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 40: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 41: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 42: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 43: carillon.v1.PreviewTime
+	nil,                           // 44: carillon.v1.Timer.HeadersEntry
+	nil,                           // 45: carillon.v1.Timer.LabelsEntry
+	nil,                           // 46: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 47: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 49: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	47, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	48, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	43, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	44, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
-	7,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
-	8,  // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	48, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	47, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	48, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	49, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	44, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	45, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	8,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
+	9,  // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
+	49, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	48, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
 	0,  // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	48, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	48, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	48, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	48, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	47, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	47, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	49, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	49, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	49, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	49, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	48, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	48, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
 	1,  // 15: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	48, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	49, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
 	2,  // 17: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
-	6,  // 18: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
+	7,  // 18: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
 	3,  // 19: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	47, // 20: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	47, // 21: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	48, // 22: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
-	10, // 23: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	6,  // 24: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	4,  // 25: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	47, // 26: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	11, // 27: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	15, // 28: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	12, // 29: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	16, // 30: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	45, // 31: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	9,  // 32: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	20, // 33: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	46, // 34: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	3,  // 35: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	47, // 36: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	47, // 37: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	20, // 38: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	9,  // 39: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	5,  // 40: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	24, // 41: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	28, // 42: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	25, // 43: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	16, // 44: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	47, // 45: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	48, // 46: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	47, // 47: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	47, // 48: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	47, // 49: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	9,  // 50: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	39, // 51: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	47, // 52: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	8,  // 53: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	47, // 54: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	42, // 55: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	47, // 56: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	11, // 57: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	13, // 58: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	17, // 59: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	19, // 60: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	24, // 61: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	21, // 62: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	26, // 63: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	29, // 64: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	31, // 65: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	33, // 66: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	35, // 67: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	37, // 68: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	40, // 69: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	12, // 70: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	14, // 71: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	18, // 72: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	23, // 73: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	25, // 74: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	22, // 75: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	27, // 76: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	30, // 77: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	32, // 78: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	34, // 79: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	36, // 80: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	38, // 81: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	41, // 82: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	70, // [70:83] is the sub-list for method output_type
-	57, // [57:70] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	48, // 20: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	48, // 21: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	49, // 22: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	11, // 23: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
+	48, // 24: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	7,  // 25: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	4,  // 26: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	49, // 27: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	49, // 28: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	48, // 29: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	5,  // 30: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	12, // 31: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	16, // 32: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	13, // 33: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	17, // 34: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	46, // 35: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	10, // 36: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	21, // 37: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	47, // 38: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	3,  // 39: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	48, // 40: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	48, // 41: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	21, // 42: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	10, // 43: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	6,  // 44: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	25, // 45: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	29, // 46: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	26, // 47: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	17, // 48: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	48, // 49: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	49, // 50: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	48, // 51: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	48, // 52: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	48, // 53: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	10, // 54: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	40, // 55: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	48, // 56: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	9,  // 57: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	48, // 58: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	43, // 59: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	48, // 60: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	12, // 61: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	14, // 62: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	12, // 63: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	12, // 64: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	18, // 65: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	20, // 66: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	25, // 67: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	22, // 68: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	27, // 69: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	30, // 70: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	32, // 71: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	34, // 72: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	36, // 73: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	38, // 74: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	41, // 75: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	13, // 76: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	15, // 77: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	13, // 78: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	13, // 79: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	19, // 80: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	24, // 81: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	26, // 82: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	23, // 83: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	28, // 84: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	31, // 85: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	33, // 86: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	35, // 87: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	37, // 88: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	39, // 89: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	42, // 90: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	76, // [76:91] is the sub-list for method output_type
+	61, // [61:76] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -3635,6 +3883,7 @@ func file_carillon_v1_timers_proto_init() {
 	file_carillon_v1_timers_proto_msgTypes[2].OneofWrappers = []any{
 		(*Repeat_Every)(nil),
 		(*Repeat_Cron)(nil),
+		(*Repeat_Period)(nil),
 	}
 	file_carillon_v1_timers_proto_msgTypes[9].OneofWrappers = []any{
 		(*ScheduleResult_Ok)(nil),
@@ -3653,7 +3902,7 @@ func file_carillon_v1_timers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
-			NumEnums:      6,
+			NumEnums:      7,
 			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,

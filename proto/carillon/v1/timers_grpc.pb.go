@@ -23,6 +23,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Timers_Schedule_FullMethodName      = "/carillon.v1.Timers/Schedule"
 	Timers_ScheduleBatch_FullMethodName = "/carillon.v1.Timers/ScheduleBatch"
+	Timers_Touch_FullMethodName         = "/carillon.v1.Timers/Touch"
+	Timers_Apply_FullMethodName         = "/carillon.v1.Timers/Apply"
 	Timers_Get_FullMethodName           = "/carillon.v1.Timers/Get"
 	Timers_List_FullMethodName          = "/carillon.v1.Timers/List"
 	Timers_Cancel_FullMethodName        = "/carillon.v1.Timers/Cancel"
@@ -53,6 +55,10 @@ type TimersClient interface {
 	Schedule(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error)
 	// ScheduleBatch accepts up to 1,000 timers or 1 MiB; each item has its own result, unless the batch is atomic.
 	ScheduleBatch(ctx context.Context, in *ScheduleBatchRequest, opts ...grpc.CallOption) (*ScheduleBatchResponse, error)
+	// Touch is Schedule with IF_EXISTS_TOUCH: for idle time-outs and debounce.
+	Touch(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error)
+	// Apply is Schedule with IF_EXISTS_APPLY: for repeats that a program declares at each start.
+	Apply(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error)
 	// Get returns one timer, also a finished one while it is retained. It is a linearizable read.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
@@ -102,6 +108,26 @@ func (c *timersClient) ScheduleBatch(ctx context.Context, in *ScheduleBatchReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ScheduleBatchResponse)
 	err := c.cc.Invoke(ctx, Timers_ScheduleBatch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *timersClient) Touch(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScheduleResponse)
+	err := c.cc.Invoke(ctx, Timers_Touch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *timersClient) Apply(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScheduleResponse)
+	err := c.cc.Invoke(ctx, Timers_Apply_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -235,6 +261,10 @@ type TimersServer interface {
 	Schedule(context.Context, *ScheduleRequest) (*ScheduleResponse, error)
 	// ScheduleBatch accepts up to 1,000 timers or 1 MiB; each item has its own result, unless the batch is atomic.
 	ScheduleBatch(context.Context, *ScheduleBatchRequest) (*ScheduleBatchResponse, error)
+	// Touch is Schedule with IF_EXISTS_TOUCH: for idle time-outs and debounce.
+	Touch(context.Context, *ScheduleRequest) (*ScheduleResponse, error)
+	// Apply is Schedule with IF_EXISTS_APPLY: for repeats that a program declares at each start.
+	Apply(context.Context, *ScheduleRequest) (*ScheduleResponse, error)
 	// Get returns one timer, also a finished one while it is retained. It is a linearizable read.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
@@ -275,6 +305,12 @@ func (UnimplementedTimersServer) Schedule(context.Context, *ScheduleRequest) (*S
 }
 func (UnimplementedTimersServer) ScheduleBatch(context.Context, *ScheduleBatchRequest) (*ScheduleBatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScheduleBatch not implemented")
+}
+func (UnimplementedTimersServer) Touch(context.Context, *ScheduleRequest) (*ScheduleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Touch not implemented")
+}
+func (UnimplementedTimersServer) Apply(context.Context, *ScheduleRequest) (*ScheduleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Apply not implemented")
 }
 func (UnimplementedTimersServer) Get(context.Context, *GetRequest) (*GetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
@@ -362,6 +398,42 @@ func _Timers_ScheduleBatch_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TimersServer).ScheduleBatch(ctx, req.(*ScheduleBatchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Timers_Touch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TimersServer).Touch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Timers_Touch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TimersServer).Touch(ctx, req.(*ScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Timers_Apply_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TimersServer).Apply(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Timers_Apply_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TimersServer).Apply(ctx, req.(*ScheduleRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -578,6 +650,14 @@ var Timers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ScheduleBatch",
 			Handler:    _Timers_ScheduleBatch_Handler,
+		},
+		{
+			MethodName: "Touch",
+			Handler:    _Timers_Touch_Handler,
+		},
+		{
+			MethodName: "Apply",
+			Handler:    _Timers_Apply_Handler,
 		},
 		{
 			MethodName: "Get",

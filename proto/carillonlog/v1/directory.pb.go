@@ -717,7 +717,11 @@ type Tenancy struct {
 	Tokens     []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	Namespaces []*Namespace           `protobuf:"bytes,2,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	// Delivery_key signs the tokens of deliveries. It comes with the first token.
-	DeliveryKey   []byte `protobuf:"bytes,3,opt,name=delivery_key,json=deliveryKey,proto3" json:"delivery_key,omitempty"`
+	DeliveryKey []byte `protobuf:"bytes,3,opt,name=delivery_key,json=deliveryKey,proto3" json:"delivery_key,omitempty"`
+	// These are there from feature level 3 on.
+	Queues        []*Queue    `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"`
+	Calendars     []*Calendar `protobuf:"bytes,5,rep,name=calendars,proto3" json:"calendars,omitempty"`
+	Jobs          []*Job      `protobuf:"bytes,6,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -769,6 +773,27 @@ func (x *Tenancy) GetNamespaces() []*Namespace {
 func (x *Tenancy) GetDeliveryKey() []byte {
 	if x != nil {
 		return x.DeliveryKey
+	}
+	return nil
+}
+
+func (x *Tenancy) GetQueues() []*Queue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *Tenancy) GetCalendars() []*Calendar {
+	if x != nil {
+		return x.Calendars
+	}
+	return nil
+}
+
+func (x *Tenancy) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
 	}
 	return nil
 }
@@ -1014,11 +1039,424 @@ func (x *Namespace) GetRetentionBytes() int64 {
 	return 0
 }
 
+type Queue struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Namespace         string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name              string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Concurrency       int32                  `protobuf:"varint,3,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
+	PerKeyConcurrency int32                  `protobuf:"varint,4,opt,name=per_key_concurrency,json=perKeyConcurrency,proto3" json:"per_key_concurrency,omitempty"`
+	PerKeyRate        string                 `protobuf:"bytes,5,opt,name=per_key_rate,json=perKeyRate,proto3" json:"per_key_rate,omitempty"`
+	PausedUntilMs     int64                  `protobuf:"varint,6,opt,name=paused_until_ms,json=pausedUntilMs,proto3" json:"paused_until_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Queue) Reset() {
+	*x = Queue{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Queue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Queue) ProtoMessage() {}
+
+func (x *Queue) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Queue.ProtoReflect.Descriptor instead.
+func (*Queue) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Queue) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Queue) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Queue) GetConcurrency() int32 {
+	if x != nil {
+		return x.Concurrency
+	}
+	return 0
+}
+
+func (x *Queue) GetPerKeyConcurrency() int32 {
+	if x != nil {
+		return x.PerKeyConcurrency
+	}
+	return 0
+}
+
+func (x *Queue) GetPerKeyRate() string {
+	if x != nil {
+		return x.PerKeyRate
+	}
+	return ""
+}
+
+func (x *Queue) GetPausedUntilMs() int64 {
+	if x != nil {
+		return x.PausedUntilMs
+	}
+	return 0
+}
+
+type Calendar struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Days are the first and the last of each range, since 1970.
+	Days          []int64 `protobuf:"varint,3,rep,packed,name=days,proto3" json:"days,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Calendar) Reset() {
+	*x = Calendar{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Calendar) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Calendar) ProtoMessage() {}
+
+func (x *Calendar) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Calendar.ProtoReflect.Descriptor instead.
+func (*Calendar) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Calendar) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Calendar) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Calendar) GetDays() []int64 {
+	if x != nil {
+		return x.Days
+	}
+	return nil
+}
+
+type Job struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Action    string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Prefix    string                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Filter    *Filter                `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
+	ByMs      int64                  `protobuf:"varint,6,opt,name=by_ms,json=byMs,proto3" json:"by_ms,omitempty"`
+	ToMs      int64                  `protobuf:"varint,7,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`
+	StartedMs int64                  `protobuf:"varint,8,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	// EndedMs is 0 while there is something to do: to change timers, to stop, or to undo.
+	EndedMs       int64  `protobuf:"varint,9,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	Stop          bool   `protobuf:"varint,10,opt,name=stop,proto3" json:"stop,omitempty"`
+	Undo          bool   `protobuf:"varint,11,opt,name=undo,proto3" json:"undo,omitempty"`
+	Planned       int64  `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
+	Changed       int64  `protobuf:"varint,13,opt,name=changed,proto3" json:"changed,omitempty"`
+	Undone        int64  `protobuf:"varint,14,opt,name=undone,proto3" json:"undone,omitempty"`
+	Refusal       string `protobuf:"bytes,15,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	RequestId     string `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Job) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Job) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Job) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *Job) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *Job) GetFilter() *Filter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *Job) GetByMs() int64 {
+	if x != nil {
+		return x.ByMs
+	}
+	return 0
+}
+
+func (x *Job) GetToMs() int64 {
+	if x != nil {
+		return x.ToMs
+	}
+	return 0
+}
+
+func (x *Job) GetStartedMs() int64 {
+	if x != nil {
+		return x.StartedMs
+	}
+	return 0
+}
+
+func (x *Job) GetEndedMs() int64 {
+	if x != nil {
+		return x.EndedMs
+	}
+	return 0
+}
+
+func (x *Job) GetStop() bool {
+	if x != nil {
+		return x.Stop
+	}
+	return false
+}
+
+func (x *Job) GetUndo() bool {
+	if x != nil {
+		return x.Undo
+	}
+	return false
+}
+
+func (x *Job) GetPlanned() int64 {
+	if x != nil {
+		return x.Planned
+	}
+	return 0
+}
+
+func (x *Job) GetChanged() int64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *Job) GetUndone() int64 {
+	if x != nil {
+		return x.Undone
+	}
+	return 0
+}
+
+func (x *Job) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *Job) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+// Filter is carillon.v1.Filter.
+type Filter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Labels are sorted by key.
+	Labels    []*Pair  `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
+	States    []uint32 `protobuf:"varint,2,rep,packed,name=states,proto3" json:"states,omitempty"`
+	HasFrom   bool     `protobuf:"varint,3,opt,name=has_from,json=hasFrom,proto3" json:"has_from,omitempty"`
+	FromMs    int64    `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
+	HasBefore bool     `protobuf:"varint,5,opt,name=has_before,json=hasBefore,proto3" json:"has_before,omitempty"`
+	BeforeMs  int64    `protobuf:"varint,6,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	Queue     string   `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`
+	// OfLetters has all of it count for dead letters, and the prefix, too; else only the queue does.
+	OfLetters     bool `protobuf:"varint,8,opt,name=of_letters,json=ofLetters,proto3" json:"of_letters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Filter) Reset() {
+	*x = Filter{}
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Filter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Filter) ProtoMessage() {}
+
+func (x *Filter) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_directory_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Filter.ProtoReflect.Descriptor instead.
+func (*Filter) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_directory_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Filter) GetLabels() []*Pair {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Filter) GetStates() []uint32 {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *Filter) GetHasFrom() bool {
+	if x != nil {
+		return x.HasFrom
+	}
+	return false
+}
+
+func (x *Filter) GetFromMs() int64 {
+	if x != nil {
+		return x.FromMs
+	}
+	return 0
+}
+
+func (x *Filter) GetHasBefore() bool {
+	if x != nil {
+		return x.HasBefore
+	}
+	return false
+}
+
+func (x *Filter) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *Filter) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Filter) GetOfLetters() bool {
+	if x != nil {
+		return x.OfLetters
+	}
+	return false
+}
+
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecarillonlog/v1/directory.proto\x12\x0ecarillonlog.v1\"\x84\x02\n" +
+	"\x1ecarillonlog/v1/directory.proto\x12\x0ecarillonlog.v1\x1a\x18carillonlog/v1/log.proto\"\x84\x02\n" +
 	"\x0eDirectoryEntry\x127\n" +
 	"\x06create\x18\x01 \x01(\v2\x1d.carillonlog.v1.CreateClusterH\x00R\x06create\x12@\n" +
 	"\n" +
@@ -1082,13 +1520,16 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\x96\x01\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xa6\x02\n" +
 	"\aTenancy\x12-\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x15.carillonlog.v1.TokenR\x06tokens\x129\n" +
 	"\n" +
 	"namespaces\x18\x02 \x03(\v2\x19.carillonlog.v1.NamespaceR\n" +
 	"namespaces\x12!\n" +
-	"\fdelivery_key\x18\x03 \x01(\fR\vdeliveryKey\"\xf4\x01\n" +
+	"\fdelivery_key\x18\x03 \x01(\fR\vdeliveryKey\x12-\n" +
+	"\x06queues\x18\x04 \x03(\v2\x15.carillonlog.v1.QueueR\x06queues\x126\n" +
+	"\tcalendars\x18\x05 \x03(\v2\x18.carillonlog.v1.CalendarR\tcalendars\x12'\n" +
+	"\x04jobs\x18\x06 \x03(\v2\x13.carillonlog.v1.JobR\x04jobs\"\xf4\x01\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -1118,7 +1559,50 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\fretention_ms\x18\n" +
 	" \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_count\x18\v \x01(\x03R\x0eretentionCount\x12'\n" +
-	"\x0fretention_bytes\x18\f \x01(\x03R\x0eretentionBytesBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"\x0fretention_bytes\x18\f \x01(\x03R\x0eretentionBytes\"\xd5\x01\n" +
+	"\x05Queue\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
+	"\vconcurrency\x18\x03 \x01(\x05R\vconcurrency\x12.\n" +
+	"\x13per_key_concurrency\x18\x04 \x01(\x05R\x11perKeyConcurrency\x12 \n" +
+	"\fper_key_rate\x18\x05 \x01(\tR\n" +
+	"perKeyRate\x12&\n" +
+	"\x0fpaused_until_ms\x18\x06 \x01(\x03R\rpausedUntilMs\"P\n" +
+	"\bCalendar\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04days\x18\x03 \x03(\x03R\x04days\"\xa8\x03\n" +
+	"\x03Job\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12.\n" +
+	"\x06filter\x18\x05 \x01(\v2\x16.carillonlog.v1.FilterR\x06filter\x12\x13\n" +
+	"\x05by_ms\x18\x06 \x01(\x03R\x04byMs\x12\x13\n" +
+	"\x05to_ms\x18\a \x01(\x03R\x04toMs\x12\x1d\n" +
+	"\n" +
+	"started_ms\x18\b \x01(\x03R\tstartedMs\x12\x19\n" +
+	"\bended_ms\x18\t \x01(\x03R\aendedMs\x12\x12\n" +
+	"\x04stop\x18\n" +
+	" \x01(\bR\x04stop\x12\x12\n" +
+	"\x04undo\x18\v \x01(\bR\x04undo\x12\x18\n" +
+	"\aplanned\x18\f \x01(\x03R\aplanned\x12\x18\n" +
+	"\achanged\x18\r \x01(\x03R\achanged\x12\x16\n" +
+	"\x06undone\x18\x0e \x01(\x03R\x06undone\x12\x18\n" +
+	"\arefusal\x18\x0f \x01(\tR\arefusal\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x10 \x01(\tR\trequestId\"\xf3\x01\n" +
+	"\x06Filter\x12,\n" +
+	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
+	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +
+	"\bhas_from\x18\x03 \x01(\bR\ahasFrom\x12\x17\n" +
+	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\x12\x1d\n" +
+	"\n" +
+	"has_before\x18\x05 \x01(\bR\thasBefore\x12\x1b\n" +
+	"\tbefore_ms\x18\x06 \x01(\x03R\bbeforeMs\x12\x14\n" +
+	"\x05queue\x18\a \x01(\tR\x05queue\x12\x1d\n" +
+	"\n" +
+	"of_letters\x18\b \x01(\bR\tofLettersBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once
@@ -1132,7 +1616,7 @@ func file_carillonlog_v1_directory_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_directory_proto_rawDescData
 }
 
-var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_carillonlog_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*DirectoryEntry)(nil),  // 0: carillonlog.v1.DirectoryEntry
 	(*CreateCluster)(nil),   // 1: carillonlog.v1.CreateCluster
@@ -1144,6 +1628,11 @@ var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*Tenancy)(nil),         // 7: carillonlog.v1.Tenancy
 	(*Token)(nil),           // 8: carillonlog.v1.Token
 	(*Namespace)(nil),       // 9: carillonlog.v1.Namespace
+	(*Queue)(nil),           // 10: carillonlog.v1.Queue
+	(*Calendar)(nil),        // 11: carillonlog.v1.Calendar
+	(*Job)(nil),             // 12: carillonlog.v1.Job
+	(*Filter)(nil),          // 13: carillonlog.v1.Filter
+	(*Pair)(nil),            // 14: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	1,  // 0: carillonlog.v1.DirectoryEntry.create:type_name -> carillonlog.v1.CreateCluster
@@ -1159,11 +1648,16 @@ var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	6,  // 10: carillonlog.v1.DirectoryState.removed:type_name -> carillonlog.v1.NodeNumber
 	8,  // 11: carillonlog.v1.Tenancy.tokens:type_name -> carillonlog.v1.Token
 	9,  // 12: carillonlog.v1.Tenancy.namespaces:type_name -> carillonlog.v1.Namespace
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	10, // 13: carillonlog.v1.Tenancy.queues:type_name -> carillonlog.v1.Queue
+	11, // 14: carillonlog.v1.Tenancy.calendars:type_name -> carillonlog.v1.Calendar
+	12, // 15: carillonlog.v1.Tenancy.jobs:type_name -> carillonlog.v1.Job
+	13, // 16: carillonlog.v1.Job.filter:type_name -> carillonlog.v1.Filter
+	14, // 17: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_directory_proto_init() }
@@ -1171,6 +1665,7 @@ func file_carillonlog_v1_directory_proto_init() {
 	if File_carillonlog_v1_directory_proto != nil {
 		return
 	}
+	file_carillonlog_v1_log_proto_init()
 	file_carillonlog_v1_directory_proto_msgTypes[0].OneofWrappers = []any{
 		(*DirectoryEntry_Create)(nil),
 		(*DirectoryEntry_PutMember)(nil),
@@ -1183,7 +1678,7 @@ func file_carillonlog_v1_directory_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_directory_proto_rawDesc), len(file_carillonlog_v1_directory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

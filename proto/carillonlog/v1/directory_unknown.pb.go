@@ -118,6 +118,21 @@ func (m *Tenancy) HasUnknown() bool {
 			return true
 		}
 	}
+	for _, x := range m.Queues {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Calendars {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Jobs {
+		if x.HasUnknown() {
+			return true
+		}
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -133,6 +148,46 @@ func (m *Token) HasUnknown() bool {
 func (m *Namespace) HasUnknown() bool {
 	if m == nil {
 		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Queue) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Calendar) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Job) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetFilter().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Filter) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	for _, x := range m.Labels {
+		if x.HasUnknown() {
+			return true
+		}
 	}
 	return len(m.unknownFields) > 0
 }

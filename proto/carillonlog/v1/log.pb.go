@@ -194,7 +194,12 @@ type Command struct {
 	//	*Command_Atomic
 	//	*Command_Gate
 	//	*Command_Import
-	Kind          isCommand_Kind `protobuf_oneof:"kind"`
+	//	*Command_Undo
+	Kind isCommand_Kind `protobuf_oneof:"kind"`
+	// Job names the one for which a copy of the timer is kept as it was before.
+	Job string `protobuf:"bytes,30,opt,name=job,proto3" json:"job,omitempty"`
+	// TestClockMs is the time of the command's namespace, where each has its own.
+	TestClockMs   int64 `protobuf:"varint,31,opt,name=test_clock_ms,json=testClockMs,proto3" json:"test_clock_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +367,29 @@ func (x *Command) GetImport() *Import {
 	return nil
 }
 
+func (x *Command) GetUndo() *Undo {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Undo); ok {
+			return x.Undo
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *Command) GetTestClockMs() int64 {
+	if x != nil {
+		return x.TestClockMs
+	}
+	return 0
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -422,6 +450,10 @@ type Command_Import struct {
 	Import *Import `protobuf:"bytes,17,opt,name=import,proto3,oneof"`
 }
 
+type Command_Undo struct {
+	Undo *Undo `protobuf:"bytes,18,opt,name=undo,proto3,oneof"`
+}
+
 func (*Command_Schedule) isCommand_Kind() {}
 
 func (*Command_Cancel) isCommand_Kind() {}
@@ -449,6 +481,8 @@ func (*Command_Atomic) isCommand_Kind() {}
 func (*Command_Gate) isCommand_Kind() {}
 
 func (*Command_Import) isCommand_Kind() {}
+
+func (*Command_Undo) isCommand_Kind() {}
 
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -603,7 +637,13 @@ type Schedule struct {
 	// First is used on the way to the leader only: due_ms is not set, the leader takes the first due time of the repeat after its clock.
 	First bool `protobuf:"varint,16,opt,name=first,proto3" json:"first,omitempty"`
 	// Firing is set by the leader when a delivery of the timer that is replaced is, or may be, out; so in Reschedule.
-	Firing        bool `protobuf:"varint,17,opt,name=firing,proto3" json:"firing,omitempty"`
+	Firing bool `protobuf:"varint,17,opt,name=firing,proto3" json:"firing,omitempty"`
+	// Touch and apply count in the place of if_exists.
+	Touch *Touch `protobuf:"bytes,18,opt,name=touch,proto3" json:"touch,omitempty"`
+	Apply *Apply `protobuf:"bytes,19,opt,name=apply,proto3" json:"apply,omitempty"`
+	// With them the leader says which revision it has handed out, 0 for none; hold as in Cancel.
+	OutRevision   uint64 `protobuf:"varint,20,opt,name=out_revision,json=outRevision,proto3" json:"out_revision,omitempty"`
+	Hold          uint64 `protobuf:"varint,21,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -757,6 +797,438 @@ func (x *Schedule) GetFiring() bool {
 	return false
 }
 
+func (x *Schedule) GetTouch() *Touch {
+	if x != nil {
+		return x.Touch
+	}
+	return nil
+}
+
+func (x *Schedule) GetApply() *Apply {
+	if x != nil {
+		return x.Apply
+	}
+	return nil
+}
+
+func (x *Schedule) GetOutRevision() uint64 {
+	if x != nil {
+		return x.OutRevision
+	}
+	return 0
+}
+
+func (x *Schedule) GetHold() uint64 {
+	if x != nil {
+		return x.Hold
+	}
+	return 0
+}
+
+// Touch has the fields of carillon.v1.ScheduleRequest, and the leader's clock.
+type Touch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MaxWaitMs     int64                  `protobuf:"varint,1,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
+	KeepFirst     bool                   `protobuf:"varint,2,opt,name=keep_first,json=keepFirst,proto3" json:"keep_first,omitempty"`
+	SlackMs       int64                  `protobuf:"varint,3,opt,name=slack_ms,json=slackMs,proto3" json:"slack_ms,omitempty"`
+	AtMs          int64                  `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Touch) Reset() {
+	*x = Touch{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Touch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Touch) ProtoMessage() {}
+
+func (x *Touch) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Touch.ProtoReflect.Descriptor instead.
+func (*Touch) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Touch) GetMaxWaitMs() int64 {
+	if x != nil {
+		return x.MaxWaitMs
+	}
+	return 0
+}
+
+func (x *Touch) GetKeepFirst() bool {
+	if x != nil {
+		return x.KeepFirst
+	}
+	return false
+}
+
+func (x *Touch) GetSlackMs() int64 {
+	if x != nil {
+		return x.SlackMs
+	}
+	return 0
+}
+
+func (x *Touch) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+// Touched is kept with a timer that was touched.
+type Touched struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// BoundMs is the latest due time; 0 for none.
+	BoundMs int64 `protobuf:"varint,1,opt,name=bound_ms,json=boundMs,proto3" json:"bound_ms,omitempty"`
+	// SlackMs is how much earlier than its record says the timer is due by the last touch that was written, which came at at_ms.
+	SlackMs       int64 `protobuf:"varint,2,opt,name=slack_ms,json=slackMs,proto3" json:"slack_ms,omitempty"`
+	AtMs          int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Touched) Reset() {
+	*x = Touched{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Touched) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Touched) ProtoMessage() {}
+
+func (x *Touched) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Touched.ProtoReflect.Descriptor instead.
+func (*Touched) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Touched) GetBoundMs() int64 {
+	if x != nil {
+		return x.BoundMs
+	}
+	return 0
+}
+
+func (x *Touched) GetSlackMs() int64 {
+	if x != nil {
+		return x.SlackMs
+	}
+	return 0
+}
+
+func (x *Touched) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+type Apply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Plan is used on the way to the leader only.
+	Plan bool `protobuf:"varint,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	// Floating says that the client gave no start.
+	Floating bool `protobuf:"varint,2,opt,name=floating,proto3" json:"floating,omitempty"`
+	// NextMs is set by the leader: when the repeat is due next by its rule; 0 if never.
+	NextMs        int64 `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Apply) Reset() {
+	*x = Apply{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Apply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Apply) ProtoMessage() {}
+
+func (x *Apply) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Apply.ProtoReflect.Descriptor instead.
+func (*Apply) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Apply) GetPlan() bool {
+	if x != nil {
+		return x.Plan
+	}
+	return false
+}
+
+func (x *Apply) GetFloating() bool {
+	if x != nil {
+		return x.Floating
+	}
+	return false
+}
+
+func (x *Apply) GetNextMs() int64 {
+	if x != nil {
+		return x.NextMs
+	}
+	return 0
+}
+
+// Local is a due time by the clock of a zone: wall_ms as if that were UTC. It counts while the timer is due at due_ms.
+type Local struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WallMs        int64                  `protobuf:"varint,1,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
+	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	DueMs         int64                  `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Local) Reset() {
+	*x = Local{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Local) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Local) ProtoMessage() {}
+
+func (x *Local) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Local.ProtoReflect.Descriptor instead.
+func (*Local) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Local) GetWallMs() int64 {
+	if x != nil {
+		return x.WallMs
+	}
+	return 0
+}
+
+func (x *Local) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Local) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+// Undo puts the copy that was kept for a job back.
+type Undo struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id        string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Job       string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
+	// Firing and hold as in Cancel.
+	Firing        bool   `protobuf:"varint,4,opt,name=firing,proto3" json:"firing,omitempty"`
+	Hold          uint64 `protobuf:"varint,5,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Undo) Reset() {
+	*x = Undo{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Undo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Undo) ProtoMessage() {}
+
+func (x *Undo) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Undo.ProtoReflect.Descriptor instead.
+func (*Undo) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Undo) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Undo) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Undo) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *Undo) GetFiring() bool {
+	if x != nil {
+		return x.Firing
+	}
+	return false
+}
+
+func (x *Undo) GetHold() uint64 {
+	if x != nil {
+		return x.Hold
+	}
+	return 0
+}
+
+// Before marks such a copy, and has what its record has no place for.
+type Before struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	NextDueMs int64                  `protobuf:"varint,1,opt,name=next_due_ms,json=nextDueMs,proto3" json:"next_due_ms,omitempty"`
+	// Key is that of a dead letter.
+	Key           string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Cancelled     bool   `protobuf:"varint,3,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Resumed       bool   `protobuf:"varint,4,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Before) Reset() {
+	*x = Before{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Before) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Before) ProtoMessage() {}
+
+func (x *Before) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Before.ProtoReflect.Descriptor instead.
+func (*Before) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Before) GetNextDueMs() int64 {
+	if x != nil {
+		return x.NextDueMs
+	}
+	return 0
+}
+
+func (x *Before) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Before) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
+func (x *Before) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
 // Extra is kept beside a timer as it is here. Its first part is the client's, the second is what has become of it.
 type Extra struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -770,6 +1242,7 @@ type Extra struct {
 	Priority uint32 `protobuf:"varint,6,opt,name=priority,proto3" json:"priority,omitempty"`
 	// Retention is that of its namespace when it was scheduled.
 	Retention *Retention `protobuf:"bytes,7,opt,name=retention,proto3" json:"retention,omitempty"`
+	Key       string     `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
 	Paused    bool       `protobuf:"varint,10,opt,name=paused,proto3" json:"paused,omitempty"`
 	// LeftMs is the time that was left when the timer was frozen (frozen), else unused.
 	Frozen bool  `protobuf:"varint,11,opt,name=frozen,proto3" json:"frozen,omitempty"`
@@ -785,14 +1258,19 @@ type Extra struct {
 	// Event is which firing this is, if that cannot be told from the timer: in a dead letter with a webhook, and when that is redriven.
 	Event *Event `protobuf:"bytes,17,opt,name=event,proto3" json:"event,omitempty"`
 	// Receipt is all that is set in one: how its timer ended.
-	Receipt       *Finished `protobuf:"bytes,18,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Receipt *Finished `protobuf:"bytes,18,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Local   *Local    `protobuf:"bytes,19,opt,name=local,proto3" json:"local,omitempty"`
+	Touched *Touched  `protobuf:"bytes,20,opt,name=touched,proto3" json:"touched,omitempty"`
+	// TokenRevision stands in tokens for the record's: an apply has changed the timer when it was due.
+	TokenRevision uint64  `protobuf:"varint,21,opt,name=token_revision,json=tokenRevision,proto3" json:"token_revision,omitempty"`
+	Before        *Before `protobuf:"bytes,22,opt,name=before,proto3" json:"before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Extra) Reset() {
 	*x = Extra{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +1282,7 @@ func (x *Extra) String() string {
 func (*Extra) ProtoMessage() {}
 
 func (x *Extra) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +1295,7 @@ func (x *Extra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extra.ProtoReflect.Descriptor instead.
 func (*Extra) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Extra) GetRepeat() *Repeat {
@@ -867,6 +1345,13 @@ func (x *Extra) GetRetention() *Retention {
 		return x.Retention
 	}
 	return nil
+}
+
+func (x *Extra) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 func (x *Extra) GetPaused() bool {
@@ -932,6 +1417,34 @@ func (x *Extra) GetReceipt() *Finished {
 	return nil
 }
 
+func (x *Extra) GetLocal() *Local {
+	if x != nil {
+		return x.Local
+	}
+	return nil
+}
+
+func (x *Extra) GetTouched() *Touched {
+	if x != nil {
+		return x.Touched
+	}
+	return nil
+}
+
+func (x *Extra) GetTokenRevision() uint64 {
+	if x != nil {
+		return x.TokenRevision
+	}
+	return 0
+}
+
+func (x *Extra) GetBefore() *Before {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
 // Retention says for how long the receipt of a timer is kept, and how many of its namespace, of how many bytes, one shard keeps.
 type Retention struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -944,7 +1457,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1469,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1482,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Retention) GetMs() int64 {
@@ -1008,7 +1521,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1533,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1546,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Event) GetId() string {
@@ -1080,7 +1593,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1605,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1618,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -1159,7 +1672,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1171,7 +1684,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1184,7 +1697,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Dead) GetId() string {
@@ -1240,20 +1753,30 @@ type Repeat struct {
 	MaxCatchUp uint32 `protobuf:"varint,10,opt,name=max_catch_up,json=maxCatchUp,proto3" json:"max_catch_up,omitempty"`
 	MaxLateMs  int64  `protobuf:"varint,11,opt,name=max_late_ms,json=maxLateMs,proto3" json:"max_late_ms,omitempty"`
 	Overlap    uint32 `protobuf:"varint,12,opt,name=overlap,proto3" json:"overlap,omitempty"`
+	Period     string `protobuf:"bytes,13,opt,name=period,proto3" json:"period,omitempty"`
+	Except     string `protobuf:"bytes,14,opt,name=except,proto3" json:"except,omitempty"`
+	// Namespace has the calendars of except.
+	Namespace string `protobuf:"bytes,15,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// ExtendedCron says that cron has L, W, # or several expressions.
+	ExtendedCron bool `protobuf:"varint,16,opt,name=extended_cron,json=extendedCron,proto3" json:"extended_cron,omitempty"`
 	// TickMs is the due time on the grid; due_ms may lie elsewhere in the window.
 	TickMs int64 `protobuf:"varint,20,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
 	// Fired counts the due times that were settled after a hand-out, or made a timer of their own.
 	Fired int64 `protobuf:"varint,21,opt,name=fired,proto3" json:"fired,omitempty"`
 	// BacklogMs: due times up to here were missed and are to be fired one by one.
-	BacklogMs     int64    `protobuf:"varint,22,opt,name=backlog_ms,json=backlogMs,proto3" json:"backlog_ms,omitempty"`
-	Skipped       *Skipped `protobuf:"bytes,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	BacklogMs int64    `protobuf:"varint,22,opt,name=backlog_ms,json=backlogMs,proto3" json:"backlog_ms,omitempty"`
+	Skipped   *Skipped `protobuf:"bytes,23,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// SinceMs is what a period counts from that an apply brings before the repeat has moved on; 0 until the first does.
+	SinceMs int64 `protobuf:"varint,24,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// DisplacedMs is the earliest due time that applies have taken away since then.
+	DisplacedMs   int64 `protobuf:"varint,25,opt,name=displaced_ms,json=displacedMs,proto3" json:"displaced_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1788,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1801,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -1365,6 +1888,34 @@ func (x *Repeat) GetOverlap() uint32 {
 	return 0
 }
 
+func (x *Repeat) GetPeriod() string {
+	if x != nil {
+		return x.Period
+	}
+	return ""
+}
+
+func (x *Repeat) GetExcept() string {
+	if x != nil {
+		return x.Except
+	}
+	return ""
+}
+
+func (x *Repeat) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Repeat) GetExtendedCron() bool {
+	if x != nil {
+		return x.ExtendedCron
+	}
+	return false
+}
+
 func (x *Repeat) GetTickMs() int64 {
 	if x != nil {
 		return x.TickMs
@@ -1393,6 +1944,20 @@ func (x *Repeat) GetSkipped() *Skipped {
 	return nil
 }
 
+func (x *Repeat) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Repeat) GetDisplacedMs() int64 {
+	if x != nil {
+		return x.DisplacedMs
+	}
+	return 0
+}
+
 // Skipped counts due times of a repeat that were not fired, by the reason.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1410,7 +1975,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1987,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +2000,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -1482,14 +2047,16 @@ type Next struct {
 	DueMs     int64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
 	BacklogMs int64 `protobuf:"varint,4,opt,name=backlog_ms,json=backlogMs,proto3" json:"backlog_ms,omitempty"`
 	// Skipped are those before it that are not fired.
-	Skipped       *Skipped `protobuf:"bytes,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped *Skipped `protobuf:"bytes,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Rule is the hash of the Repeat that it was computed for, if the timer has a token revision.
+	Rule          uint64 `protobuf:"varint,6,opt,name=rule,proto3" json:"rule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +2068,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +2081,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Next) GetEnded() bool {
@@ -1552,6 +2119,13 @@ func (x *Next) GetSkipped() *Skipped {
 	return nil
 }
 
+func (x *Next) GetRule() uint64 {
+	if x != nil {
+		return x.Rule
+	}
+	return 0
+}
+
 type Cancel struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Namespace        string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1569,7 +2143,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +2155,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +2168,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -1657,7 +2231,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +2243,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +2256,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -1770,7 +2344,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +2356,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +2369,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -1889,7 +2463,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +2475,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2488,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -2038,7 +2612,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2624,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2637,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -2130,7 +2704,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2716,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2729,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -2200,7 +2774,8 @@ func (x *Resume) GetRevision() uint64 {
 	return 0
 }
 
-// Advance moves a repeat on from a due time that is not handed out: it was missed, or (spawn) it becomes a timer of its own.
+// Advance moves a repeat on from a due time that is not handed out: it was missed, or (spawn) it becomes a timer of its own. Of another timer it
+// corrects the due time to what the leader knows.
 type Advance struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -2217,7 +2792,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2804,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2817,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -2308,7 +2883,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2895,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2908,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -2385,7 +2960,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2972,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2985,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -2463,7 +3038,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +3050,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +3063,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -2543,7 +3118,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +3130,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +3143,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -2597,7 +3172,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +3184,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +3197,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -2688,7 +3263,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +3275,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +3288,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -2787,7 +3362,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +3374,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +3387,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -2874,7 +3449,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +3461,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +3474,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -2981,7 +3556,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3568,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3581,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -3126,7 +3701,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3713,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3726,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -3190,7 +3765,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3777,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3790,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Request) GetKey() []byte {
@@ -3279,7 +3854,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3866,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3879,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -3418,7 +3993,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +4005,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +4018,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -3472,7 +4047,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3484,7 +4059,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3497,7 +4072,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -3527,15 +4102,19 @@ type BackupHeader struct {
 	TakenMs   int64                  `protobuf:"varint,2,opt,name=taken_ms,json=takenMs,proto3" json:"taken_ms,omitempty"`
 	Timers    uint64                 `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
 	// Epoch and revision are the highest of all shards.
-	Epoch         uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Epoch    uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Level is the feature level that the timers may need, from 3 on.
+	Level uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
+	// Owned is a Tenancy with the namespaces, the settings of queues and the calendars.
+	Owned         []byte `protobuf:"bytes,7,opt,name=owned,proto3" json:"owned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +4126,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +4139,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -3598,6 +4177,20 @@ func (x *BackupHeader) GetRevision() uint64 {
 	return 0
 }
 
+func (x *BackupHeader) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *BackupHeader) GetOwned() []byte {
+	if x != nil {
+		return x.Owned
+	}
+	return nil
+}
+
 // CommandList and ResultList carry commands from the node that was asked to the node that leads.
 type CommandList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3608,7 +4201,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +4213,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +4226,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -3662,7 +4255,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +4267,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +4280,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -3748,7 +4341,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +4353,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +4366,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -3818,7 +4411,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xe8\x05\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xdc\x06\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -3836,7 +4429,10 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05purge\x18\v \x01(\v2\x15.carillonlog.v1.PurgeH\x00R\x05purge\x120\n" +
 	"\x06atomic\x18\f \x01(\v2\x16.carillonlog.v1.AtomicH\x00R\x06atomic\x120\n" +
 	"\x04gate\x18\x10 \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
-	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06importB\x06\n" +
+	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06import\x120\n" +
+	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x12\x16\n" +
+	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
+	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMsB\x06\n" +
 	"\x04kind\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3848,7 +4444,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x04 \x01(\x01R\n" +
 	"multiplier\x12!\n" +
-	"\fmax_attempts\x18\x05 \x01(\rR\vmaxAttempts\"\xb3\x04\n" +
+	"\fmax_attempts\x18\x05 \x01(\rR\vmaxAttempts\"\xdc\x05\n" +
 	"\bSchedule\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x15\n" +
@@ -3868,7 +4464,40 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"request_id\x18\x0e \x01(\fR\trequestId\x12+\n" +
 	"\x05extra\x18\x0f \x01(\v2\x15.carillonlog.v1.ExtraR\x05extra\x12\x14\n" +
 	"\x05first\x18\x10 \x01(\bR\x05first\x12\x1c\n" +
-	"\x06firing\x18\x11 \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\"\xe3\x04\n" +
+	"\x06firing\x18\x11 \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\x121\n" +
+	"\x05touch\x18\x12 \x01(\v2\x15.carillonlog.v1.TouchB\x04\x88\xb5\x18\x03R\x05touch\x121\n" +
+	"\x05apply\x18\x13 \x01(\v2\x15.carillonlog.v1.ApplyB\x04\x88\xb5\x18\x03R\x05apply\x12'\n" +
+	"\fout_revision\x18\x14 \x01(\x04B\x04\x88\xb5\x18\x03R\voutRevision\x12\x18\n" +
+	"\x04hold\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\x04hold\"v\n" +
+	"\x05Touch\x12\x1e\n" +
+	"\vmax_wait_ms\x18\x01 \x01(\x03R\tmaxWaitMs\x12\x1d\n" +
+	"\n" +
+	"keep_first\x18\x02 \x01(\bR\tkeepFirst\x12\x19\n" +
+	"\bslack_ms\x18\x03 \x01(\x03R\aslackMs\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"T\n" +
+	"\aTouched\x12\x19\n" +
+	"\bbound_ms\x18\x01 \x01(\x03R\aboundMs\x12\x19\n" +
+	"\bslack_ms\x18\x02 \x01(\x03R\aslackMs\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"P\n" +
+	"\x05Apply\x12\x12\n" +
+	"\x04plan\x18\x01 \x01(\bR\x04plan\x12\x1a\n" +
+	"\bfloating\x18\x02 \x01(\bR\bfloating\x12\x17\n" +
+	"\anext_ms\x18\x03 \x01(\x03R\x06nextMs\"K\n" +
+	"\x05Local\x12\x17\n" +
+	"\awall_ms\x18\x01 \x01(\x03R\x06wallMs\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x15\n" +
+	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\"r\n" +
+	"\x04Undo\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
+	"\x03job\x18\x03 \x01(\tR\x03job\x12\x16\n" +
+	"\x06firing\x18\x04 \x01(\bR\x06firing\x12\x12\n" +
+	"\x04hold\x18\x05 \x01(\x04R\x04hold\"r\n" +
+	"\x06Before\x12\x1e\n" +
+	"\vnext_due_ms\x18\x01 \x01(\x03R\tnextDueMs\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
+	"\tcancelled\x18\x03 \x01(\bR\tcancelled\x12\x18\n" +
+	"\aresumed\x18\x04 \x01(\bR\aresumed\"\xca\x06\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -3878,6 +4507,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\twindow_ms\x18\x05 \x01(\x03R\bwindowMs\x12 \n" +
 	"\bpriority\x18\x06 \x01(\rB\x04\x88\xb5\x18\x01R\bpriority\x12=\n" +
 	"\tretention\x18\a \x01(\v2\x19.carillonlog.v1.RetentionB\x04\x88\xb5\x18\x02R\tretention\x12\x16\n" +
+	"\x03key\x18\b \x01(\tB\x04\x88\xb5\x18\x03R\x03key\x12\x16\n" +
 	"\x06paused\x18\n" +
 	" \x01(\bR\x06paused\x12\x16\n" +
 	"\x06frozen\x18\v \x01(\bR\x06frozen\x12\x17\n" +
@@ -3887,7 +4517,11 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x04dead\x18\x0f \x01(\v2\x14.carillonlog.v1.DeadR\x04dead\x12\x1b\n" +
 	"\tpaused_ms\x18\x10 \x01(\x03R\bpausedMs\x121\n" +
 	"\x05event\x18\x11 \x01(\v2\x15.carillonlog.v1.EventB\x04\x88\xb5\x18\x01R\x05event\x128\n" +
-	"\areceipt\x18\x12 \x01(\v2\x18.carillonlog.v1.FinishedB\x04\x88\xb5\x18\x02R\areceipt\"G\n" +
+	"\areceipt\x18\x12 \x01(\v2\x18.carillonlog.v1.FinishedB\x04\x88\xb5\x18\x02R\areceipt\x121\n" +
+	"\x05local\x18\x13 \x01(\v2\x15.carillonlog.v1.LocalB\x04\x88\xb5\x18\x03R\x05local\x127\n" +
+	"\atouched\x18\x14 \x01(\v2\x17.carillonlog.v1.TouchedB\x04\x88\xb5\x18\x03R\atouched\x12+\n" +
+	"\x0etoken_revision\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\rtokenRevision\x124\n" +
+	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\"G\n" +
 	"\tRetention\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
@@ -3909,7 +4543,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\xd1\x03\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\xa6\x05\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -3925,25 +4559,32 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	" \x01(\rR\n" +
 	"maxCatchUp\x12\x1e\n" +
 	"\vmax_late_ms\x18\v \x01(\x03R\tmaxLateMs\x12\x18\n" +
-	"\aoverlap\x18\f \x01(\rR\aoverlap\x12\x17\n" +
+	"\aoverlap\x18\f \x01(\rR\aoverlap\x12\x1c\n" +
+	"\x06period\x18\r \x01(\tB\x04\x88\xb5\x18\x03R\x06period\x12\x1c\n" +
+	"\x06except\x18\x0e \x01(\tB\x04\x88\xb5\x18\x03R\x06except\x12\"\n" +
+	"\tnamespace\x18\x0f \x01(\tB\x04\x88\xb5\x18\x03R\tnamespace\x12)\n" +
+	"\rextended_cron\x18\x10 \x01(\bB\x04\x88\xb5\x18\x03R\fextendedCron\x12\x17\n" +
 	"\atick_ms\x18\x14 \x01(\x03R\x06tickMs\x12\x14\n" +
 	"\x05fired\x18\x15 \x01(\x03R\x05fired\x12\x1d\n" +
 	"\n" +
 	"backlog_ms\x18\x16 \x01(\x03R\tbacklogMs\x127\n" +
-	"\askipped\x18\x17 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\"\x82\x01\n" +
+	"\askipped\x18\x17 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\x12\x1f\n" +
+	"\bsince_ms\x18\x18 \x01(\x03B\x04\x88\xb5\x18\x03R\asinceMs\x12'\n" +
+	"\fdisplaced_ms\x18\x19 \x01(\x03B\x04\x88\xb5\x18\x03R\vdisplacedMs\"\x82\x01\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
 	"\x06merged\x18\x03 \x01(\x03R\x06merged\x12\x12\n" +
 	"\x04late\x18\x04 \x01(\x03R\x04late\x12\x17\n" +
-	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xa4\x01\n" +
+	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xbe\x01\n" +
 	"\x04Next\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\bR\x05ended\x12\x17\n" +
 	"\atick_ms\x18\x02 \x01(\x03R\x06tickMs\x12\x15\n" +
 	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x1d\n" +
 	"\n" +
 	"backlog_ms\x18\x04 \x01(\x03R\tbacklogMs\x127\n" +
-	"\askipped\x18\x05 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\"\xae\x01\n" +
+	"\askipped\x18\x05 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\x12\x18\n" +
+	"\x04rule\x18\x06 \x01(\x04B\x04\x88\xb5\x18\x03R\x04rule\"\xae\x01\n" +
 	"\x06Cancel\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12+\n" +
@@ -4127,14 +4768,16 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\vBackupFrame\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.carillonlog.v1.BackupHeaderR\x06header\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\bR\x03end\"\x92\x01\n" +
+	"\x03end\x18\x03 \x01(\bR\x03end\"\xbe\x01\n" +
 	"\fBackupHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\btaken_ms\x18\x02 \x01(\x03R\atakenMs\x12\x16\n" +
 	"\x06timers\x18\x03 \x01(\x04R\x06timers\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x05 \x01(\x04R\brevision\"B\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05level\x18\x06 \x01(\rR\x05level\x12\x14\n" +
+	"\x05owned\x18\a \x01(\fR\x05owned\"B\n" +
 	"\vCommandList\x123\n" +
 	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xbf\x01\n" +
 	"\x06Result\x12\x12\n" +
@@ -4162,7 +4805,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -4170,94 +4813,106 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Pair)(nil),                      // 3: carillonlog.v1.Pair
 	(*RetryPolicy)(nil),               // 4: carillonlog.v1.RetryPolicy
 	(*Schedule)(nil),                  // 5: carillonlog.v1.Schedule
-	(*Extra)(nil),                     // 6: carillonlog.v1.Extra
-	(*Retention)(nil),                 // 7: carillonlog.v1.Retention
-	(*Event)(nil),                     // 8: carillonlog.v1.Event
-	(*Failure)(nil),                   // 9: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 10: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 11: carillonlog.v1.Repeat
-	(*Skipped)(nil),                   // 12: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 13: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 14: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 15: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 16: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 17: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 18: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 19: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 20: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 21: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 22: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 23: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 24: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 25: carillonlog.v1.Gate
-	(*Import)(nil),                    // 26: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 27: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 28: carillonlog.v1.Record
-	(*Finished)(nil),                  // 29: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 30: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 31: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 32: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 33: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 34: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 35: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 36: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 37: carillonlog.v1.Result
-	(*ResultList)(nil),                // 38: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 39: google.protobuf.FieldOptions
+	(*Touch)(nil),                     // 6: carillonlog.v1.Touch
+	(*Touched)(nil),                   // 7: carillonlog.v1.Touched
+	(*Apply)(nil),                     // 8: carillonlog.v1.Apply
+	(*Local)(nil),                     // 9: carillonlog.v1.Local
+	(*Undo)(nil),                      // 10: carillonlog.v1.Undo
+	(*Before)(nil),                    // 11: carillonlog.v1.Before
+	(*Extra)(nil),                     // 12: carillonlog.v1.Extra
+	(*Retention)(nil),                 // 13: carillonlog.v1.Retention
+	(*Event)(nil),                     // 14: carillonlog.v1.Event
+	(*Failure)(nil),                   // 15: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 16: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 17: carillonlog.v1.Repeat
+	(*Skipped)(nil),                   // 18: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 19: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 20: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 21: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 22: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 23: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 24: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 25: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 26: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 27: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 28: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 29: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 30: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 31: carillonlog.v1.Gate
+	(*Import)(nil),                    // 32: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 33: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 34: carillonlog.v1.Record
+	(*Finished)(nil),                  // 35: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 36: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 37: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 38: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 39: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 40: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 41: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 42: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 43: carillonlog.v1.Result
+	(*ResultList)(nil),                // 44: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 45: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
 	5,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	14, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	15, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	16, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	17, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	18, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	19, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	20, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	21, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	22, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	23, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	24, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	25, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	26, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
-	3,  // 16: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	3,  // 17: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	4,  // 18: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	6,  // 19: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	11, // 20: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	7,  // 21: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	9,  // 22: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	10, // 23: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	8,  // 24: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	29, // 25: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	12, // 26: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	12, // 27: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	13, // 28: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	13, // 29: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	13, // 30: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	13, // 31: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 32: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	3,  // 33: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	28, // 34: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	29, // 35: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	31, // 36: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	5,  // 37: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	9,  // 38: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	30, // 39: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	27, // 40: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	35, // 41: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	28, // 42: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 43: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	37, // 44: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	37, // 45: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	39, // 46: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	46, // [46:47] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	20, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	21, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	22, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	23, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	24, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	25, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	26, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	27, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	28, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	29, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	30, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	31, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	32, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	10, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
+	3,  // 17: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	3,  // 18: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	4,  // 19: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	12, // 20: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	6,  // 21: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	8,  // 22: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	17, // 23: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	13, // 24: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	15, // 25: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	16, // 26: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	14, // 27: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	35, // 28: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	9,  // 29: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	7,  // 30: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	11, // 31: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	18, // 32: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	18, // 33: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	19, // 34: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	19, // 35: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	19, // 36: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	19, // 37: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	2,  // 38: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	3,  // 39: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	34, // 40: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	35, // 41: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	37, // 42: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	5,  // 43: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	15, // 44: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	36, // 45: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	33, // 46: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	41, // 47: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	34, // 48: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 49: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	43, // 50: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	43, // 51: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	45, // 52: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	52, // [52:53] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -4280,6 +4935,7 @@ func file_carillonlog_v1_log_proto_init() {
 		(*Command_Atomic)(nil),
 		(*Command_Gate)(nil),
 		(*Command_Import)(nil),
+		(*Command_Undo)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4287,7 +4943,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   39,
+			NumMessages:   45,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -73,6 +73,9 @@ func (m *Command) HasUnknown() bool {
 	if m.GetImport().HasUnknown() {
 		return true
 	}
+	if m.GetUndo().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -113,6 +116,60 @@ func (m *Schedule) HasUnknown() bool {
 	if m.GetExtra().HasUnknown() {
 		return true
 	}
+	if m.GetTouch().HasUnknown() {
+		return true
+	}
+	if m.GetApply().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Touch) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Touched) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Apply) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Local) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Undo) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Before) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -139,6 +196,15 @@ func (m *Extra) HasUnknown() bool {
 		return true
 	}
 	if m.GetReceipt().HasUnknown() {
+		return true
+	}
+	if m.GetLocal().HasUnknown() {
+		return true
+	}
+	if m.GetTouched().HasUnknown() {
+		return true
+	}
+	if m.GetBefore().HasUnknown() {
 		return true
 	}
 	return len(m.unknownFields) > 0

@@ -487,10 +487,12 @@ type PageRead struct {
 	Filter    *Filter                `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Count asks for the number only.
 	Count bool `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
-	// Dead asks for dead letters; prefix and filter but for the queue are not used.
+	// Dead asks for dead letters.
 	Dead bool `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
 	// Look is how many timers are looked at, at most; 0 means 20,000.
 	Look uint32 `protobuf:"varint,8,opt,name=look,proto3" json:"look,omitempty"`
+	// First asks, with count, for the timer that is due first.
+	First bool `protobuf:"varint,9,opt,name=first,proto3" json:"first,omitempty"`
 	// Shards is how many the reader knows of.
 	Shards        uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -583,105 +585,18 @@ func (x *PageRead) GetLook() uint32 {
 	return 0
 }
 
+func (x *PageRead) GetFirst() bool {
+	if x != nil {
+		return x.First
+	}
+	return false
+}
+
 func (x *PageRead) GetShards() uint32 {
 	if x != nil {
 		return x.Shards
 	}
 	return 0
-}
-
-// Filter is carillon.v1.Filter.
-type Filter struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Labels are sorted by key.
-	Labels        []*Pair  `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
-	States        []uint32 `protobuf:"varint,2,rep,packed,name=states,proto3" json:"states,omitempty"`
-	HasFrom       bool     `protobuf:"varint,3,opt,name=has_from,json=hasFrom,proto3" json:"has_from,omitempty"`
-	FromMs        int64    `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
-	HasBefore     bool     `protobuf:"varint,5,opt,name=has_before,json=hasBefore,proto3" json:"has_before,omitempty"`
-	BeforeMs      int64    `protobuf:"varint,6,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
-	Queue         string   `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Filter) Reset() {
-	*x = Filter{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Filter) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Filter) ProtoMessage() {}
-
-func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Filter.ProtoReflect.Descriptor instead.
-func (*Filter) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{7}
-}
-
-func (x *Filter) GetLabels() []*Pair {
-	if x != nil {
-		return x.Labels
-	}
-	return nil
-}
-
-func (x *Filter) GetStates() []uint32 {
-	if x != nil {
-		return x.States
-	}
-	return nil
-}
-
-func (x *Filter) GetHasFrom() bool {
-	if x != nil {
-		return x.HasFrom
-	}
-	return false
-}
-
-func (x *Filter) GetFromMs() int64 {
-	if x != nil {
-		return x.FromMs
-	}
-	return 0
-}
-
-func (x *Filter) GetHasBefore() bool {
-	if x != nil {
-		return x.HasBefore
-	}
-	return false
-}
-
-func (x *Filter) GetBeforeMs() int64 {
-	if x != nil {
-		return x.BeforeMs
-	}
-	return 0
-}
-
-func (x *Filter) GetQueue() string {
-	if x != nil {
-		return x.Queue
-	}
-	return ""
 }
 
 type Page struct {
@@ -697,7 +612,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +624,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +637,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Page) GetTimers() []*TimerRead {
@@ -765,7 +680,7 @@ type ExtendLease struct {
 
 func (x *ExtendLease) Reset() {
 	*x = ExtendLease{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +692,7 @@ func (x *ExtendLease) String() string {
 func (*ExtendLease) ProtoMessage() {}
 
 func (x *ExtendLease) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +705,7 @@ func (x *ExtendLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendLease.ProtoReflect.Descriptor instead.
 func (*ExtendLease) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExtendLease) GetTokens() [][]byte {
@@ -817,7 +732,7 @@ type LeaseExtended struct {
 
 func (x *LeaseExtended) Reset() {
 	*x = LeaseExtended{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +744,7 @@ func (x *LeaseExtended) String() string {
 func (*LeaseExtended) ProtoMessage() {}
 
 func (x *LeaseExtended) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +757,7 @@ func (x *LeaseExtended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExtended.ProtoReflect.Descriptor instead.
 func (*LeaseExtended) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LeaseExtended) GetEndMs() []int64 {
@@ -867,7 +782,7 @@ type HandedOver struct {
 
 func (x *HandedOver) Reset() {
 	*x = HandedOver{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +794,7 @@ func (x *HandedOver) String() string {
 func (*HandedOver) ProtoMessage() {}
 
 func (x *HandedOver) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +807,7 @@ func (x *HandedOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedOver.ProtoReflect.Descriptor instead.
 func (*HandedOver) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HandedOver) GetEpoch() uint64 {
@@ -935,7 +850,7 @@ type ForecastRead struct {
 
 func (x *ForecastRead) Reset() {
 	*x = ForecastRead{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +862,7 @@ func (x *ForecastRead) String() string {
 func (*ForecastRead) ProtoMessage() {}
 
 func (x *ForecastRead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +875,7 @@ func (x *ForecastRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRead.ProtoReflect.Descriptor instead.
 func (*ForecastRead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ForecastRead) GetNamespace() string {
@@ -1021,7 +936,7 @@ type ForecastCounts struct {
 
 func (x *ForecastCounts) Reset() {
 	*x = ForecastCounts{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +948,7 @@ func (x *ForecastCounts) String() string {
 func (*ForecastCounts) ProtoMessage() {}
 
 func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +961,7 @@ func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastCounts.ProtoReflect.Descriptor instead.
 func (*ForecastCounts) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ForecastCounts) GetRows() []*ForecastRow {
@@ -1070,7 +985,7 @@ type ForecastRow struct {
 
 func (x *ForecastRow) Reset() {
 	*x = ForecastRow{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +997,7 @@ func (x *ForecastRow) String() string {
 func (*ForecastRow) ProtoMessage() {}
 
 func (x *ForecastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1010,7 @@ func (x *ForecastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRow.ProtoReflect.Descriptor instead.
 func (*ForecastRow) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ForecastRow) GetNamespace() string {
@@ -1178,7 +1093,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1105,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1118,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeReport) GetNodeId() string {
@@ -1342,7 +1257,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1269,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1282,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeUsage) GetShards() []*ShardUsage {
@@ -1388,7 +1303,7 @@ type ShardUsage struct {
 
 func (x *ShardUsage) Reset() {
 	*x = ShardUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1315,7 @@ func (x *ShardUsage) String() string {
 func (*ShardUsage) ProtoMessage() {}
 
 func (x *ShardUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1328,7 @@ func (x *ShardUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
 func (*ShardUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShardUsage) GetShard() uint32 {
@@ -1448,7 +1363,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1375,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1388,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NamespaceUsage) GetName() string {
@@ -1508,7 +1423,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1435,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1448,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Demand) GetSchedules() []string {
@@ -1546,6 +1461,264 @@ func (x *Demand) GetSchedules() []string {
 func (x *Demand) GetDeliveries() []string {
 	if x != nil {
 		return x.Deliveries
+	}
+	return nil
+}
+
+// QueueDepths is what a node knows of queues, from the shards that it leads.
+type QueueDepths struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queues        []*QueueDepth          `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueDepths) Reset() {
+	*x = QueueDepths{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueDepths) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueDepths) ProtoMessage() {}
+
+func (x *QueueDepths) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueDepths.ProtoReflect.Descriptor instead.
+func (*QueueDepths) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *QueueDepths) GetQueues() []*QueueDepth {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+type QueueDepth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Consumers     int32                  `protobuf:"varint,2,opt,name=consumers,proto3" json:"consumers,omitempty"`
+	Timers        int64                  `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	Dead          int64                  `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
+	Ready         int64                  `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	Out           int64                  `protobuf:"varint,6,opt,name=out,proto3" json:"out,omitempty"`
+	OverdueMs     int64                  `protobuf:"varint,7,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueDepth) Reset() {
+	*x = QueueDepth{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueDepth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueDepth) ProtoMessage() {}
+
+func (x *QueueDepth) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueDepth.ProtoReflect.Descriptor instead.
+func (*QueueDepth) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *QueueDepth) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueueDepth) GetConsumers() int32 {
+	if x != nil {
+		return x.Consumers
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetDead() int64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetReady() int64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetOut() int64 {
+	if x != nil {
+		return x.Out
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetOverdueMs() int64 {
+	if x != nil {
+		return x.OverdueMs
+	}
+	return 0
+}
+
+// Claims are what a node asks of the limits of queues, or, in the same order, what another answers that it holds (executor.Claim).
+type Claims struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claims        []*Claim               `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claims) Reset() {
+	*x = Claims{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claims) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claims) ProtoMessage() {}
+
+func (x *Claims) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claims.ProtoReflect.Descriptor instead.
+func (*Claims) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Claims) GetClaims() []*Claim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+type Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Permits       int64                  `protobuf:"varint,3,opt,name=permits,proto3" json:"permits,omitempty"`
+	Starved       bool                   `protobuf:"varint,4,opt,name=starved,proto3" json:"starved,omitempty"`
+	Keys          []uint64               `protobuf:"fixed64,5,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Claim) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Claim) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Claim) GetPermits() int64 {
+	if x != nil {
+		return x.Permits
+	}
+	return 0
+}
+
+func (x *Claim) GetStarved() bool {
+	if x != nil {
+		return x.Starved
+	}
+	return false
+}
+
+func (x *Claim) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
 	}
 	return nil
 }
@@ -1582,7 +1755,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1767,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1780,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -1736,7 +1909,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1921,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1934,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -1803,7 +1976,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1988,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2001,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -1850,7 +2023,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2035,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2048,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -1912,7 +2085,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2097,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2110,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -1980,7 +2153,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2165,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2178,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BackupStep) GetId() string {
@@ -2072,7 +2245,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\rR\x05count\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\xf2\x01\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\x88\x02\n" +
 	"\bPageRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2081,17 +2254,9 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06filter\x18\x05 \x01(\v2\x16.carillonlog.v1.FilterR\x06filter\x12\x14\n" +
 	"\x05count\x18\x06 \x01(\bR\x05count\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x12\n" +
-	"\x04look\x18\b \x01(\rR\x04look\x12\x16\n" +
-	"\x06shards\x18\x14 \x01(\rR\x06shards\"\xd4\x01\n" +
-	"\x06Filter\x12,\n" +
-	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
-	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +
-	"\bhas_from\x18\x03 \x01(\bR\ahasFrom\x12\x17\n" +
-	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\x12\x1d\n" +
-	"\n" +
-	"has_before\x18\x05 \x01(\bR\thasBefore\x12\x1b\n" +
-	"\tbefore_ms\x18\x06 \x01(\x03R\bbeforeMs\x12\x14\n" +
-	"\x05queue\x18\a \x01(\tR\x05queue\"w\n" +
+	"\x04look\x18\b \x01(\rR\x04look\x12\x14\n" +
+	"\x05first\x18\t \x01(\bR\x05first\x12\x16\n" +
+	"\x06shards\x18\x14 \x01(\rR\x06shards\"w\n" +
 	"\x04Page\x121\n" +
 	"\x06timers\x18\x01 \x03(\v2\x19.carillonlog.v1.TimerReadR\x06timers\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
@@ -2166,7 +2331,27 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\tschedules\x18\x01 \x03(\tR\tschedules\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\tR\n" +
-	"deliveries\"\xe0\x03\n" +
+	"deliveries\"A\n" +
+	"\vQueueDepths\x122\n" +
+	"\x06queues\x18\x01 \x03(\v2\x1a.carillonlog.v1.QueueDepthR\x06queues\"\xb1\x01\n" +
+	"\n" +
+	"QueueDepth\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tconsumers\x18\x02 \x01(\x05R\tconsumers\x12\x16\n" +
+	"\x06timers\x18\x03 \x01(\x03R\x06timers\x12\x12\n" +
+	"\x04dead\x18\x04 \x01(\x03R\x04dead\x12\x14\n" +
+	"\x05ready\x18\x05 \x01(\x03R\x05ready\x12\x10\n" +
+	"\x03out\x18\x06 \x01(\x03R\x03out\x12\x1d\n" +
+	"\n" +
+	"overdue_ms\x18\a \x01(\x03R\toverdueMs\"7\n" +
+	"\x06Claims\x12-\n" +
+	"\x06claims\x18\x01 \x03(\v2\x15.carillonlog.v1.ClaimR\x06claims\"\x83\x01\n" +
+	"\x05Claim\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
+	"\apermits\x18\x03 \x01(\x03R\apermits\x12\x18\n" +
+	"\astarved\x18\x04 \x01(\bR\astarved\x12\x12\n" +
+	"\x04keys\x18\x05 \x03(\x06R\x04keys\"\xe0\x03\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
@@ -2226,7 +2411,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -2235,51 +2420,55 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*TimerRead)(nil),       // 4: carillonlog.v1.TimerRead
 	(*Returned)(nil),        // 5: carillonlog.v1.Returned
 	(*PageRead)(nil),        // 6: carillonlog.v1.PageRead
-	(*Filter)(nil),          // 7: carillonlog.v1.Filter
-	(*Page)(nil),            // 8: carillonlog.v1.Page
-	(*ExtendLease)(nil),     // 9: carillonlog.v1.ExtendLease
-	(*LeaseExtended)(nil),   // 10: carillonlog.v1.LeaseExtended
-	(*HandedOver)(nil),      // 11: carillonlog.v1.HandedOver
-	(*ForecastRead)(nil),    // 12: carillonlog.v1.ForecastRead
-	(*ForecastCounts)(nil),  // 13: carillonlog.v1.ForecastCounts
-	(*ForecastRow)(nil),     // 14: carillonlog.v1.ForecastRow
-	(*NodeReport)(nil),      // 15: carillonlog.v1.NodeReport
-	(*NodeUsage)(nil),       // 16: carillonlog.v1.NodeUsage
-	(*ShardUsage)(nil),      // 17: carillonlog.v1.ShardUsage
-	(*NamespaceUsage)(nil),  // 18: carillonlog.v1.NamespaceUsage
-	(*Demand)(nil),          // 19: carillonlog.v1.Demand
-	(*ReplicaReport)(nil),   // 20: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 21: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 22: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 23: carillonlog.v1.Servers
-	(*Step)(nil),            // 24: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 25: carillonlog.v1.BackupStep
-	nil,                     // 26: carillonlog.v1.NodeReport.SeenEntry
-	(*DirectoryMember)(nil), // 27: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 28: carillonlog.v1.Record
-	(*EpochStart)(nil),      // 29: carillonlog.v1.EpochStart
-	(*Pair)(nil),            // 30: carillonlog.v1.Pair
+	(*Page)(nil),            // 7: carillonlog.v1.Page
+	(*ExtendLease)(nil),     // 8: carillonlog.v1.ExtendLease
+	(*LeaseExtended)(nil),   // 9: carillonlog.v1.LeaseExtended
+	(*HandedOver)(nil),      // 10: carillonlog.v1.HandedOver
+	(*ForecastRead)(nil),    // 11: carillonlog.v1.ForecastRead
+	(*ForecastCounts)(nil),  // 12: carillonlog.v1.ForecastCounts
+	(*ForecastRow)(nil),     // 13: carillonlog.v1.ForecastRow
+	(*NodeReport)(nil),      // 14: carillonlog.v1.NodeReport
+	(*NodeUsage)(nil),       // 15: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 16: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 17: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 18: carillonlog.v1.Demand
+	(*QueueDepths)(nil),     // 19: carillonlog.v1.QueueDepths
+	(*QueueDepth)(nil),      // 20: carillonlog.v1.QueueDepth
+	(*Claims)(nil),          // 21: carillonlog.v1.Claims
+	(*Claim)(nil),           // 22: carillonlog.v1.Claim
+	(*ReplicaReport)(nil),   // 23: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 24: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 25: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 26: carillonlog.v1.Servers
+	(*Step)(nil),            // 27: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 28: carillonlog.v1.BackupStep
+	nil,                     // 29: carillonlog.v1.NodeReport.SeenEntry
+	(*DirectoryMember)(nil), // 30: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 31: carillonlog.v1.Record
+	(*EpochStart)(nil),      // 32: carillonlog.v1.EpochStart
+	(*Filter)(nil),          // 33: carillonlog.v1.Filter
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	27, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	28, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	29, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
+	30, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	31, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	32, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
-	7,  // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
-	30, // 5: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
-	4,  // 6: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
-	14, // 7: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	20, // 8: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	26, // 9: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	20, // 10: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	17, // 11: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
-	18, // 12: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
-	23, // 13: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	33, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
+	4,  // 5: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
+	13, // 6: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
+	23, // 7: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	29, // 8: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	23, // 9: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	16, // 10: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	17, // 11: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	20, // 12: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
+	22, // 13: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
+	26, // 14: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2295,7 +2484,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,43 @@
+package client
+
+import (
+	"context"
+	"strings"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// Calendar is a named set of days that repeats leave out (Repeat.Except).
+type Calendar struct {
+	// Name is a letter and up to 62 more of [A-Za-z0-9_-].
+	Name string
+	// Days are dates and ranges of them: "2030-05-01", "2030-12-24..2030-12-26".
+	Days []string
+	// ICal, for PutCalendar, is the text of an iCalendar file with more: each day that an event touches, of one that recurs for 30 years.
+	ICal string
+}
+
+func calendarOf(pb *carillonv1.Calendar) Calendar {
+	return Calendar{Name: pb.GetName(), Days: pb.GetDays()}
+}
+
+// PutCalendar makes one, or replaces it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.
+func (c *Client) PutCalendar(ctx context.Context, calendar Calendar) (Calendar, error) {
+	request := &carillonv1.PutCalendarRequest{Namespace: c.cfg.Namespace, Name: calendar.Name, Days: calendar.Days, Ical: strings.ToValidUTF8(calendar.ICal, "?")}
+	pb, err := write(ctx, c, "put calendar", "", through(carillonv1.NewCalendarsClient, carillonv1.CalendarsClient.Put), request, checkText("ical", request.Ical, 0, maxSentBytes))
+	return calendarOf(pb), err
+}
+
+// Calendars lists them by name.
+func (c *Client) Calendars(ctx context.Context) ([]Calendar, error) {
+	pb, err := read(ctx, c, "list calendars", "", through(carillonv1.NewCalendarsClient, carillonv1.CalendarsClient.List),
+		&carillonv1.ListCalendarsRequest{Namespace: c.cfg.Namespace})
+	return each(pb.GetCalendars(), calendarOf), err
+}
+
+// DeleteCalendar takes one away: repeats that name it leave out none of its days any more.
+func (c *Client) DeleteCalendar(ctx context.Context, name string) (Calendar, error) {
+	pb, err := write(ctx, c, "delete calendar", "", through(carillonv1.NewCalendarsClient, carillonv1.CalendarsClient.Delete),
+		&carillonv1.DeleteCalendarRequest{Namespace: c.cfg.Namespace, Name: name})
+	return calendarOf(pb), err
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+func newBulkCommand() *cobra.Command {
+	return group(&cobra.Command{
+		Use: "bulk", Short: "Cancel, pause, resume, move or redrive many timers, and undo it",
+		Long: `Change all timers that fit a filter. Without --run it only says how many they are, and which is due first.
+
+With --run the cluster makes a job of it, which goes on beside what is due, also if this command or a node ends. It can be stopped and,
+for an hour, undone; a timer that has fired or changed meanwhile is then left alone.`,
+		Example: "  carillon bulk cancel --label campaign=xmas\n  carillon bulk cancel --label campaign=xmas --run",
+	},
+		newBulkAction("cancel", "Cancel timers", "--label campaign=xmas --run"), newBulkAction("pause", "Pause timers", "--prefix report/"),
+		newBulkAction("resume", "Resume paused timers", "--all"), newBulkAction("move", "Give timers other due times", "--queue mail --due-before 1d --by 2h"),
+		newBulkAction("redrive", "Make timers of dead letters again", "--queue mail"),
+		ask(&cobra.Command{
+			Use: "list", Short: "List the jobs that run, or ended within the last hour", Example: "  carillon bulk list", Args: arguments(),
+		}, show((*client.Client).Jobs, (*session).printJobs)),
+		ask(&cobra.Command{
+			Use: "stop JOB", Short: "End a job where it is", Example: "  carillon bulk stop cancel-5f3a9c01", Args: arguments("JOB"),
+		}, func(ctx context.Context, s *session, args []string) error {
+			return s.followJob(ctx)(s.StopJob(ctx, args[0]))
+		}),
+		operateTimers(&cobra.Command{
+			Use: "undo JOB", Short: "Take back what a job has done", Example: "  carillon bulk undo cancel-5f3a9c01", Args: arguments("JOB"),
+		}, func(ctx context.Context, s *session, args []string) error {
+			return s.followJob(ctx)(s.UndoJob(ctx, args[0]))
+		}))
+}
+
+func newBulkAction(action, short, example string) *cobra.Command {
+	var filters filterFlags
+	var to string
+	bulk := client.Bulk{Action: action}
+	cmd := &cobra.Command{
+		Use: action, Short: short, Example: "  carillon bulk " + action + " " + example, Args: arguments(),
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			switch {
+			case reflect.ValueOf(filters).IsZero() != bulk.All:
+				return usagef("either a filter is needed, as --label campaign=xmas, or --all")
+			case action == "move" && (bulk.By == 0) == (to == ""):
+				return usagef("either --by or --to is needed")
+			}
+			bulk.Prefix = filters.prefix
+			if bulk.Filter, err = filters.filter(cmd); err == nil {
+				bulk.To, err = newClock(cmd.Context(), "").read("to", to)
+			}
+			return err
+		},
+	}
+	f := cmd.Flags()
+	filters.flags(f)
+	f.BoolVar(&bulk.All, "all", false, "all of the namespace")
+	if action == "move" {
+		spanVar(f, &bulk.By, "by", "each is due this `time` later, or earlier: 2h, -1d")
+		f.StringVar(&to, "to", "", "all are due at this `instant`")
+	}
+	run, detach := f.Bool("run", false, "do it"), f.Bool("no-wait", false, "with --run: return as soon as the job has begun")
+	return operateTimers(cmd, func(ctx context.Context, s *session, _ []string) error {
+		switch {
+		case *run && *detach:
+			return printSingle(s, s.printJobs)(s.StartJob(ctx, bulk))
+		case *run:
+			return s.followJob(ctx)(s.StartJob(ctx, bulk))
+		}
+		plan, err := s.PlanJob(ctx, bulk)
+		if err != nil {
+			return err
+		}
+		defer fmt.Fprintln(s.errs, "Nothing was changed: --run does it.")
+		rows := []row{{"would " + action, thousands(plan.Count)}, {"first", shown(plan.FirstID)}, {"due", when(plan.FirstDue, s.now())}}
+		if action == "move" && plan.Count > 0 {
+			rows = append(rows, row{"then due", when(cmp.Or(bulk.To, plan.FirstDue.Add(bulk.By)), s.now())})
+		}
+		return s.print(plan, rows)
+	})
+}
+
+// followJob tells each second how far a job has come, and prints how it has ended.
+func (s *session) followJob(ctx context.Context) func(client.Job, error) error {
+	return func(job client.Job, err error) error {
+		if err != nil {
+			return err
+		}
+		var said time.Time
+		job, err = s.AwaitJob(ctx, job, func(job client.Job) {
+			if time.Since(said) >= time.Second {
+				said = time.Now()
+				fmt.Fprintf(s.errs, "%s: %s\n", job.Name, progressText(job))
+			}
+		})
+		if err != nil {
+			return fmt.Errorf("%w; the job goes on, unless: carillon bulk stop %s", err, job.Name)
+		}
+		rows := []row{{"job", job.Name}, {"of", shown(job.Selection)}, {"state", job.State}, {"timers", progressText(job)}, {"last refusal", shown(job.Refusal)}}
+		if !job.UndoUntil.IsZero() {
+			rows = append(rows, row{"undo", "carillon bulk undo " + job.Name}, row{"until", when(job.UndoUntil, time.Now())})
+		}
+		return s.print(job, rows)
+	}
+}
+
+func progressText(j client.Job) string {
+	if j.Undone > 0 || strings.HasPrefix(j.State, "undo") {
+		return fmt.Sprintf("%s of %s taken back", thousands(j.Undone), thousands(j.Changed))
+	}
+	return fmt.Sprintf("%s of %s changed", thousands(j.Changed), thousands(max(j.Changed, j.Planned)))
+}
+
+func (s *session) printJobs(all []client.Job) error {
+	return printList(s, all, []string{"JOB", "STATE", "TIMERS", "STARTED", "OF"}, func(j client.Job) []any {
+		return []any{j.Name, j.State, progressText(j), distance(time.Until(j.Started)), j.Selection}
+	})
+}

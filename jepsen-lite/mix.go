@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
+)
+
+// mix has touches, keys, applies, calendars and bulk jobs go on beside the workload, in a namespace of their own. Each part does a short story again and
+// again, and judges it when it has ended.
+type mix struct {
+	*client.Client
+
+	mu         sync.Mutex
+	rings      map[string][]ring // by timer; guarded by mu, as the rest
+	stories    map[string]int
+	violations []Violation
+}
+
+// ring is a delivery, and when its handler had ended.
+type ring struct {
+	client.Delivery
+	ended time.Time
+}
+
+const (
+	// mixPatience is how long a call, or a delivery, may take while blows fall.
+	mixPatience        = time.Minute
+	idleFor, idleSlack = time.Second, 2 * time.Second
+	// keyGap is that of the rate of a key; a delivery that was late makes up for keyMadeUp.
+	keyGap, keyMadeUp = 20 * time.Millisecond, 10 * time.Millisecond
+)
+
+// startMix returns what ends the stories, and gives their violations.
+func (r *run) startMix(ctx context.Context) (end func() []Violation, err error) {
+	m := &mix{rings: map[string][]ring{}, stories: map[string]int{}}
+	if m.Client, err = client.Dial(ctx, client.Config{Addrs: r.cluster.Addrs(), Namespace: "mix", CallTimeout: mixPatience}); err != nil {
+		return nil, err
+	}
+	if err := m.setUp(ctx); err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
+	working, stopWorking := context.WithCancel(ctx)
+	var over atomic.Bool
+	var worker, parts sync.WaitGroup
+	worker.Go(func() {
+		m.judge("worker", "", m.WorkQueues(working, []string{"free", "keyed", "paused"}, m.take, client.WorkOptions{Concurrency: 64}))
+	})
+	for _, part := range []struct {
+		name  string
+		times int
+		story func(ctx context.Context, id string, r *rand.Rand) error
+	}{{"touch", 12, m.touch}, {"keys", 3, m.keys}, {"apply", 1, m.apply}, {"bulk", 1, m.bulk}} {
+		for i := range part.times {
+			random := rand.New(rand.NewPCG(r.Seed, uint64(100+i)))
+			parts.Go(func() {
+				for n := 0; !over.Load() && ctx.Err() == nil; n++ {
+					id := fmt.Sprintf("%s-%d-%d", part.name, i, n)
+					m.judge(part.name, id, part.story(ctx, id, random))
+				}
+			})
+		}
+	}
+	return func() []Violation {
+		over.Store(true)
+		parts.Wait()
+		r.log("stories beside the workload: %v", m.stories)
+		stopWorking()
+		worker.Wait()
+		m.judge("worker", "", m.Close())
+		return m.violations
+	}, nil
+}
+
+// setUp makes the settings, and timers that these keep from ever ringing.
+func (m *mix) setUp(ctx context.Context) error {
+	_, err1 := m.SetQueue(ctx, "keyed", client.QueueSettings{Concurrency: new(2), PerKeyConcurrency: new(1), PerKeyRate: new("1/" + keyGap.String())})
+	_, err2 := m.PauseQueue(ctx, "paused", 0)
+	_, err3 := m.PutCalendar(ctx, client.Calendar{Name: "off", Days: []string{"2000-01-01"}})
+	var timers []client.Timer
+	for i := range 16 {
+		timers = append(timers, client.Timer{ID: fmt.Sprint("never/paused-", i), Queue: "paused"}, client.Timer{
+			ID: fmt.Sprint("never/holiday-", i), Queue: "free", After: time.Duration(5+2*i) * time.Second, Repeat: client.Repeat{Every: time.Second, Except: "off"},
+		})
+	}
+	_, err4 := m.ScheduleBatch(ctx, timers)
+	_, err5 := m.PutCalendar(ctx, client.Calendar{Name: "off", Days: []string{"2000-01-01.." + time.Now().AddDate(0, 0, 3).Format(time.DateOnly)}})
+	return errors.Join(err1, err2, err3, err4, err5)
+}
+
+func (m *mix) judge(promise, id string, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stories[promise]++; err != nil {
+		m.violations = append(m.violations, Violation{Promise: promise, ID: id, Text: err.Error()})
+	}
+}
+
+func (m *mix) take(ctx context.Context, d client.Delivery) error {
+	if strings.HasPrefix(d.ID, "never/") {
+		m.judge("pauses and holidays", d.ID, errors.New("it rang"))
+	}
+	_ = local.Pause(ctx, time.Duration(rollOf(d.ID, d.Due))*keyGap/60) // it ends either way
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.rings[d.ID] = append(m.rings[d.ID], ring{d, time.Now()})
+	return nil
+}
+
+func (m *mix) rung(id string) []ring {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.rings[id])
+}
+
+// await returns the first ring of a timer that was handed out from an instant on.
+func (m *mix) await(ctx context.Context, id string, from time.Time) (ring, error) {
+	for end := time.Now().Add(mixPatience); ; {
+		for _, r := range m.rung(id) {
+			if !r.HandedOut.Before(from) {
+				return r, nil
+			}
+		}
+		if local.Pause(ctx, 20*time.Millisecond) != nil || time.Now().After(end) {
+			return ring{}, fmt.Errorf("%s did not ring from %s on", id, clock(from.UnixMilli()))
+		}
+	}
+}
+
+// touch: a timer does not ring while it is touched, and does when that ends, late by its slack at most.
+func (m *mix) touch(ctx context.Context, id string, r *rand.Rand) error {
+	var touches [][2]time.Time
+	for range 1 + r.IntN(60) {
+		start := time.Now()
+		if _, err := m.Touch(ctx, client.Timer{ID: id, After: idleFor, Queue: "free"}, client.Touch{Slack: idleSlack}); err != nil {
+			return err
+		}
+		touches = append(touches, [2]time.Time{start, time.Now()})
+		gap := 100 * time.Millisecond
+		if r.IntN(20) == 0 { // a touch meets the hand-out
+			gap = idleFor - time.Duration(r.IntN(30))*time.Millisecond
+		}
+		_ = local.Pause(ctx, gap) // the next call says so
+	}
+	last := touches[len(touches)-1]
+	rang, err := m.await(ctx, id, last[0].Add(idleFor))
+	if late := rang.Due.Sub(last[1].Add(idleFor)); err == nil && late > idleSlack+2*time.Millisecond {
+		err = fmt.Errorf("it was due %v late", late)
+	}
+	for _, rang := range m.rung(id) {
+		for _, t := range touches {
+			if t[1].Before(rang.HandedOut) && rang.HandedOut.Before(t[0].Add(idleFor)) {
+				return fmt.Errorf("it rang at %s, %v after a touch", clock(rang.HandedOut.UnixMilli()), rang.HandedOut.Sub(t[0]))
+			}
+		}
+	}
+	return err
+}
+
+// keys: timers that are due together come in their order, one at a time, and under one leader at the rate.
+func (m *mix) keys(ctx context.Context, key string, _ *rand.Rand) error {
+	var timers []client.Timer
+	for i, due := 0, time.Now().Add(time.Second); i < 30; i++ {
+		timers = append(timers, client.Timer{ID: fmt.Sprintf("{%s}/%d", key, i), Key: key, Due: due, Queue: "keyed"})
+	}
+	if _, err := m.ScheduleAtomic(ctx, timers); err != nil {
+		return err
+	}
+	var before ring
+	for _, t := range timers {
+		rang, err := m.await(ctx, t.ID, t.Due)
+		switch gap := rang.HandedOut.Sub(before.HandedOut); {
+		case err != nil:
+			return err
+		case rang.Received.Before(before.ended):
+			return fmt.Errorf("%s came %v before %s had ended", t.ID, before.ended.Sub(rang.Received), before.ID)
+		case rang.Epoch == before.Epoch && gap < keyGap-keyMadeUp:
+			return fmt.Errorf("%s came %v after %s", t.ID, gap, before.ID)
+		}
+		before = rang
+	}
+	return nil
+}
+
+// apply: two programs that declare a schedule differently, in turn and more often than it is due, keep it neither from firing nor from counting.
+func (m *mix) apply(ctx context.Context, id string, _ *rand.Rand) error {
+	for turn, end := 0, time.Now().Add(mixPatience); time.Now().Before(end); turn = 1 - turn {
+		every := time.Duration(200+100*turn) * time.Millisecond
+		_, err := m.Apply(ctx, client.Timer{ID: id, Queue: "free", Payload: []byte(every.String()), Repeat: client.Repeat{Every: every}})
+		status, err2 := m.Get(ctx, id)
+		if err = errors.Join(err, err2, local.Pause(ctx, 10*time.Millisecond)); err != nil || status.Fired >= 10 {
+			_, err2 = m.Cancel(ctx, id)
+			return errors.Join(err, err2)
+		}
+	}
+	return fmt.Errorf("it rang %d times, and has not counted to 10", len(m.rung(id)))
+}
+
+// bulk: each job changes each timer once, and its undo leaves all as it was.
+func (m *mix) bulk(ctx context.Context, id string, r *rand.Rand) error {
+	const count = 2000
+	due, timers := time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC), make([]client.Timer, count)
+	for i := range timers {
+		timers[i] = client.Timer{ID: fmt.Sprint("never/bulk-", i), Due: due, Queue: "free", IfExists: client.Keep}
+	}
+	var err error
+	if strings.HasSuffix(id, "-0") {
+		_, err = m.ScheduleBatch(ctx, timers)
+	}
+	are := func(want int64, state client.State, at time.Time) {
+		filter := client.Filter{States: []client.State{state}, DueFrom: at, DueBefore: at.Add(time.Millisecond)}
+		if n, failed := m.Count(ctx, client.CountQuery{Prefix: "never/bulk-", Filter: filter}); n != want || failed != nil {
+			err = errors.Join(err, failed, fmt.Errorf("%d are %v and due at %v, not %d", n, state, at, want))
+		}
+	}
+	ended := func(job client.Job, failed error) client.Job {
+		job, lost := m.AwaitJob(ctx, job, nil)
+		err = errors.Join(err, failed, lost)
+		return job
+	}
+	bulk := []client.Bulk{{Action: "cancel"}, {Action: "pause"}, {Action: "move", By: time.Hour}}[r.IntN(3)]
+	bulk.Prefix = "never/bulk-"
+	job := ended(m.StartJob(ctx, bulk))
+	switch are(0, client.Pending, due); bulk.Action {
+	case "pause":
+		are(count, client.Paused, due)
+	case "move":
+		are(count, client.Pending, due.Add(bulk.By))
+	}
+	if job = ended(m.UndoJob(ctx, job.Name)); job.Changed != count || job.Undone != count {
+		err = errors.Join(err, fmt.Errorf("%+v", job))
+	}
+	are(count, client.Pending, due)
+	return errors.Join(err, local.Pause(ctx, 2*time.Second))
+}

@@ -1,0 +1,75 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard/recur"
+	"github.com/carillon-timers/carillon/transport"
+)
+
+// maxCalendarRanges bounds a calendar.
+const maxCalendarRanges = 4000
+
+var calendarNames = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
+
+// calendars serves carillon.v1.Calendars.
+type calendars struct {
+	carillonv1.UnimplementedCalendarsServer
+	n *Node
+}
+
+// calendar gives the days of one; nil if there is none.
+func (n *Node) calendar(namespace, name string) recur.Days {
+	return n.state().Tenancy.calendars[ownedName{namespace, name}].GetDays()
+}
+
+func shownCalendar(c *logv1.Calendar) *carillonv1.Calendar {
+	return &carillonv1.Calendar{Name: c.Name, Days: recur.Days(c.Days).Texts()}
+}
+
+func (s *calendars) Put(ctx context.Context, r *carillonv1.PutCalendarRequest) (*carillonv1.Calendar, error) {
+	c := &logv1.Calendar{Namespace: namespaceOf(r), Name: r.Name}
+	events, err := recur.EventDays(r.Ical, time.UnixMilli(s.n.timeOf(c.Namespace)))
+	if err == nil {
+		c.Days, err = recur.ParseDays("days", append(events.Texts(), r.Days...))
+	}
+	switch {
+	case !calendarNames.MatchString(r.Name):
+		return nil, refuse("name", r.Name, "a letter and up to 62 more of [A-Za-z0-9_-], as holidays-de")
+	case err != nil:
+		return nil, transport.RuleError(err)
+	case len(c.Days) == 0 || len(c.Days) > 2*maxCalendarRanges:
+		return nil, refuse("days", len(c.Days)/2, "1 to %d dates and ranges", maxCalendarRanges)
+	}
+	return shownCalendar(c), s.n.amendOwned(ctx, c.Namespace, func(all *logv1.Tenancy) error { return putOwned(&all.Calendars, c, "calendar") })
+}
+
+func (s *calendars) List(_ context.Context, r *carillonv1.ListCalendarsRequest) (*carillonv1.ListCalendarsResponse, error) {
+	state, list := s.n.state(), &carillonv1.ListCalendarsResponse{}
+	if !state.formed() {
+		return nil, errNotFormed
+	}
+	for _, c := range ownedBy(state.Tenancy.kept.GetCalendars(), namespaceOf(r)) {
+		list.Calendars = append(list.Calendars, shownCalendar(c))
+	}
+	slices.SortFunc(list.Calendars, func(a, b *carillonv1.Calendar) int { return cmp.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+func (s *calendars) Delete(ctx context.Context, r *carillonv1.DeleteCalendarRequest) (gone *carillonv1.Calendar, _ error) {
+	err := s.n.amendOwned(ctx, namespaceOf(r), func(all *logv1.Tenancy) error {
+		if c := byName(ownedBy(all.Calendars, namespaceOf(r)), r.Name); c != nil {
+			gone, all.Calendars = shownCalendar(c), dropOwned(all.Calendars, c.Namespace, c.Name)
+		} else if gone == nil {
+			return refuse("name", r.Name, "a calendar of namespace %s (carillon calendar list)", namespaceOf(r))
+		}
+		return nil
+	})
+	return gone, err
+}

@@ -1,0 +1,168 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport"
+)
+
+// The leader of the directory runs the jobs, a piece of each in turn. It writes down no place: the shards change a timer once for a job
+// (raftfsm/undo.go), so the next leader begins at the beginning.
+
+const (
+	// jobPiece is how many timers one entry of the log changes, jobLook how many are looked at to find them.
+	jobPiece, jobLook = 100, 2000
+	// jobTries is how often a piece is tried whose timers change meanwhile.
+	jobTries = 20
+)
+
+// jobCommands make the command of an action for a timer as it was found.
+var jobCommands = map[string]func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command{
+	"cancel": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+		return &raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Namespace: j.Namespace, Id: r.ID, ExpectedRevision: r.Revision}}}
+	},
+	"pause": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+		return &raftfsm.Command{Kind: &logv1.Command_Pause{Pause: &logv1.Pause{Namespace: j.Namespace, Id: r.ID, ExpectedRevision: r.Revision}}}
+	},
+	"resume": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+		return &raftfsm.Command{Kind: &logv1.Command_Resume{Resume: &logv1.Resume{Namespace: j.Namespace, Id: r.ID, ExpectedRevision: r.Revision}}}
+	},
+	"move": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+		move := &logv1.Reschedule{Namespace: j.Namespace, Id: r.ID, ExpectedRevision: r.Revision, DueMs: j.ToMs}
+		if j.ByMs != 0 {
+			move.DueMs = r.NextDue + j.ByMs
+		}
+		return &raftfsm.Command{Kind: &logv1.Command_Reschedule{Reschedule: move}}
+	},
+	"redrive": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+		return &raftfsm.Command{Kind: &logv1.Command_Redrive{Redrive: &logv1.Redrive{Namespace: j.Namespace, Keys: []string{r.ID}}}}
+	},
+}
+
+// jobPlace is how far a job has come under this leader. What a split moves lies in a later shard.
+type jobPlace struct {
+	shard, tries   int
+	after, refusal string
+}
+
+// job is the latest form of one; nil if it is gone.
+func (n *Node) job(j *logv1.Job) *logv1.Job {
+	return byName(ownedBy(n.state().Tenancy.kept.GetJobs(), j.Namespace), j.Name)
+}
+
+func (n *Node) runJobs(ctx context.Context) error {
+	type run struct {
+		ownedName
+		undo bool
+	}
+	for places := map[run]*jobPlace{}; ctx.Err() == nil; {
+		state, changed := n.fsm.look()
+		before, wait := places, time.Hour
+		places = map[run]*jobPlace{}
+		for _, j := range state.Tenancy.kept.GetJobs() {
+			if j.EndedMs != 0 {
+				continue
+			}
+			if wait = min(wait, routeWaitMax); n.dir.Load() == nil || !n.dir.Load().Holds() {
+				break
+			}
+			key, began := run{ownedName{j.Namespace, j.Name}, j.Undo}, n.mono()
+			places[key] = cmp.Or(before[key], &jobPlace{})
+			if err := n.stepJob(ctx, j, places[key]); err != nil {
+				n.log.Debug("a piece of a job is tried again", "job", j.Name, "error", err)
+				continue
+			}
+			wait = 0
+			sleep(ctx, min(listRest*n.mono().Sub(began), listRestMax))
+		}
+		sleepUntil(ctx, wait, changed)
+	}
+	return nil
+}
+
+// stepJob does the next piece of a job, or ends it.
+func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
+	if j.Stop || n.outlived(j) || p.shard >= n.router.Shards() {
+		return n.endJob(ctx, j, p)
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	defer cancel()
+	q := jobQuery(j)
+	if j.Undo {
+		q = raftfsm.ListQuery{Namespace: raftfsm.JobNamespace(j.Namespace, j.Name)}
+	}
+	q.After, q.Limit, q.Look = p.after, jobPiece, jobLook
+	page, err := n.router.ListShard(ctx, p.shard, q)
+	if err != nil {
+		return err
+	}
+	piece, out := share{shard: p.shard}, make([]transport.Outcome, len(page.Timers))
+	for i, t := range page.Timers {
+		piece.commands, piece.places = append(piece.commands, jobCommand(j, t.Record)), append(piece.places, i)
+	}
+	if len(out) > 0 {
+		n.router.applyShare(ctx, &piece, out, n.router.propose)
+	}
+	again := false
+	for i, o := range out {
+		if len(o.Items) > 0 {
+			o = transport.Outcome{Result: o.Items[0], Err: shard.ErrOf(o.Items[0])}
+		}
+		switch r := page.Timers[i].Record; {
+		case o.Err == nil || o.Code == raftfsm.NotFound || o.Code == raftfsm.RevisionMismatch && j.Undo:
+		case o.Code == raftfsm.OK || errors.Is(o.Err, shard.ErrUnavailable):
+			return o.Err
+		case o.Code == raftfsm.RevisionMismatch && p.tries < jobTries:
+			again = true
+		default:
+			p.refusal = fmt.Sprintf("%s: %v", cmp.Or(r.Extra.GetDead().GetId(), r.ID), o.Err)
+		}
+	}
+	if again {
+		p.tries++
+	} else if p.tries, p.after = 0, page.Last; !page.More {
+		p.shard++
+	}
+	return nil
+}
+
+// outlived says that the first copies of a job have gone: a new leader would change their timers a second time.
+func (n *Node) outlived(j *logv1.Job) bool {
+	return n.now().UnixMilli() >= j.StartedMs+raftfsm.UndoMillis
+}
+
+func jobCommand(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
+	if j.Undo {
+		return &raftfsm.Command{Kind: &logv1.Command_Undo{Undo: &logv1.Undo{Namespace: j.Namespace, Id: r.ID, Job: j.Name}}}
+	}
+	command := jobCommands[j.Action](j, r)
+	command.Job = j.Name
+	return command
+}
+
+func (n *Node) endJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
+	copies, err := n.router.Count(ctx, raftfsm.ListQuery{Namespace: raftfsm.JobNamespace(j.Namespace, j.Name), Count: true, Look: jobLook})
+	if err != nil {
+		return err
+	}
+	_, err = n.amendTenancy(ctx, func(all *logv1.Tenancy) error {
+		if now := byName(ownedBy(all.Jobs, j.Namespace), j.Name); proto.Equal(now, j) {
+			now.EndedMs, now.Refusal = n.now().UnixMilli(), cmp.Or(p.refusal, j.Refusal)
+			if n.outlived(j) {
+				now.Stop, now.Refusal = true, "a job ends after two hours"
+			}
+			countJob(now, copies)
+		}
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,138 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/executor"
+)
+
+// The concurrency of a queue is that of the cluster: it is reached, wherever the timers lie, and never exceeded.
+func TestQueueConcurrency(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 6)
+	c.startAll(3)
+	cl := c.client()
+	for queue, limit := range map[string]int{"one": 1, "seven": 7, "{tagged}": 7} {
+		ctx, stop := context.WithCancel(t.Context())
+		sure(cl.SetQueue(ctx, queue, client.QueueSettings{Concurrency: &limit}))
+		timers := timersIn(0, 30)
+		for i := range timers {
+			timers[i].ID, timers[i].Queue = fmt.Sprint(queue, i), queue
+		}
+		var running atomic.Int64
+		var worker sync.WaitGroup
+		goOn := make(chan struct{})
+		worker.Go(func() {
+			_ = cl.Work(ctx, queue, func(context.Context, client.Delivery) error {
+				if n := running.Add(1); int(n) > limit {
+					t.Errorf("%s: %d at once", queue, n)
+				}
+				<-goOn
+				running.Add(-1)
+				return nil
+			}, client.WorkOptions{Concurrency: 64})
+		})
+		sure(cl.ScheduleBatch(ctx, timers))
+		depth := func(ready, out int) {
+			eventually(t, func() error {
+				all := sure(cl.Queues(ctx))
+				if q := all[slices.IndexFunc(all, func(q client.Queue) bool { return q.Name == queue })]; int(q.Ready) != ready || int(q.InFlight) != out || q.Consumers != 1 {
+					return fmt.Errorf("%+v", q)
+				}
+				return nil
+			})
+		}
+		depth(len(timers)-limit, limit)
+		close(goOn)
+		depth(0, 0)
+		stop()
+		worker.Wait()
+	}
+}
+
+// However queues come and go, few are named, no event is lost or counted twice, and "other" never falls.
+func TestLargestQueuesAreNamed(t *testing.T) {
+	t.Parallel()
+	var figures queueFigures
+	for round := range 3 {
+		counts := map[executor.Queue]executor.Counts{}
+		for i := range 2 * namedQueues {
+			counts[executor.Queue{Name: fmt.Sprint(round, "/", i)}] = executor.Counts{Fired: uint64(1 + i/namedQueues*100*(round+1))}
+		}
+		shown := figures.update(counts, nil)
+		other := figures.named[executor.Other].Fired
+		if len(shown) != namedQueues+1 || shown[executor.Queue{Name: fmt.Sprint(round, "/", namedQueues)}] == nil || int(other) != namedQueues*(round+1) {
+			t.Errorf("round %d: %d are shown, other has %d", round, len(shown), other)
+		}
+	}
+}
+
+// A restored timer once rang on holidays, and out of a paused queue; and a node that had just started refused what needs a feature level.
+func TestBackupHasSettings(t *testing.T) {
+	t.Parallel()
+	from, to, ctx := newTestCluster(t, 1), newTestCluster(t, 2), t.Context()
+	from.startAll(1)
+	to.startAll(1)
+	sure(from.client().PutCalendar(ctx, client.Calendar{Name: "off", Days: []string{"2030-05-01"}}))
+	sure(from.client().PauseQueue(ctx, "q", 0))
+	sure(from.client().CreateNamespace(ctx, "shop", client.NamespaceSettings{MaxTimers: new(int64(7))}))
+	sure(from.client().CreateNamespace(ctx, "both", client.NamespaceSettings{MaxTimers: new(int64(8))}))
+	sure(to.client().CreateNamespace(ctx, "both", client.NamespaceSettings{MaxTimers: new(int64(9))}))
+	var file bytes.Buffer
+	n := from.nodes["n1"].Node
+	sure(0, (&backend{router: n.router, n: n}).Backup(ctx, func(c *carillonv1.BackupChunk) error { _, err := file.Write(c.Data); return err }))
+	n = to.nodes["n1"].Node
+	sure((&backend{router: n.router, n: n}).Restore(ctx, &file, false))
+	if got := fmt.Sprint(sure(to.client().Calendars(ctx))[0].Days, sure(to.client().Queues(ctx))[0].Paused); got != "[2030-05-01] true" {
+		t.Error(got)
+	}
+	if got := n.state().Tenancy.namespaces; got["shop"].GetMaxTimers() != 7 || got["both"].GetMaxTimers() != 9 {
+		t.Errorf("namespaces: %v", got)
+	}
+	to.stopAll()
+	starting := sure(New(n.config, Deps{Logger: quiet}))
+	starting.identity = n.identity
+	if starting.level() != raftfsm.NewestLevel || newThrottles(starting).Throttle(executor.Queue{}) == nil {
+		t.Error("before the directory has spoken, a node has forgotten the level or the pause")
+	}
+}
+
+// A job that a cluster finds after hours knows no more which timers it has moved.
+func TestOldJobStops(t *testing.T) {
+	t.Parallel()
+	c, ctx := newTestCluster(t, 1), t.Context()
+	c.startAll(1)
+	cl := c.client()
+	sure(cl.ScheduleBatch(ctx, timersIn(time.Hour, 1)))
+	sure(0, c.nodes["n1"].amendOwned(ctx, "default", func(all *logv1.Tenancy) error {
+		all.Jobs = []*logv1.Job{{Namespace: "default", Name: "old", Action: "move", ByMs: 1, Filter: &logv1.Filter{}, StartedMs: time.Now().UnixMilli() - raftfsm.UndoMillis}}
+		return nil
+	}))
+	if job := sure(cl.AwaitJob(ctx, client.Job{Name: "old", State: "running"}, nil)); job.State != "stopped" || job.Changed != 0 {
+		t.Errorf("%+v", job)
+	}
+}
+
+// A node that stood still for half a second took the others to hold nothing, and exceeded the concurrency of a queue.
+func TestOneLateRoundGrantsNothing(t *testing.T) {
+	t.Parallel()
+	var rounds throttles
+	var grants []bool
+	for _, late := range []bool{false, true, true, true, false, true} {
+		grants = append(grants, rounds.unheard(late) == 0)
+	}
+	if want := []bool{true, false, true, true, true, false}; !slices.Equal(grants, want) {
+		t.Errorf("%v, want %v", grants, want)
+	}
+}

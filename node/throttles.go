@@ -1,0 +1,206 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/transport"
+)
+
+const (
+	// claimEvery is how often shares are renewed; claimAgain is how soon one that got none asks again.
+	claimEvery, claimAgain = executor.ClaimLasts / 4, 20 * time.Millisecond
+	// rulesWait is how long a node that starts fires nothing while the directory has not told it again of pauses, limits and calendars.
+	rulesWait = 30 * time.Second
+)
+
+// limiter implements executor.Limiter.
+type limiter struct {
+	*quotas
+	*throttles
+}
+
+// throttles has one for each queue with settings, and claims their shares from the other nodes.
+type throttles struct {
+	n      *Node
+	wanted chan struct{}
+	// all holds all queues while the state is older than rules, and it is not yet rulesEnd.
+	all      *executor.Throttle
+	rules    uint64
+	rulesEnd time.Time
+	// late says that the last round ran out of time. Touched by run alone.
+	late bool
+
+	mu      sync.Mutex
+	version uint64                           // of the state that byName follows; guarded by mu
+	byName  map[ownedName]*executor.Throttle // guarded by mu; replaced, never changed
+}
+
+func newThrottles(n *Node) *throttles {
+	t := &throttles{n: n, wanted: make(chan struct{}, 1), rules: n.identity.get().RulesVersion, rulesEnd: n.mono().Add(rulesWait)}
+	t.all = executor.NewThrottle(n.mono, nil)
+	t.all.Set(executor.Limits{Paused: func() time.Duration { return claimAgain }})
+	return t
+}
+
+// rememberRules notes on the disk whether the next start has any to wait for.
+func (n *Node) rememberRules(state *clusterState) error {
+	version, kept := state.Version, n.identity.get().RulesVersion
+	if len(state.Tenancy.queues)+len(state.Tenancy.calendars) == 0 {
+		version = 0
+	}
+	if version == kept || state.Version < kept {
+		return nil
+	}
+	return n.identity.update(func(d *identityData) { d.RulesVersion = version })
+}
+
+// Throttle implements executor.Limiter.
+func (t *throttles) Throttle(q executor.Queue) *executor.Throttle {
+	switch state := t.n.state(); {
+	case state.Version < t.rules && t.n.mono().Before(t.rulesEnd):
+		return t.all
+	case len(state.Tenancy.queues) == 0:
+		return nil
+	}
+	return t.current()[ownedName{q.Namespace, q.Name}]
+}
+
+// current are the throttles by the latest state.
+func (t *throttles) current() map[ownedName]*executor.Throttle {
+	state := t.n.state()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if state.Version <= t.version {
+		return t.byName
+	}
+	next := map[ownedName]*executor.Throttle{}
+	for name, q := range state.Tenancy.queues {
+		gap, _ := input.Rate(q.PerKeyRate) // none is 0
+		limits := executor.Limits{Concurrency: int(q.Concurrency), PerKeyConcurrency: int(q.PerKeyConcurrency), PerKeyGap: gap}
+		if q.PausedUntilMs != 0 {
+			limits.Paused = func() time.Duration {
+				return span(min(q.PausedUntilMs-t.n.timeOf(q.Namespace), raftfsm.MaxAheadMillis))
+			}
+		}
+		next[name] = cmp.Or(t.byName[name], executor.NewThrottle(t.n.mono, t.want))
+		next[name].Set(limits)
+	}
+	for name, gone := range t.byName {
+		if next[name] == nil {
+			gone.Set(executor.Limits{})
+		}
+	}
+	t.version, t.byName = state.Version, next
+	return next
+}
+
+func (t *throttles) want() {
+	select {
+	case t.wanted <- struct{}{}:
+	default:
+	}
+}
+
+func (t *throttles) run(ctx context.Context) error {
+	for swept := (time.Time{}); ctx.Err() == nil; {
+		_, changed := t.n.fsm.look()
+		sweep := t.n.mono().Sub(swept) >= claimEvery
+		if sweep {
+			swept = t.n.mono()
+		}
+		if t.claim(ctx, sweep) {
+			sleep(ctx, claimAgain/2+rand.N(claimAgain)) // so that no node is always the first
+			continue
+		}
+		var tick <-chan time.Time
+		if len(t.current()) > 0 {
+			tick = time.After(claimEvery - t.n.mono().Sub(swept))
+		}
+		select {
+		case <-tick:
+		case <-t.wanted:
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// claim makes one round for all throttles, and says whether any is still starved.
+func (t *throttles) claim(ctx context.Context, sweep bool) (starved bool) {
+	all, claims, began, nodes := t.current(), &logv1.Claims{}, t.n.mono(), t.n.seenMembers()
+	for name, throttle := range all {
+		if c := throttle.Claim(max(1, len(nodes)), sweep); c != nil {
+			c.Namespace, c.Queue = name.namespace, name.name
+			claims.Claims = append(claims.Claims, c)
+		}
+	}
+	if len(claims.Claims) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*claimEvery)
+	defer cancel()
+	answers, errs := askAll(except(nodes, []string{t.n.config.ID}), func(node string) (*logv1.Claims, error) {
+		return answered[logv1.Claims](t.n.call(ctx, node, methodClaim, directoryGroup, claims))
+	})
+	unheard := t.unheard(len(errs) > 0 && ctx.Err() != nil)
+	for i, c := range claims.Claims {
+		others := unheard
+		for _, answer := range answers {
+			others += answer.Claims[i].Permits
+		}
+		starved = all[ownedName{c.Namespace, c.Queue}].Claimed(began, others) || starved
+	}
+	return starved
+}
+
+// unheard is how many permits the nodes are taken to hold that did not answer a round: none, but all of them when one first runs out of
+// time, as it may be this process that stood still.
+func (t *throttles) unheard(late bool) int64 {
+	first := late && !t.late
+	if t.late = late; first {
+		return math.MaxInt32
+	}
+	return 0
+}
+
+func (t *throttles) onClaim(_ context.Context, from string, claims *logv1.Claims) (message, error) {
+	all, nodes := t.current(), max(1, len(t.n.seenMembers()))
+	for i, c := range claims.Claims {
+		claims.Claims[i] = &logv1.Claim{}
+		if throttle := all[ownedName{c.Namespace, c.Queue}]; throttle != nil {
+			claims.Claims[i].Permits = throttle.Yield(from, c, nodes)
+		}
+	}
+	return claims, nil
+}
+
+// waits says what of its queue holds a timer that is due; empty if nothing does.
+func (t *throttles) waits(r *raftfsm.Record) string {
+	name, key := ownedName{r.Namespace, r.Queue}, r.Extra.GetKey()
+	throttle, q, shown := t.current()[name], t.n.state().Tenancy.queues[name], transport.ShownQueue(r.Queue)
+	if throttle == nil {
+		return ""
+	}
+	switch limit := throttle.Holds(raftfsm.KeyOf(r.ID, key)); limit {
+	case executor.HoldPause:
+		return fmt.Sprintf("queue %q is %s", shown, pauseText(q))
+	case executor.HoldConcurrency:
+		return fmt.Sprintf("queue %q is at its %s of %d", shown, limit, q.GetConcurrency())
+	case executor.HoldKeyConcurrency:
+		return fmt.Sprintf("key %q is at the %s of queue %q, %d", key, limit, shown, q.GetPerKeyConcurrency())
+	case executor.HoldKeyRate:
+		return fmt.Sprintf("key %q is at the %s of queue %q, %s", key, limit, shown, q.GetPerKeyRate())
+	}
+	return ""
+}

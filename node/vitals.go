@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/executor"
+)
+
+// monitor asks the members for their vitals, and sets their log levels on the same way.
+type monitor struct{ n *Node }
+
+func (m monitor) Vitals(ctx context.Context) (*carillonv1.VitalsResponse, error) {
+	return m.SetLogLevel(ctx, &carillonv1.SetLogLevelRequest{})
+}
+
+func (m monitor) SetLogLevel(ctx context.Context, r *carillonv1.SetLogLevelRequest) (*carillonv1.VitalsResponse, error) {
+	n := m.n
+	nodes := n.state().memberIDs()
+	if len(nodes) == 0 {
+		nodes = []string{n.config.ID}
+	}
+	if r.Node != "" {
+		if !slices.Contains(nodes, r.Node) {
+			return nil, &shard.InvalidError{Field: "node", Value: fmt.Sprintf("%.64q", r.Node), Limit: "one of " + strings.Join(nodes, ", ")}
+		}
+		nodes = []string{r.Node}
+	}
+	body, err := r.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	answers, errs := askAll(nodes, func(node string) (*carillonv1.NodeVitals, error) {
+		if node == n.config.ID {
+			return answered[carillonv1.NodeVitals](n.handlers[methodVitals](ctx, node, directoryGroup, body))
+		}
+		return answered[carillonv1.NodeVitals](n.mux.Call(ctx, node, methodVitals, directoryGroup, body))
+	})
+	resp := &carillonv1.VitalsResponse{Silent: sortedKeys(errs)}
+	for _, node := range sortedKeys(answers) {
+		resp.Nodes = append(resp.Nodes, answers[node])
+	}
+	return resp, nil
+}
+
+func (n *Node) onVitals(_ context.Context, _ string, r *carillonv1.SetLogLevelRequest) (message, error) {
+	if r.Level == "" {
+		return n.vitals(), nil
+	}
+	if n.deps.LogLevel == nil {
+		return nil, &shard.NotSupportedError{Field: "level"}
+	}
+	n.log.Warn("the log level changes", "to", r.Level)
+	err := n.deps.LogLevel.UnmarshalText([]byte(r.Level))
+	return n.vitals(), err
+}
+
+func (n *Node) vitals() *carillonv1.NodeVitals {
+	all := totalsOf(shard.Status{})
+	for id := range MaxShards {
+		r := n.replicas.get(id)
+		if r == nil {
+			r = n.replicas.former[id].Load()
+		}
+		if r != nil {
+			_, counted := r.counted()
+			all.add(counted)
+		}
+	}
+	ahead, _ := n.clock.figures()
+	v := &carillonv1.NodeVitals{
+		Node: n.config.ID, BootId: n.boot, ClockOffset: durationpb.New(ahead), DiskFreeBytes: int64(n.space.free.Load()), Lateness: map[int64]int64{},
+		Fired: int64(all.counters["shard_fired_total"]), Redelivered: int64(all.counters["shard_redelivered_total"]), Writes: int64(all.counters["shard_commands_total"]),
+	}
+	for i, count := range all.histograms["lateness_seconds"].Counts {
+		if count > 0 {
+			v.Lateness[executor.BucketBound(i)] = int64(count)
+		}
+	}
+	if err := n.readiness(); err != nil {
+		v.NotReady = err.Error()
+	}
+	if n.deps.LogLevel != nil {
+		v.LogLevel = strings.ToLower(n.deps.LogLevel.Level().String())
+	}
+	return v
+}

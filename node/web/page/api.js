@@ -1,0 +1,61 @@
+// The calls of the contract, with the token and the namespace that the user has chosen.
+
+/** @typedef {Record<string, any>} Json */
+
+/** Both last as long as the tab. */
+export const session = {
+  get token() { return sessionStorage.getItem("token") ?? ""; },
+  set token(value) { sessionStorage.setItem("token", value); },
+  get namespace() { return sessionStorage.getItem("namespace") || "default"; },
+  set namespace(value) { sessionStorage.setItem("namespace", value); },
+};
+
+const TIMEOUT_MS = 15000;
+
+/** @param {string} method @param {string} path @param {string} [body] @param {AbortSignal} [signal] */
+export function send(method, path, body, signal) {
+  const headers = { "Content-Type": "application/json", ...(session.token && { Authorization: `Bearer ${session.token}` }) };
+  return fetch(`.${path}`, { method, body, headers, signal }).catch(() => {
+    throw new Error(`The node at ${location.host} does not answer.`);
+  });
+}
+
+/**
+ * Makes a call, as "cluster/status".
+ * @param {string} name @param {Json} request @param {AbortController} end ends it early @returns {Promise<Json>}
+ */
+export async function call(name, request = {}, end = new AbortController()) {
+  setTimeout(() => end.abort(), TIMEOUT_MS);
+  const { token } = session;
+  const response = await send("POST", `/v1/${name}`, JSON.stringify(request), end.signal);
+  const answer = await response.json().catch(() => ({ message: `The node answers ${response.status} ${response.statusText}.` }));
+  if (response.status === 401 && token === session.token) dispatchEvent(new CustomEvent("locked", { detail: answer.message }));
+  if (!response.ok) throw new Error(answer.message);
+  return answer;
+}
+
+/**
+ * Makes a call about the chosen namespace.
+ * @param {string} name @param {Json} request
+ */
+export const ask = (name, request = {}) => call(name, { namespace: session.namespace, ...request });
+
+/**
+ * Reads "a=1, b=2".
+ * @param {string} text
+ */
+export function labelsOf(text = "") {
+  return Object.fromEntries(text.split(",").map((pair) => pair.trim()).filter(Boolean).map((pair) => {
+    const [key, ...value] = pair.split("=");
+    if (!value.length) throw new Error(`The label "${pair}" needs a value, as customer=7.`);
+    return [key.trim(), value.join("=").trim()];
+  }));
+}
+
+export const localZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/**
+ * Gives a date without a zone this one.
+ * @param {string} [text] @param {string} zone
+ */
+export const instantOf = (text, zone = localZone) => (/^\d{4}-\d\d-\d\d([ T][\d:.]+)?$/.test(text ?? "") ? `${text} ${zone}` : text);

@@ -1,0 +1,37 @@
+// The calendars whose days repeats leave out.
+
+import { ask } from "../api.js";
+import { h, live } from "../dom.js";
+import { count, local, testClock } from "../format.js";
+import { button, card, field, form, heading, sure, table, tell } from "../parts.js";
+
+export default function calendars() {
+  const today = local(testClock.now || Date.now()).slice(0, 10);
+  const file = field("An iCalendar file", "file", { type: "file", accept: ".ics,text/calendar" });
+  const list = live(async () => card("", table((await ask("calendars/list")).calendars ?? [], {
+    Calendar: (c) => h("b", {}, c.name),
+    Next: (c) => /** @type {string[]} */ (c.days ?? []).filter((days) => days.slice(-10) >= today).slice(0, 5).map((days) => h("code.tag", {}, days)),
+    "#Dates and ranges": (c) => count(c.days?.length),
+    "#Actions": (c) => button("Delete", () => remove(c.name), "danger"),
+  }, "No calendars.")), 0);
+
+  /** @param {string} name @returns {Promise<void>} */
+  async function remove(name) {
+    if (await sure(`Delete ${name}? Repeats will be due on its days again.`, "Delete it")) await ask("calendars/delete", { name }).then(list.refresh);
+  }
+
+  /** @param {Record<string, string>} values */
+  async function save({ name, days }) {
+    await ask("calendars/put", { name, days: days?.split(/[\s,]+/).filter(Boolean), ical: await file.querySelector("input")?.files?.[0]?.text() });
+    tell("Saved.");
+    await list.refresh();
+  }
+
+  return [
+    heading("Calendars", "Holidays: a repeat that names a calendar is not due on its days."),
+    list,
+    card("Make or replace one", form("stack", save,
+      h("div.halves", {}, field("Name", "name", { placeholder: "holidays", required: true }), file),
+      field("And these days", "days", { placeholder: "2030-05-01, 2030-12-24..2030-12-26" }), h("button.primary", {}, "Save"))),
+  ];
+}

@@ -1,0 +1,68 @@
+// Each call of /openapi.json, to read about and to try.
+
+import { send, session } from "../api.js";
+import { h, live, update } from "../dom.js";
+import { badge, card, field, form, heading, sure, table, valuesOf } from "../parts.js";
+
+/** @typedef {import("../api.js").Json} Json */
+
+const FIRST = ["Short routes", "Deliveries", "Timers"];
+const GRAVE = /split|remove|drain|setCopies|purge|delete|revoke|endRestore|start|undo/;
+/** @type {Record<string, string>} */
+const TONES = { GET: "good", PUT: "warn", POST: "info", DELETE: "bad" };
+
+export default function calls() {
+  return [heading("API", "Each call is made for real, on this cluster.", h("a.button", { href: "openapi.json" }, "openapi.json")), live(async () => {
+    const { paths, components } = await (await send("GET", "/openapi.json")).json();
+    const all = Object.entries(paths).flatMap(([path, methods]) => Object.entries(methods).map(([method, op]) => ({ ...op, path, method: method.toUpperCase() })));
+    const groups = new Set([...FIRST, ...all.map((op) => op.tags[0])]);
+    return [...groups].map((group) => card(group, all.filter((op) => op.tags[0] === group).map((op) => operation(op, components.schemas))));
+  }, 0)];
+}
+
+/** @param {Json} op @param {Json} schemas */
+function operation(op, schemas) {
+  const json = op.requestBody?.content["application/json"];
+  const [answer, command] = [h("div.stack", { role: "status" }), h("pre")];
+  const request = form("stack", attempt, field("Path", "path", { value: op.path.replace("{id}", "tea"), pattern: "/v1/.*", required: true }),
+    json && h("label", {}, "Body", h("textarea", { name: "body", rows: 6, spellcheck: "false" }, JSON.stringify(json.example, null, 2))),
+    command, h("button.primary", {}, "Send"));
+  const showCommand = () => update(command, curl(op.method, valuesOf(request)));
+  request.oninput = showCommand;
+  showCommand();
+
+  /** @param {Record<string, string>} values */
+  async function attempt({ path, body }) {
+    if (GRAVE.test(op.path) && !await sure(`${op.summary} is made for real, and may not be undone.`, "Send it")) return;
+    update(answer, h("small", {}, "Waiting for the answer …"));
+    const response = await send(op.method, path, body);
+    update(answer, [h("p", {}, badge(String(response.status), response.ok ? "good" : "bad")), h("pre", {}, JSON.stringify(await response.json(), null, 2))]);
+  }
+
+  const fields = [...(op.parameters ?? []).map((/** @type {Json} */ p) => ({ ...p.schema, name: p.in === "query" ? `?${p.name}` : `{${p.name}}` })), ...fieldsOf(json?.schema ?? {}, schemas)];
+  return h("details", { id: op.operationId }, h("summary", {}, badge(op.method, TONES[op.method]), h("code", {}, op.path), h("small", {}, op.description?.split(/[.;:] /)[0])),
+    h("div.stack", {}, h("p", {}, op.description), request, answer, table(fields, {
+      Field: (f) => h("code.whole", {}, f.name),
+      Takes: (f) => h("small", {}, (f.enum?.slice(1) ?? f.examples ?? [f.format ?? f.type ?? "object"]).join(", ")),
+      Meaning: (f) => f.description,
+    }, "It takes no fields.")));
+}
+
+/**
+ * The fields of a schema, and of those in it.
+ * @param {Json} schema @param {Json} schemas @param {string[]} path @returns {Json[]}
+ */
+function fieldsOf(schema, schemas, path = []) {
+  const { properties = {} } = schemas[(schema.items ?? schema).$ref?.split("/").pop()] ?? schema;
+  return Object.entries(path.length < 4 ? properties : {}).flatMap(([name, f]) => [{ ...f, name: [...path, name].join(".") }, ...fieldsOf(f, schemas, [...path, name])]);
+}
+
+/** @param {string} method @param {Record<string, string>} values */
+function curl(method, { path = "", body }) {
+  /** @param {string} text */
+  const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
+  return [
+    `curl -X ${method}`, session.token && '-H "Authorization: Bearer $CARILLON_TOKEN"', quoted(new URL(`.${path}`, location.href).href),
+    body && `-d ${quoted(body.replace(/\n\s*/g, ""))}`,
+  ].filter(Boolean).join(" ");
+}

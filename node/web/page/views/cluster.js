@@ -1,0 +1,71 @@
+// Nodes, shards, leaders, clocks and moves.
+
+import { call } from "../api.js";
+import { h, live } from "../dom.js";
+import { count, gibibytes, span } from "../format.js";
+import { badge, card, heading, table } from "../parts.js";
+
+/** @typedef {import("../api.js").Json} Json */
+
+export default function cluster() {
+  return [heading("Cluster", "Each shard has its copies on several nodes; its leader fires its timers."), live(async () => {
+    const [status, { nodes }] = await Promise.all([call("cluster/status"), call("cluster/vitals")]);
+    if (!status.shards) return health(status, nodes);
+    const [{ members }, { shards }] = await Promise.all([call("cluster/members"), call("cluster/shards")]);
+    const ids = members.map((/** @type {Json} */ m) => m.id);
+    return [
+      health(status, nodes),
+      card("Nodes", nodeTable(members, nodes)),
+      card("Shards", h("div.shards", {}, shards.map((/** @type {Json} */ s) => shardTile(s, ids.indexOf(s.leader))))),
+      card("Moves", table(status.moves ?? [], {
+        Of: ({ shard = 0 }) => (shard >= 0 ? `shard ${shard}` : shard === -1 ? "the directory" : "the cluster"),
+        From: (m) => m.from?.join(", "),
+        To: (m) => m.to?.join(", "),
+        Next: (m) => m.reason,
+      }, "All copies are where they belong.")),
+    ];
+  })];
+}
+
+/**
+ * Ready, or why not.
+ * @param {Json} status @param {Json[]} vitals
+ */
+export function health(status, vitals) {
+  const shardsOf = new Map();
+  for (const { node, shard = 0, reason } of status.troubles ?? []) {
+    const key = `${node}: ${reason}`;
+    shardsOf.set(key, (shardsOf.get(key) ?? 0) + Number(shard >= 0));
+  }
+  const reasons = [
+    ...[...shardsOf].map(([text, n]) => (n ? `${text} (${n} of ${status.shards} shards)` : text)),
+    ...vitals.filter((v) => v.notReady).map((v) => `${v.node} is not ready: ${v.notReady}`),
+    ...(status.ready ? [] : status.moves ?? []).filter((/** @type {Json} */ m) => m.shard === -2).map((/** @type {Json} */ m) => m.reason),
+  ];
+  const [tone, verdict] = !status.ready ? ["bad", "Not ready"] : reasons.length ? ["warn", "Ready, with troubles"] : ["good", "Ready"];
+  return h(`section.health.${tone}`, {}, h("strong", { role: "status" }, verdict),
+    h("span", {}, `${count(status.membersAlive)} of ${count(status.members)} nodes alive · ${count(status.shardsWithLeader)} of ${count(status.shards)} shards led · `,
+      `${count(status.copiesWhole)} of ${count(status.copies)} copies whole`),
+    h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
+}
+
+/** @param {Json[]} members @param {Json[]} vitals */
+function nodeTable(members, vitals) {
+  return table(members.map((m, i) => ({ ...m, i, vitals: vitals.find((v) => v.node === m.id) })), {
+    Node: (m) => h("b", {}, h(`i.s${m.i % 6}`), m.id),
+    State: (m) => (!m.alive ? badge("down", "bad") : m.troubles ? badge("in trouble", "warn") : m.drained ? badge("drained") : badge("alive", "good")),
+    Address: (m) => h("code", {}, m.clientAddr),
+    Version: (m) => m.version,
+    "#Leads": (m) => count(m.leads),
+    "#Copies": (m) => count(m.replicas),
+    "#Clock ahead": (m) => m.vitals && span(m.vitals.clockOffset),
+    "#Disk free": (m) => m.vitals && gibibytes(m.vitals.diskFreeBytes),
+  });
+}
+
+/** @param {Json} shard @param {number} place of its leader among the nodes */
+function shardTile({ id = 0, leader, replicas = [], pending, epoch, firing }, place) {
+  return h(`div.${firing ? `s${place % 6}` : "bad"}`, {}, h("small", {}, `shard ${id}`, epoch && ` · epoch ${count(epoch)}`),
+    h("span", {}, h("b", {}, leader ?? "no leader"), " ", h("small", {}, replicas.filter((/** @type {string} */ node) => node !== leader).join(" "))),
+    h("small", {}, firing ? `${count(pending)} pending` : "does not fire"));
+}

@@ -1,0 +1,48 @@
+// Dead letters, and their way back or out.
+
+import { ask, session } from "../api.js";
+import { h, live } from "../dom.js";
+import { count } from "../format.js";
+import { button, card, field, form, heading, pager, sure, table, tell, time, to } from "../parts.js";
+
+/** @typedef {import("../api.js").Json} Json */
+
+/** @param {Record<string, string>} params */
+export default function dead(params) {
+  const { queue, cursor } = params;
+  const list = live(async () => {
+    const { letters = [], nextCursor } = await ask("deliveries/listDeadLetters", { queue, cursor, limit: 50 });
+    return [card("", table(letters, {
+      Timer: (l) => [h("b.name", {}, l.timer.id), l.text && h("small.block", {}, l.text.slice(0, 80))],
+      Target: (l) => l.timer.queue ?? l.timer.webhook,
+      "Last error": (l) => h("code.error", {}, l.lastError),
+      "#Attempts": (l) => count(l.attempts),
+      Died: (l) => time(l.died),
+      Actions: (l) => h("div.row.tight", {}, button("Redrive", () => act("redrive", { keys: [l.key] })),
+        button("Purge", async () => await sure(`Throw ${l.timer.id} away for good?`, "Purge it") && act("purge", { keys: [l.key] }), "danger")),
+    }, "No dead letters.")), pager("dead", params, nextCursor)];
+  }, 0);
+
+  /** @param {"redrive" | "purge"} verb @param {Json} which @returns {Promise<void>} */
+  async function act(verb, which) {
+    const [past, { namespace }] = [verb === "purge" ? "purged" : "redriven", session];
+    let [done, answer] = [0, /** @type {Json} */ ({})];
+    do {
+      answer = await ask(`deliveries/${verb}`, { namespace, ...which });
+      done += Number(answer[past] ?? 0);
+    } while (answer.more && answer[past] && list.isConnected);
+    if (answer.failed) tell(`${count(done)} ${past}; ${answer.failed.length} not: ${answer.failed[0].error.message}`, "bad");
+    else tell(`${count(done)} ${past}.`);
+    await list.refresh();
+  }
+
+  const all = `all dead letters of the ${queue ? `queue ${queue}` : `namespace ${session.namespace}`}`;
+  return [
+    heading("Dead letters", "Timers whose last attempt failed, or that a consumer refused.",
+      button("Redrive all", async () => await sure(`Deliver ${all} again?`, "Redrive them") && act("redrive", { queue })),
+      button("Purge all", async () => await sure(`Throw ${all} away for good?`, "Purge them") && act("purge", { queue }), "danger")),
+    form("filters", (values) => (values.queue === queue ? list.refresh() : location.assign(to("dead", values))),
+      field("Queue", "queue", { value: queue, placeholder: "any" }), h("button", {}, "Show")),
+    list,
+  ];
+}

@@ -1,0 +1,67 @@
+// A new timer, with its due times shown before it is scheduled.
+
+import { ask, call, instantOf, labelsOf, localZone, session } from "../api.js";
+import { h, live } from "../dom.js";
+import { relative } from "../format.js";
+import { card, choice, empty, field, form, heading, time, to, valuesOf } from "../parts.js";
+
+/** @typedef {import("../api.js").Json} Json */
+
+const POLICIES = {
+  fail: "refuse", replace: "replace that timer", keep: "keep that timer", touch: "touch: move it to this delay", apply: "apply: change what differs of a repeat",
+};
+const KINDS = { in: "once, in", at: "once, at", every: "every", period: "by the calendar, every", cron: "by cron" };
+/** @type {Record<string, string>} */
+const EXAMPLES = { in: "5s", at: `${new Date().getFullYear() + 1}-01-31 08:00`, every: "1h30m", period: "1mo", cron: "0 9 * * 1-5" };
+
+export default function schedule() {
+  const kind = choice("When", "kind", KINDS);
+  const when = field("Time or rule", "when", { value: EXAMPLES.in, required: true });
+  const repeating = h("div.pair", { hidden: true }, field("Time zone", "zone", { value: localZone, list: "zones" }),
+    field("Start", "start", { placeholder: "now" }), field("Except on", "except", { placeholder: "2030-05-01, holidays" }));
+  const zones = /** @type {string[]} */ (/** @type {any} */ (Intl).supportedValuesOf("timeZone"));
+  const fields = form("stack", submit,
+    field("ID", "id", { value: `hello-${Math.random().toString(36).slice(2, 6)}`, required: true }),
+    h("div.pair", {}, kind, when), repeating, h("datalist", { id: "zones" }, zones.map((value) => h("option", { value }))),
+    field("Queue, or the URL of a webhook", "target", { value: "demo", required: true }),
+    field("Payload", "text", { rows: 3 }, "textarea"),
+    h("div.pair", {}, field("Labels", "labels", { placeholder: "customer=7" }), field("Key, for the queue's limits", "key")),
+    choice("If the ID is taken", "ifExists", POLICIES),
+    h("button.primary", {}, "Schedule"));
+  const times = live(() => preview(valuesOf(fields)));
+  kind.onchange = () => {
+    const chosen = valuesOf(fields).kind;
+    /** @type {HTMLInputElement} */ (when.lastChild).value = EXAMPLES[chosen];
+    repeating.hidden = chosen === "in" || chosen === "at";
+  };
+  fields.oninput = fields.onchange = times.refresh;
+  return [heading("New timer", `In the namespace ${session.namespace}.`), h("div.halves.last-first", {}, card("", fields), card("It will be due", times))];
+}
+
+/** @param {Record<string, string>} values @returns {Json} */
+function timing({ kind, when, zone, start, except }) {
+  return { in: { delay: when }, at: { due: instantOf(when) } }[kind] ?? { repeat: { [kind]: when, zone, except, start: instantOf(start, zone) } };
+}
+
+/**
+ * The node reads the time, as it will for the timer. One that rings once is a repeat that starts then.
+ * @param {Record<string, string>} values
+ */
+async function preview(values) {
+  if (!values.when) return empty(`Say when, as ${EXAMPLES[values.kind]}.`);
+  const { repeat, delay, due } = timing(values);
+  const start = due ?? (/^[\d.]+$/.test(delay) ? `${delay}s` : delay);
+  const { times = [], warnings = [] } = await ask("timers/preview", { repeat: repeat ?? { every: "1d", start, end: start }, count: 6 });
+  if (!times.length) return empty(repeat ? "Never." : "At once: that time has passed.");
+  return [warnings.map((/** @type {string} */ text) => h("p.health.warn", {}, text)), h("ol.story", {}, times.map((/** @type {Json} */ t) => h("li", {},
+    repeat ? [`${t.local.slice(0, 19).replace("T", " ")} ${t.zoneName} `, h("small", {}, relative(t.due))] : time(t.due),
+    repeat && t.notes?.map((/** @type {string} */ note) => h("p.quiet", {}, note)))))];
+}
+
+/** @param {Record<string, string>} values */
+async function submit(values) {
+  const { id, target, text, key, ifExists } = values;
+  const timer = { namespace: session.namespace, id, text, key, labels: labelsOf(values.labels), [/^https?:\/\//.test(target) ? "webhook" : "queue"]: target };
+  await call("timers/schedule", { timer: { ...timer, ...timing(values) }, ifExists });
+  location.assign(to("timer", { id }));
+}

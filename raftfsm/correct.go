@@ -1,0 +1,59 @@
+package raftfsm
+
+import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+
+// Of two kinds of timers the leader knows the due time better than the log: those that are touched, and those at a local time, whose zone's law
+// may have changed. Shortly before the true due time an Advance corrects the record, so nothing fires by what only one process knows.
+//
+// All methods here are called with mu held.
+
+const (
+	// correctAhead is how long before the true due time that is, in milliseconds: a commit fits in.
+	correctAhead = 20
+	// lawMillis is more than a law can bring a local time forward.
+	lawMillis = 27 * 3600 * 1000
+)
+
+// leeway is how long before the due time of its record a timer may need a correction.
+func (g Glance) leeway() int64 {
+	switch {
+	case g.slack > 0:
+		return g.slack + correctAhead
+	case g.local:
+		return lawMillis
+	}
+	return 0
+}
+
+// trueDue is when a timer is due by all that this replica knows.
+func (f *FSM) trueDue(slot uint32, r *record, g Glance) int64 {
+	if g.leeway() == 0 || !f.leads() {
+		return r.nextDue
+	}
+	c := f.s.table.body(r)
+	switch x := c.more(); {
+	case g.slack > 0:
+		return f.touchedDue(slot, r, x.Touched)
+	case x.Local.DueMs == r.nextDue && r.attempt == 0 && f.o.Repeats != nil:
+		return f.o.Repeats.Instant(x.Local)
+	}
+	return r.nextDue
+}
+
+// stampCorrection finds the true due time. Touches that come after it are written.
+func (f *FSM) stampCorrection(t *target) *logv1.Next {
+	note := f.lead.touches[t.slot]
+	note.closed = t.record.revision
+	f.lead.noteTouch(t.slot, note)
+	return &logv1.Next{DueMs: f.trueDue(t.slot, &t.record, f.s.table.glance(&t.record))}
+}
+
+func (f *FSM) correct(t *target, e *edit, n *logv1.Next) Result {
+	if r := validNext(n); r != nil {
+		return *r
+	}
+	if e.record.nextDue, e.body.due = n.DueMs, n.DueMs; e.extra.Local != nil {
+		e.extra.Local.DueMs = n.DueMs
+	}
+	return f.put(t, e)
+}

@@ -1,0 +1,74 @@
+package raftfsm
+
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// On a server for tests each namespace has a clock that stands still (Options.TestClock). Timers count by it, and each command carries it into
+// the log. Leases and retention stay in real time, and so does the executor: to it a timer is due long ago, or never.
+
+// now is the time for the timer of the command that is being applied.
+func (s *state) now() int64 { return cmp.Or(s.testClock, s.clock) }
+
+// stampTestClock is called with mu held, as the next.
+func (f *FSM) stampTestClock(m *Command) {
+	var c command
+	c.of(m)
+	m.TestClockMs = f.o.TestClock(c.namespace)
+	f.lead.now = m.TestClockMs
+	switch k := c.message.(type) { // the clock has stood still since
+	case *logv1.Complete:
+		k.HandedMs = m.TestClockMs
+	case *logv1.Retry:
+		k.HandedMs = m.TestClockMs
+	}
+}
+
+func (f *FSM) describeTestTime(info *DueInfo) {
+	now := f.o.TestClock(info.Namespace)
+	for _, at := range []*int64{&info.NextDue, &info.Expiry} {
+		if *at > now {
+			*at = maxDueMillis
+		} else if *at != 0 {
+			*at -= maxDueMillis // in the same order
+		}
+	}
+}
+
+// Outlook is what a test clock has to know of a namespace.
+type Outlook struct {
+	// ID is that of the timer to which something happens first, at Due; empty if there is none.
+	ID  string
+	Due int64
+	// Sum changes when any timer does.
+	Sum uint64
+}
+
+// Look has the executor look at the timers of a namespace that are due by its test clock, and adds what it finds to an outlook. None is due before
+// its queue opens. It takes as long as the namespace is large.
+func (f *FSM) Look(namespace string, opens func(queue string) int64, o *Outlook) {
+	for f.orderStep() {
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t, now := &f.s.table, f.o.TestClock(namespace)
+	f.s.order.from(namespace, "", func(slot uint32) bool {
+		r := t.at(slot)
+		p := &t.profiles[r.profile]
+		if p.namespace != namespace || p.parked {
+			return p.namespace == namespace
+		}
+		g := t.glance(&r)
+		due := min(max(f.trueDue(slot, &r, g), opens(p.queue)), cmp.Or(g.Expiry, maxDueMillis))
+		if o.Sum += r.revision * r.accepted; o.ID == "" || due < o.Due {
+			o.ID, o.Due = string(t.id(&r)), due
+		}
+		if due <= now && f.lead.notes.at(slot) == 0 {
+			f.arm(slot, &r)
+		}
+		return true
+	})
+	f.push()
+}

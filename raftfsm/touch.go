@@ -1,0 +1,139 @@
+package raftfsm
+
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A touch that is written makes the timer due a slack later than it asks. Touches that stay within that are only noted by the leader, who fires by
+// the last of them (correct.go). Whoever has just the log, be it a new leader or a backup, fires late by the slack at most, and never early.
+//
+// All methods here are called with mu held.
+
+// touchNote is the last touch of a timer that was not written.
+type touchNote struct {
+	due, at int64
+	// closed is the revision for which a correction is on its way.
+	closed uint64
+}
+
+func (l *leadership) noteTouch(slot uint32, note touchNote) {
+	if l.touches == nil {
+		l.touches = map[uint32]touchNote{}
+	}
+	l.touches[slot] = note
+}
+
+// touchedDue is when a timer is due by its last touch, if this leader has seen that.
+func (f *FSM) touchedDue(slot uint32, r *record, written *logv1.Touched) int64 {
+	due := r.nextDue - written.SlackMs
+	switch note := f.lead.touches[slot]; {
+	case note.at >= written.AtMs:
+		return min(max(due, note.due), r.nextDue)
+	case r.revision <= f.s.begun:
+		return r.nextDue
+	}
+	return due
+}
+
+// bounded is the due time that a touch gets, and its answer.
+func bounded(due, bound int64) (int64, uint32) {
+	if bound != 0 && due >= bound {
+		return bound, AnswerAtBound
+	}
+	return due, AnswerMoved
+}
+
+// absorb answers a touch that need not be written; else it is nil.
+func (f *FSM) absorb(t *target, m *logv1.Schedule, now int64) *Result {
+	if !t.pending || t.record.attempt > 0 || f.s.table.profiles[t.record.profile].parked {
+		return nil
+	}
+	r, c := &t.record, f.s.table.body(&t.record)
+	x, note := c.more(), f.lead.touches[t.slot]
+	written := x.GetTouched()
+	if written == nil || note.closed == r.revision || written.BoundMs == 0 && m.Touch.MaxWaitMs != 0 {
+		return nil
+	}
+	due, answer := bounded(f.later(now, m.DelayMs), written.BoundMs)
+	switch {
+	case due < r.nextDue-written.SlackMs || due > r.nextDue,
+		due <= now && (f.lead.notes.at(t.slot) != 0 || f.mayBeOut(f.s.epoch, t)),
+		f.lead.wasHanded(t.slot),
+		!m.Touch.KeepFirst && len(f.s.differences(r, &c, x, m)) > 0:
+		return nil
+	}
+	if due < f.touchedDue(t.slot, r, written) {
+		f.arm(t.slot, r) // else the wheel brings it out early enough
+	}
+	f.lead.noteTouch(t.slot, touchNote{due: due, at: max(now, written.AtMs)})
+	return &Result{Revision: r.revision, Due: due, Answer: answer}
+}
+
+// stampTouch keeps the timer from firing until the touch is applied.
+func (f *FSM) stampTouch(epoch uint64, m *logv1.Schedule) {
+	t := f.s.find(space(m.Namespace), m.Id)
+	m.Touch.AtMs, m.OutRevision, m.Hold = f.lead.now, f.outRevision(&t), f.hold(epoch, &t)
+	if f.o.TestClock != nil {
+		m.Touch.SlackMs = 0
+	}
+}
+
+// outRevision is the one that this leader knows a consumer to have; 0 if none.
+func (f *FSM) outRevision(t *target) uint64 {
+	if !t.pending || f.lead.notes.at(t.slot)&noteHanded == 0 {
+		return 0
+	}
+	return f.s.table.tokenRevision(&t.record)
+}
+
+// touch applies one that is written.
+func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
+	if !t.pending {
+		if end := f.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
+			return f.touchFirst(t, c, m, AnswerFiredBefore)
+		}
+		return f.touchFirst(t, c, m, AnswerMade)
+	}
+	e := f.s.edit(t)
+	switch {
+	case e.extra.Repeat != nil:
+		return *invalid("id", "the timer repeats; only one that fires once can be touched")
+	case m.OutRevision == t.record.revision:
+		return f.touchFirst(t, c, m, AnswerFiredBefore)
+	case !m.Touch.KeepFirst:
+		f.s.adopt(e, m)
+	}
+	written, due, answer := touched(m, e.extra.Touched.GetBoundMs(), e.body.created)
+	if t.record.attempt > 0 { // what has failed comes with the next ring
+		written, due, _ = touched(m, 0, m.Touch.AtMs)
+		answer = AnswerFiredBefore
+		e.renew()
+	}
+	if e.extra.Paused {
+		written.SlackMs = 0
+	}
+	e.extra.Touched, e.extra.Local, e.extra.Event, e.extra.OutRevision = written, nil, nil, 0
+	f.s.accept(e, due+written.SlackMs)
+	f.s.keepLeft(e)
+	return Result{Revision: f.put(t, e).Revision, Due: due, Answer: answer}
+}
+
+// touchFirst makes the timer.
+func (f *FSM) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
+	written, due, _ := touched(m, 0, m.Touch.AtMs)
+	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
+	m.Extra.Touched, m.DueMs = written, due+written.SlackMs
+	return Result{Revision: f.create(t, c, m), Due: due, Answer: answer}
+}
+
+// touched is what is kept of a touch, of a timer that has a bound or was first touched at an instant.
+func touched(m *logv1.Schedule, bound, first int64) (written *logv1.Touched, due int64, answer uint32) {
+	if bound == 0 && m.Touch.MaxWaitMs > 0 {
+		bound = first + m.Touch.MaxWaitMs
+	}
+	due, answer = bounded(m.DueMs, bound)
+	latest, _ := bounded(due+m.Touch.SlackMs, bound)
+	return &logv1.Touched{BoundMs: bound, SlackMs: latest - due, AtMs: m.Touch.AtMs}, due, answer
+}

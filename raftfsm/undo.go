@@ -1,0 +1,125 @@
+package raftfsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A job changes timers by ordinary commands that name it. Of each timer a copy is kept as it was before, with the revision of the change. It lies
+// among the receipts, in a namespace of the job's, and goes as they do. So a job changes a timer once however often it asks, the copies count how far
+// it has come, and Undo has what it needs.
+//
+// All methods here are called with mu held.
+
+// UndoMillis is how long a copy is kept.
+const UndoMillis = 2 * 3600 * 1000
+
+// JobNamespace is where the copies of a job lie, for List and Usage.
+func JobNamespace(namespace, job string) string { return receiptMark + namespace + "/" + job }
+
+// tenantOf is the namespace of a timer, of its receipt, or of its copy.
+func tenantOf(namespace string) string {
+	tenant, _, _ := strings.Cut(strings.TrimPrefix(namespace, receiptMark), "/")
+	return tenant
+}
+
+func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
+	s, before, copies := f.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
+	c.job = ""
+	t, id := s.find(c.namespace, c.id), c.id
+	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
+		t, before.Key = s.find(deadNamespace(c.namespace), m.Keys[0]), m.Keys[0]
+	}
+	if !t.pending {
+		result.Code = NotFound
+		f.liftOnly(epoch, c)
+		return
+	}
+	e, revision := s.edit(&t), s.revision
+	if before.Key != "" {
+		id, _ = e.redrivenID() // if there is none, the command says so
+	}
+	kept := s.find(copies, id)
+	if kept.pending {
+		f.liftOnly(epoch, c)
+		return
+	}
+	if f.applyCommand(epoch, c, result); s.revision == revision {
+		return
+	}
+	_, before.Cancelled = c.message.(*logv1.Cancel)
+	_, before.Resumed = c.message.(*logv1.Resume)
+	before.NextDueMs, e.record.nextDue = e.record.nextDue, s.clock+UndoMillis
+	if e.extra.Before = before; !before.Cancelled {
+		e.body.payload = nil // the timer has it
+	}
+	s.refile(&kept, e, s.revision)
+	s.insert(&kept, &e.record, &e.body)
+}
+
+// void keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too, or a later one with its ID has ended.
+func (s *state) void(t *target, revision uint64) {
+	var copies []target
+	for job := range s.receipts.jobs[t.namespace] {
+		if kept := s.find(job, t.id); kept.pending && s.edit(&kept).extra.Before.Cancelled {
+			copies = append(copies, kept)
+		}
+	}
+	slices.SortFunc(copies, func(a, b target) int { return cmp.Compare(a.namespace, b.namespace) })
+	for i := range copies {
+		e := s.edit(&copies[i])
+		e.extra.Before.Cancelled, e.body.payload, s.revision = false, nil, revision
+		s.refile(&copies[i], e, revision)
+		s.replace(&copies[i], &e.record, &e.body)
+	}
+}
+
+// refile makes an edited record ready for the place of a target.
+func (s *state) refile(t *target, e *edit, revision uint64) {
+	s.accepted++
+	e.body.id, e.body.extra, e.profile.namespace = t.id, encodeExtra(e.extra), t.namespace
+	e.profile.mark(e.extra)
+	e.record.accepted, e.record.revision, e.record.profile = s.accepted, revision, s.table.intern(s.seed, &e.profile)
+}
+
+// undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again as it is.
+func (f *FSM) undo(t *target, m *logv1.Undo) Result {
+	s := f.s
+	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
+	if !kept.pending {
+		return Result{Code: NotFound}
+	}
+	e := s.edit(&kept)
+	before := e.extra.Before
+	e.extra.Before, e.extra.OutRevision, e.record.nextDue = nil, 0, before.GetNextDueMs()
+	switch {
+	case before.GetCancelled() && !t.pending:
+		s.refile(t, e, s.revise())
+		f.add(t, &e.record, &e.body)
+	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
+		f.putBack(t, e, before.GetKey())
+	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
+		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing})
+	default:
+		return Result{Code: RevisionMismatch, Revision: t.record.revision}
+	}
+	s.remove(&kept)
+	return Result{Revision: s.revision}
+}
+
+// putBack puts a copy in the place of its timer; one with a key among the dead letters.
+func (f *FSM) putBack(t *target, e *edit, key string) {
+	s, revision := f.s, f.s.revise()
+	if e.body.payload = s.table.body(&t.record).payload; key == "" {
+		s.refile(t, e, revision)
+		f.change(t, &e.record, &e.body)
+		return
+	}
+	letter := s.find(deadNamespace(t.namespace), letterKey(revision, 1))
+	s.refile(&letter, e, revision)
+	s.insert(&letter, &e.record, &e.body)
+	f.end(t, e, Dead, false, life{})
+}

@@ -1,0 +1,276 @@
+package executor
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+// Limits are those of a queue; 0 is none.
+type Limits struct {
+	// Concurrency is of the whole cluster.
+	Concurrency, PerKeyConcurrency int
+	// PerKeyGap is the time from one delivery of a key to the next.
+	PerKeyGap time.Duration
+	// Paused says for how much longer the queue is; may be nil.
+	Paused func() time.Duration
+}
+
+const (
+	// ClaimLasts is for how long what a Claim has got, or told, counts.
+	ClaimLasts = time.Second
+	// maxClaimKeys bounds the keys of one.
+	maxClaimKeys = 10_000
+	// gapMadeUp is how much of the lateness of a delivery the gap to the next makes up for, so that a rate is reached.
+	gapMadeUp = 5 * time.Millisecond
+)
+
+// Throttle keeps the shards that one node leads within the limits of a queue. Its lock is a leaf.
+//
+// Of the concurrency it uses the share that it has claimed. It first notes what it asks for, then learns what the others hold or ask for, and takes
+// no more than is left: so of two that claim at once one sees the other, and the shares never add up to more than the limit.
+type Throttle struct {
+	now func() time.Time // set before sharing, as wants
+	// wants is called when a claim is due; it must not wait.
+	wants func()
+
+	mu     sync.Mutex // guards what follows
+	limits Limits
+	// out counts the permits. There may be share of them, until shareEnds; asking is what is being claimed.
+	out, share, asking int
+	shareEnds          time.Time
+	// used says that one was given since the last claim; starved are those who found none.
+	used    bool
+	starved map[*Exec]bool
+	keys    map[raftfsm.Key]*keyUse
+}
+
+// keyUse is what is known of a key.
+type keyUse struct {
+	out int
+	// last is when its last delivery was to start, refused when one had to wait for the rate last.
+	last, refused time.Time
+	// others are the nodes that wait for its rate, too, and when they said so.
+	others map[string]time.Time
+}
+
+// NewThrottle makes one without limits, on a monotonic clock.
+func NewThrottle(now func() time.Time, wants func()) *Throttle {
+	return &Throttle{now: now, wants: wants, starved: map[*Exec]bool{}, keys: map[raftfsm.Key]*keyUse{}}
+}
+
+// Set changes the limits.
+func (t *Throttle) Set(l Limits) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l.Concurrency != t.limits.Concurrency {
+		t.share, t.asking = 0, 0
+	}
+	t.limits = l
+	t.wakeStarved()
+}
+
+func (t *Throttle) wakeStarved() {
+	for e := range t.starved {
+		e.retryIn(e.loop.clock.read(), 0)
+	}
+	clear(t.starved)
+}
+
+// passage is what a throttle says to a delivery.
+type passage uint8
+
+const (
+	passes passage = iota
+	keyHolds
+	queueHolds
+)
+
+// admit gives a permit, or says when to ask again: 0 if nobody will tell. A nil Throttle lets all pass.
+func (t *Throttle) admit(key raftfsm.Key, e *Exec) (passage, time.Duration) {
+	if t == nil {
+		return passes, 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now, k := t.now(), t.keys[key]
+	switch paused := t.paused(); {
+	case paused > 0:
+		t.starved[e] = true
+		return queueHolds, min(paused, lookAgain)
+	case k != nil && t.next(k).After(now):
+		k.refused = now
+		return keyHolds, min(t.next(k).Sub(now), lookAgain)
+	case t.keyFull(k) && key.IsTag():
+		return keyHolds, lookAgain
+	case t.keyFull(k):
+		return keyHolds, 0
+	case t.limits.Concurrency > 0 && (t.out >= t.share || now.After(t.shareEnds)):
+		t.starved[e] = true
+		t.wants()
+		return queueHolds, lookAgain
+	}
+	t.take(key, now)
+	return passes, 0
+}
+
+func (t *Throttle) paused() time.Duration {
+	if t.limits.Paused == nil {
+		return 0
+	}
+	return t.limits.Paused()
+}
+
+func (t *Throttle) keyFull(k *keyUse) bool {
+	return k != nil && t.limits.PerKeyConcurrency > 0 && k.out >= t.limits.PerKeyConcurrency
+}
+
+// next is when the rate of a key allows one more: the nodes that wait for it have equal shares.
+func (t *Throttle) next(k *keyUse) time.Time {
+	return k.last.Add(t.limits.PerKeyGap * time.Duration(1+len(k.others)))
+}
+
+// tight says that the key, or the queue, is near a limit of concurrency.
+func (t *Throttle) tight(key raftfsm.Key) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.keyFull(t.keys[key]) || t.limits.Concurrency > 0 && 2*t.out > t.share
+}
+
+// inherit counts a delivery that the leader before has handed out.
+func (t *Throttle) inherit(key raftfsm.Key) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.take(key, t.now())
+}
+
+func (t *Throttle) take(key raftfsm.Key, now time.Time) {
+	if t.out, t.used = t.out+1, true; key == 0 {
+		return
+	}
+	k := t.keys[key]
+	if k == nil {
+		k = &keyUse{}
+		t.keys[key] = k
+	}
+	if k.out, k.last = k.out+1, t.next(k); now.Sub(k.last).Abs() > gapMadeUp {
+		k.last = now
+	}
+}
+
+func (t *Throttle) release(key raftfsm.Key, unused bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if k := t.keys[key]; k != nil {
+		if k.out--; unused {
+			k.last = time.Time{}
+		}
+	}
+	if t.out--; t.out < t.share {
+		t.wakeStarved()
+	}
+}
+
+// Holds says which limit a delivery of the key would wait for; empty if none.
+func (t *Throttle) Holds(key raftfsm.Key) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch k := t.keys[key]; {
+	case t.paused() > 0:
+		return HoldPause
+	case t.keyFull(k):
+		return HoldKeyConcurrency
+	case k != nil && t.next(k).Add(linePoll).After(t.now()) && t.limits.PerKeyGap > 0:
+		return HoldKeyRate
+	case len(t.starved) > 0 && t.limits.Concurrency > 0:
+		return HoldConcurrency
+	}
+	return ""
+}
+
+// What Holds says.
+const (
+	HoldPause          = "pause"
+	HoldConcurrency    = "concurrency"
+	HoldKeyConcurrency = "per-key concurrency"
+	HoldKeyRate        = "per-key rate"
+)
+
+// Claim begins to claim a share, or to renew it, as one of so many nodes; nil if there is nothing to ask the others. With sweep it forgets the keys
+// that are idle, and names those whose rates it wants to share. Claimed ends it.
+func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &logv1.Claim{Starved: len(t.starved) > 0 && t.paused() <= 0}
+	if sweep {
+		c.Keys = t.sweep(t.now())
+	}
+	switch {
+	case c.Starved:
+		t.asking = min(t.limits.Concurrency, max(1, t.limits.Concurrency/nodes, 2*t.out))
+	case t.used && sweep:
+		t.asking, t.used = t.share, false
+	}
+	if c.Permits = int64(t.asking); c.Permits == 0 && len(c.Keys) == 0 {
+		return nil
+	}
+	return c
+}
+
+func (t *Throttle) sweep(now time.Time) (shared []uint64) {
+	for key, k := range t.keys {
+		maps.DeleteFunc(k.others, func(_ string, at time.Time) bool { return now.Sub(at) > ClaimLasts })
+		switch waits := now.Sub(k.refused) < lookAgain+linePoll; {
+		case waits && !key.IsTag() && len(shared) < maxClaimKeys:
+			shared = append(shared, uint64(key))
+		case !waits && k.out == 0 && !t.next(k).After(now):
+			delete(t.keys, key)
+		}
+	}
+	return shared
+}
+
+// Yield answers the claim of another node with what this one holds. To one that is starved it leaves what it has beyond an equal share, and, if that
+// is not enough, what it does not use.
+func (t *Throttle) Yield(from string, c *logv1.Claim, nodes int) (holds int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now, equal := t.now(), t.limits.Concurrency/nodes
+	for _, key := range c.Keys {
+		if k := t.keys[raftfsm.Key(key)]; k != nil {
+			if k.others == nil {
+				k.others = map[string]time.Time{}
+			}
+			k.others[from] = now
+		}
+	}
+	switch {
+	case now.After(t.shareEnds):
+		t.share = 0
+	case c.Starved && int(c.Permits) > equal && len(t.starved) == 0:
+		t.share = min(t.share, equal, t.out)
+	case c.Starved:
+		t.share = min(t.share, equal)
+	}
+	return int64(max(t.out, t.share, t.asking))
+}
+
+// Claimed ends a claim that began at an instant with what the others hold together. It says whether another is needed soon.
+func (t *Throttle) Claimed(began time.Time, others int64) (starved bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.asking == 0 {
+		return false
+	}
+	if t.now().After(t.shareEnds) {
+		t.share = 0
+	}
+	t.share, t.asking, t.shareEnds = max(t.share, min(t.asking, t.limits.Concurrency-int(others))), 0, began.Add(ClaimLasts)
+	if t.out < t.share {
+		t.wakeStarved()
+	}
+	return len(t.starved) > 0
+}

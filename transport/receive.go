@@ -1,0 +1,168 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/executor"
+)
+
+// This file has the call Receive, and what each node does for it. gather.go asks the nodes.
+
+// Limits of Receive.
+const (
+	maxReceiveQueues = 64
+	maxReceiveWait   = 5 * time.Minute
+	// maxReceives bounds the calls at one node. Each has one call at a time to another node, and all must fit one connection (maxStreams).
+	maxReceives = 4000
+	// shareBytes is where a node stops taking, and where no further node is asked: so an answer fits a message.
+	shareBytes = maxMessageBytes / 2
+	// largestDelivery has all that a timer may have.
+	largestDelivery = raftfsm.DefaultPayloadBytes + 16<<10
+)
+
+// partKey is the header by which a node asks another for its part of a Receive: to say when it has something, or to hand it out.
+const partKey, partWatch, partTake = "carillon-part", "watch", "take"
+
+func (d *deliveries) Receive(ctx context.Context, r *carillonv1.ReceiveRequest) (resp *carillonv1.ReceiveResponse, err error) {
+	s := d.server
+	if err := readReceive(r); err != nil {
+		return nil, err
+	}
+	caller := ctx
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(s.stopping, func() { cancel(errStopping) })()
+	if part := header(ctx, partKey); part != "" {
+		resp, err = s.receivePart(ctx, part, r)
+	} else {
+		resp, err = s.gather(ctx, r)
+	}
+	if err = cmp.Or(err, caller.Err()); err != nil {
+		s.unreceive(resp.GetDeliveries())
+		return nil, err
+	}
+	if r.Ack { // one whose ack fails comes again
+		s.apply(caller, commandsFor(resp.Deliveries, raftfsm.Token.Complete))
+	}
+	return resp, nil
+}
+
+// readReceive checks a request, and leaves it with its defaults and with all queues in Queues.
+func readReceive(r *carillonv1.ReceiveRequest) error {
+	if r.Queue != "" || len(r.Queues) == 0 {
+		r.Queues = append(r.Queues, r.Queue)
+	}
+	if len(r.Queues) > maxReceiveQueues {
+		return invalid("queues", strconv.Itoa(len(r.Queues)), fmt.Sprint("at most ", maxReceiveQueues))
+	}
+	if r.Wait.AsDuration() != waitOf(r) {
+		return invalid("wait", showSeconds(r.Wait.Seconds, r.Wait.Nanos), "0 to 5 min")
+	}
+	err := checkUpTo("max", r.Max, MaxAnswers)
+	for _, queue := range r.Queues {
+		err = cmp.Or(err, checkName("queue", queue, raftfsm.MaxQueueBytes))
+	}
+	slices.Sort(r.Queues)
+	r.Namespace, r.Queue, r.Queues, r.Max = namespaceOf(r.Namespace), "", slices.Compact(r.Queues), max(r.Max, 1)
+	return err
+}
+
+// waitOf is how long a call may wait because its request says so.
+func waitOf(request any) time.Duration {
+	r, _ := request.(*carillonv1.ReceiveRequest)
+	return min(max(r.GetWait().AsDuration(), 0), maxReceiveWait)
+}
+
+// unreceive gives back what has not reached its caller.
+func (s *Server) unreceive(taken []*carillonv1.Delivery) {
+	s.giveBack("a caller of Receive", commandsFor(taken, func(t raftfsm.Token) *raftfsm.Command {
+		return returnCommand(t, "the caller of Receive had gone away")
+	}))
+}
+
+// commandsFor makes a command for each delivery that is not settled yet.
+func commandsFor(taken []*carillonv1.Delivery, command func(raftfsm.Token) *raftfsm.Command) (cmds []*raftfsm.Command) {
+	for _, d := range taken {
+		if token, err := (tokenReader{}).read("token", d.Token); err == nil && d.LeaseEnd != nil {
+			cmds = append(cmds, command(token))
+		}
+	}
+	return cmds
+}
+
+// receivePart serves the shards that this node leads.
+func (s *Server) receivePart(ctx context.Context, part string, r *carillonv1.ReceiveRequest) (*carillonv1.ReceiveResponse, error) {
+	if s.stopping.Err() != nil {
+		return nil, errStopping
+	}
+	if s.backend.Shards() == 0 {
+		return nil, fmt.Errorf("%w: the node is in no cluster yet", shard.ErrUnavailable)
+	}
+	subs, leave := s.subscribeAll(r)
+	defer leave()
+	if part == partTake {
+		return &carillonv1.ReceiveResponse{Deliveries: s.takeNow(subs, int(r.Max))}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, waitOf(r))
+	defer cancel()
+	return &carillonv1.ReceiveResponse{Ready: s.awaitAny(ctx, subs)}, nil
+}
+
+// subscribeAll subscribes to the queues of a request, in an order that prefers none. All share one channel to be woken on.
+func (s *Server) subscribeAll(r *carillonv1.ReceiveRequest) (subs []*subscriber, leave func()) {
+	wake := make(chan struct{}, 1)
+	for _, i := range rand.Perm(len(r.Queues)) {
+		subs = append(subs, s.hub.subscribeAt(executor.Queue{Namespace: r.Namespace, Name: r.Queues[i]}, wake))
+	}
+	return subs, func() {
+		for _, sub := range subs {
+			s.hub.unsubscribe(sub)
+		}
+	}
+}
+
+// awaitAny waits until a queue may have something, and takes nothing.
+func (s *Server) awaitAny(ctx context.Context, subs []*subscriber) bool {
+	for _, sub := range subs {
+		s.hub.grant(sub, 1)
+	}
+	for !slices.ContainsFunc(subs, func(sub *subscriber) bool { return !s.hub.await(sub) }) {
+		select {
+		case <-subs[0].wake:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// takeNow takes what is ready, from the queues in turn, and never more than is sure to fit.
+func (s *Server) takeNow(subs []*subscriber, most int) (taken []*carillonv1.Delivery) {
+	turns, signer := slices.Clone(subs), s.signer()
+	for size := 0; len(turns) > 0 && len(taken) < most && size < shareBytes; turns = turns[1:] {
+		room := min((most-len(taken)-1)/len(turns), (shareBytes-size)/largestDelivery) + 1
+		s.hub.grant(turns[0], room)
+		batch := s.hub.take(turns[0], nil)
+		for _, d := range batch {
+			one := &carillonv1.Delivery{}
+			deliveryOf(one, d)
+			s.config.Tracer.Deliver(d, one.Headers)
+			one.Token = signer.Sign(one.Token)
+			taken, size = append(taken, one), size+one.SizeVT()
+		}
+		if len(batch) == room {
+			turns = append(turns, turns[0])
+		}
+	}
+	s.count(&s.counts.Sent, len(taken))
+	return taken
+}

@@ -1,0 +1,171 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/auth"
+)
+
+// beside serves a node that has another, "far", behind a listener.
+func beside(t *testing.T, far *bufconn.Listener, b Backend) *harness {
+	c := testConfig()
+	c.Node, c.Peers = "near", func() []string { return []string{"far"} }
+	c.Tunnel = func(ctx context.Context, _ string) (net.Conn, error) { return far.DialContext(ctx) }
+	return serve(t, c, b)
+}
+
+func (h *harness) receive(ctx context.Context, most int32, wait time.Duration, queues ...string) ([]*carillonv1.Delivery, error) {
+	got, err := h.deliveries.Receive(ctx, &carillonv1.ReceiveRequest{Queues: queues, Max: most, Wait: durationpb.New(wait)})
+	return got.GetDeliveries(), err
+}
+
+func TestReceiveTakesWhatIsAskedForAndStarvesNobody(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		far := serve(t, testConfig(), &fakeBackend{})
+		near, here, there := beside(t, far.listener, &fakeBackend{}), newSource(0), newSource(1)
+		a, b := queueNamed("a"), queueNamed("b")
+		here.add(near.server.hub, a, 0, 300)
+		there.add(far.server.hub, a, 0, 300)
+		there.add(far.server.hub, b, 300, 300)
+		for range 50 {
+			if got, err := near.receive(t.Context(), 5, 0, "a", "b"); len(got) != 5 {
+				t.Fatalf("got %d, %v; want 5", len(got), err)
+			}
+		}
+		if x, y, z := here.left(a), there.left(a), there.left(b); x+y+z != 650 || max(x, y, z) == 300 {
+			t.Errorf("%d, %d and %d are left; want 650, and some taken of each", x, y, z)
+		}
+		if got, err := near.receive(t.Context(), 1000, 0, "a", "b"); len(got) != 650 {
+			t.Errorf("got %d, %v; want all 650", len(got), err)
+		}
+	})
+}
+
+// However many wait, longer than other calls may take, the other node hears nothing until a timer is due, and then of one of them.
+func TestReceiveWaitsForNextToNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		far := serve(t, testConfig(), &fakeBackend{})
+		near := beside(t, far.listener, &fakeBackend{})
+		calls := func() uint64 {
+			return far.server.methods[carillonv1.Deliveries_Receive_FullMethodName].took.Snapshot().Count
+		}
+		var all sync.WaitGroup
+		var came atomic.Int64
+		for range 100 {
+			all.Go(func() {
+				got, err := near.receive(t.Context(), 1, 3*time.Minute, "q")
+				if came.Add(int64(len(got))); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		before := calls()
+		time.Sleep(2 * time.Minute)
+		newSource(0).add(far.server.hub, queueNamed("q"), 0, 1)
+		synctest.Wait()
+		if came.Load() != 1 || calls()-before > 4 {
+			t.Errorf("%d came at once, by %d calls; want 1, by at most 4", came.Load(), calls()-before)
+		}
+		all.Wait()
+		synctest.Wait()
+		if stats := far.server.hub.Stats(); stats != (HubStats{}) {
+			t.Errorf("left behind: %+v", stats)
+		}
+	})
+}
+
+func TestReceiveGivesBackWhenItsCallerHasGone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		far, backend, source := serve(t, testConfig(), &fakeBackend{}), &fakeBackend{}, newSource(0)
+		near := beside(t, far.listener, backend)
+		ctx, leave := context.WithCancel(t.Context())
+		source.onTake = func() { leave(); time.Sleep(time.Millisecond) }
+		source.add(far.server.hub, queueNamed("q"), 0, 1)
+		_, err := near.receive(ctx, 1, time.Minute, "q")
+		time.Sleep(time.Second)
+		if got := backend.applied(); status.Code(err) != codes.Canceled || len(got) != 1 || !got[0].GetRetry().GetReturned() {
+			t.Errorf("got %v and %v; want it returned", err, got)
+		}
+	})
+}
+
+func TestReceiveFitsAMessage(t *testing.T) {
+	t.Parallel()
+	far := serve(t, testConfig(), &fakeBackend{})
+	near := beside(t, far.listener, &fakeBackend{})
+	for _, h := range []*harness{near, far} {
+		source := newSource(0)
+		source.add(h.server.hub, queueNamed("q"), 0, 47)
+		for _, r := range source.ready[queueNamed("q")] {
+			r.Payload = make([]byte, raftfsm.DefaultPayloadBytes)
+		}
+	}
+	for left := 94; left > 0; {
+		got, err := near.receive(t.Context(), 1000, time.Minute, "q")
+		if left -= len(got); len(got) == 0 {
+			t.Fatalf("%d are left: %v", left, err)
+		}
+	}
+}
+
+// During an upgrade it hands out what it can, and does not say that nothing is due where it cannot look.
+func TestReceiveBesideAnOlderNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		older, ln := grpc.NewServer(), bufconn.Listen(1<<16)
+		go func() { _ = older.Serve(ln) }()
+		defer older.Stop()
+		near := beside(t, ln, &fakeBackend{})
+		newSource(0).add(near.server.hub, queueNamed("q"), 0, 1)
+		if got, err := near.receive(t.Context(), 5, time.Second, "q"); len(got) != 1 {
+			t.Errorf("got %v, %v", got, err)
+		}
+		if _, err := near.receive(t.Context(), 5, time.Second, "q"); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "node far") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestReceiveEndsWithItsTokenAndItsNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var revoked atomic.Bool
+		c, source := testConfig(), newSource(0)
+		c.Authenticate = func(string) (*auth.Grant, error) {
+			if revoked.Load() {
+				return nil, &auth.Error{Reason: carillonv1.ReasonTokenRevoked}
+			}
+			return &auth.Grant{Roles: []string{auth.Work}, Namespaces: []string{auth.All}}, nil
+		}
+		h := serve(t, c, &fakeBackend{})
+		time.AfterFunc(time.Second, func() { revoked.Store(true); source.add(h.server.hub, queueNamed("q"), 0, 1) })
+		if _, err := h.receive(t.Context(), 1, time.Minute, "q"); status.Code(err) != codes.Unauthenticated || source.left(queueNamed("q")) != 1 {
+			t.Errorf("with a token that was revoked meanwhile: %v", err)
+		}
+		revoked.Store(false)
+		began := time.Now()
+		time.AfterFunc(time.Second, h.server.beginEnd)
+		if _, err := h.receive(t.Context(), 1, time.Minute, "other"); status.Code(err) != codes.Unavailable || time.Since(began) != time.Second {
+			t.Errorf("at a stop: %v after %v", err, time.Since(began))
+		}
+	})
+}

@@ -1,0 +1,193 @@
+// Package tracing follows a timer with OpenTelemetry, from its schedule to its deliveries and the posts to its webhook.
+//
+// The trace travels in the timer's header traceparent, so it lasts as long as the timer, across failovers. A timer whose schedule is not
+// sampled gets no header, and costs nothing later. A nil Tracer does nothing.
+package tracing
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/executor"
+)
+
+// flushTimeout is how long a stop waits for the collector.
+const flushTimeout = time.Second
+
+// Config says where spans go. The SDK of OpenTelemetry also reads its own variables, as OTEL_TRACES_SAMPLER.
+type Config struct {
+	// URL is that of OTLP over HTTP; without a path /v1/traces is meant. Empty is no tracing.
+	URL           string
+	Node, Version string
+	Logger        *slog.Logger
+}
+
+// Tracer makes the spans of one node. It never waits for the collector: what that does not take in time is dropped.
+type Tracer struct {
+	provider *sdk.TracerProvider
+	tracer   trace.Tracer
+	exporter sdk.SpanExporter
+}
+
+// New returns nil if there is no URL.
+func New(c Config) (*Tracer, error) {
+	to, err := url.Parse(c.URL)
+	if c.URL == "" || err != nil {
+		return nil, err
+	}
+	if strings.Trim(to.Path, "/") == "" {
+		to.Path = "/v1/traces"
+	}
+	exporter, err := otlptracehttp.New(context.Background(), otlptracehttp.WithEndpointURL(to.String()))
+	if err != nil {
+		return nil, fmt.Errorf("traces: %w", err)
+	}
+	self, err := resource.Merge(resource.NewSchemaless(
+		attribute.String("service.name", "carillon"), attribute.String("service.instance.id", c.Node), attribute.String("service.version", c.Version),
+	), resource.Environment())
+	if err != nil {
+		return nil, fmt.Errorf("traces: %w", err)
+	}
+	provider := sdk.NewTracerProvider(sdk.WithResource(self))
+	return &Tracer{provider, provider.Tracer("carillon"), &logged{SpanExporter: exporter, log: c.Logger}}, nil
+}
+
+// Run sends spans until the context ends.
+func (t *Tracer) Run(ctx context.Context) error {
+	t.provider.RegisterSpanProcessor(sdk.NewBatchSpanProcessor(t.exporter))
+	<-ctx.Done()
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	_ = t.provider.Shutdown(ctx) // a collector that is away is no failure of the node
+	return nil
+}
+
+// logged tells the node's log when the collector begins to fail. Touched by the batch processor alone.
+type logged struct {
+	sdk.SpanExporter
+	log     *slog.Logger
+	failing bool
+}
+
+func (l *logged) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
+	err := l.SpanExporter.ExportSpans(ctx, spans)
+	if err != nil && !l.failing {
+		l.log.Warn("traces are dropped: the collector does not take them", "error", err)
+	}
+	l.failing = err != nil
+	return nil
+}
+
+// Schedule begins a span, below that of the timer's headers or else of the call's, and writes it into the timer if there is room. A touch and
+// an apply stay as they are: a header that differs would make each a change.
+func (t *Tracer) Schedule(call map[string]string, s *logv1.Schedule) (end func(failure string)) {
+	headers := headersOf(s.Headers)
+	ctx, span := t.tracer.Start(extract(extract(context.Background(), call), headers), "schedule",
+		trace.WithSpanKind(trace.SpanKindProducer), about(s.Namespace, s.Id, s.Queue))
+	if !span.SpanContext().IsSampled() || s.Touch != nil || s.Apply != nil {
+		return ender(span)
+	}
+	inject(ctx, headers)
+	var pairs []*logv1.Pair
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		pairs = append(pairs, &logv1.Pair{Key: name, Value: headers[name]})
+	}
+	size := len(s.ContentType)
+	for _, p := range slices.Concat(pairs, s.Labels) {
+		size += len(p.Key) + len(p.Value)
+	}
+	if size <= raftfsm.MaxAttributeBytes {
+		s.Headers = pairs
+	}
+	return ender(span)
+}
+
+// Deliver notes a delivery, and writes its span into the headers that the consumer gets.
+func (t *Tracer) Deliver(d executor.Delivery, headers map[string]string) {
+	if ctx, traced := t.deliver(d); traced {
+		inject(ctx, headers)
+	}
+}
+
+// Post notes a delivery, and begins the span of its post to a host. The post is to carry the headers.
+func (t *Tracer) Post(d executor.Delivery, host string) (headers map[string]string, end func(failure string)) {
+	ctx, traced := t.deliver(d)
+	if !traced {
+		return nil, func(string) {}
+	}
+	ctx, span := t.tracer.Start(ctx, "webhook", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("carillon.webhook.host", host)))
+	headers = map[string]string{}
+	inject(ctx, headers)
+	return headers, ender(span)
+}
+
+// deliver makes the span of a delivery, which lasts from due to handed out. That of a repeat begins a trace of its own, with a link to the
+// schedule: else one trace would grow for ever.
+func (t *Tracer) deliver(d executor.Delivery) (_ context.Context, traced bool) {
+	r := d.Record
+	if t == nil || len(r.Headers) == 0 {
+		return nil, false
+	}
+	ctx := extract(context.Background(), headersOf(r.Headers))
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return nil, false
+	}
+	options := []trace.SpanStartOption{
+		trace.WithSpanKind(trace.SpanKindConsumer), about(r.Namespace, r.ID, r.Queue), trace.WithTimestamp(time.UnixMilli(min(max(r.NextDue, r.Created), d.HandedOut))),
+		trace.WithAttributes(attribute.Int("carillon.attempt", int(d.Token.Attempt)+1), attribute.Int("carillon.shard", int(d.Token.Shard))),
+	}
+	if r.Extra.GetRepeat() != nil {
+		options = append(options, trace.WithNewRoot(), trace.WithLinks(trace.LinkFromContext(ctx)))
+	}
+	ctx, span := t.tracer.Start(ctx, "deliver", options...)
+	span.End(trace.WithTimestamp(time.UnixMilli(d.HandedOut)))
+	return ctx, true
+}
+
+// about names a timer. The texts are copied, as in headersOf: they may lie in the buffer of a request, which a span outlives.
+func about(namespace, id, queue string) trace.SpanStartOption {
+	return trace.WithAttributes(
+		attribute.String("messaging.system", "carillon"), attribute.String("carillon.namespace", strings.Clone(namespace)),
+		attribute.String("messaging.message.id", strings.Clone(id)), attribute.String("messaging.destination.name", strings.Clone(strings.TrimPrefix(queue, "\x00"))))
+}
+
+func headersOf(pairs []*logv1.Pair) map[string]string {
+	headers := make(map[string]string, len(pairs)+1)
+	for _, p := range pairs {
+		headers[p.Key] = strings.Clone(p.Value)
+	}
+	return headers
+}
+
+func extract(ctx context.Context, headers map[string]string) context.Context {
+	return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(headers))
+}
+
+func inject(ctx context.Context, headers map[string]string) {
+	propagation.TraceContext{}.Inject(ctx, propagation.MapCarrier(headers))
+}
+
+func ender(span trace.Span) func(failure string) {
+	return func(failure string) {
+		if failure != "" {
+			span.SetStatus(codes.Error, strings.ToValidUTF8(failure, ""))
+		}
+		span.End()
+	}
+}
