@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // compose is a Compose project of three nodes.
@@ -41,7 +41,10 @@ func newCompose(t *testing.T) *compose {
 	image := c.project + ":test"
 	c.run("./build-image.sh", image)
 	c.env = append(os.Environ(), "CARILLON_IMAGE="+image)
-	ports := freePorts(t, 6)
+	ports, err := local.FreePorts(6)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i, port := range ports[:3] {
 		c.env = append(c.env, fmt.Sprintf("CARILLON_PORT%d=%d", i+1, port), fmt.Sprintf("CARILLON_HTTP_PORT%d=%d", i+1, ports[3+i]))
 		c.addrs = append(c.addrs, fmt.Sprintf("127.0.0.1:%d", port))
@@ -56,20 +59,6 @@ func newCompose(t *testing.T) *compose {
 	})
 	c.compose("up", "--detach")
 	return c
-}
-
-func freePorts(t *testing.T, n int) []int {
-	t.Helper()
-	var ports []int
-	for range n {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer ln.Close()
-		ports = append(ports, ln.Addr().(*net.TCPAddr).Port)
-	}
-	return ports
 }
 
 func (c *compose) run(name string, args ...string) string {
@@ -170,13 +159,17 @@ func TestCompose(t *testing.T) {
 
 // attack kills the container that leads shard 0, starts it again, cuts another one off the network, and heals it.
 func (c *compose) attack(ctx context.Context, sdk *client.Client, start time.Time) {
-	shards, err := sdk.Shards(ctx)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	leader := shards[0].Leader
-	other := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[leader]
 	until(ctx, start.Add(3*time.Second))
+	leader := ""
+	for leader == "" {
+		c.ready(ctx, sdk)
+		shards, err := sdk.Shards(ctx)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		leader = shards[0].Leader
+	}
+	other := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[leader]
 	c.t.Logf("kill %s, the leader of shard 0", leader)
 	c.compose("kill", "-s", "SIGKILL", leader)
 	until(ctx, start.Add(7*time.Second))

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // TestImage runs the image's default command as a user does. Nobody could reach it, and every https webhook failed, as the image
@@ -22,13 +24,17 @@ func TestImage(t *testing.T) {
 	if exec.Command("docker", "info").Run() != nil {
 		t.Skip("no Docker engine runs here: the image was not tried")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
 	image := fmt.Sprintf("carillon-test-%d:image", os.Getpid())
 	run(t, nil, "./build-image.sh", image)
 	t.Cleanup(func() { run(t, nil, "docker", "rmi", "--force", image) })
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	port, err := new(local.Ports).ReserveDev(2) // a node for each container
+	if err != nil {
+		t.Fatal(err)
+	}
 
-	addr := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	addr := fmt.Sprintf("127.0.0.1:%d", port+180)
 	start(t, "", "--publish", addr+":7480", image)
 	schedule(ctx, t, addr, `{"id": "tea", "delay": "180s", "queue": "kitchen"}`)
 
@@ -42,7 +48,6 @@ func TestImage(t *testing.T) {
 	if err := os.WriteFile(own, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: hook.Certificate().Raw}), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	port := freePorts(t, 1)[0]
 	start(t, own, "--network", "host", "--env", "SSL_CERT_FILE=/own.pem", image, "dev", "--host", "127.0.0.1", "--nodes", "1", "--port", strconv.Itoa(port))
 	schedule(ctx, t, fmt.Sprintf("127.0.0.1:%d", port+80), `{"id": "hook", "delay": "0s", "webhook": "`+hook.URL+`", "payload": "aGk="}`)
 	select {

@@ -1,0 +1,51 @@
+# Alert rules for Prometheus. The nodes of one cluster share the label job.
+groups:
+  - name: carillon
+    rules:
+      - alert: CarillonNoLeader
+        expr: count by (job) (max by (job, shard) (carillon_shard_firing or 0 * carillon_shard_open) == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards have no leader that fires. carillon cluster status says why."
+      - alert: CarillonNodeNotReady
+        expr: carillon_ready == 0 or (up == 0 and on (job) last_over_time(carillon_ready[1d]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is down or not ready. Stop no other node until it is back."
+      - alert: CarillonOverdueGrows
+        expr: |
+          max by (job, namespace, queue) (carillon_queue_overdue_seconds) > 60
+            > max by (job, namespace, queue) (carillon_queue_overdue_seconds offset 5m)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} is {{ $value | humanizeDuration }} behind, and falls back: it lacks workers, or is limited or paused."
+      - alert: CarillonDeadLetters
+        expr: sum by (job, namespace, queue) (increase(carillon_queue_dead_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Timers of the queue {{ $labels.queue }} have died. carillon dead list has their last errors."
+      - alert: CarillonDiskFull
+        expr: carillon_disk_low == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less than --min-free: its shards refuse new timers."
+      - alert: CarillonDiskFills
+        expr: predict_linear(carillon_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "At this rate the disk of {{ $labels.instance }} is full within four hours."
+      - alert: CarillonClockOff
+        expr: abs(carillon_clock_offset_seconds) > 0.25
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off. Beyond --clock-guard the node leads nothing."
+      - alert: CarillonCertificateExpires
+        expr: (carillon_tls_expiry_seconds != 0) < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}. carillon cert renews it."

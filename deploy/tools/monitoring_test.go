@@ -1,0 +1,41 @@
+package tools
+
+import (
+	"encoding/json"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	apps "k8s.io/api/apps/v1"
+)
+
+func TestAlerts(t *testing.T) {
+	contains(t, run(t, "promtool", "check", "rules", "../monitoring/alerts.yaml"), "SUCCESS")
+	contains(t, run(t, "promtool", "test", "rules", "../monitoring/alerts_test.yaml"), "SUCCESS")
+}
+
+// promtool reads the queries of the dashboard and of KEDA as rules; all name only metrics that a node has.
+func TestQueries(t *testing.T) {
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	sure(0, json.Unmarshal(sure(os.ReadFile("../monitoring/dashboard.json")), &dashboard))
+	keda := string(sure(os.ReadFile("../keda.yaml")))
+	decode(t, keda, &apps.Deployment{}, &map[string]any{})
+	queries := regexp.MustCompile(`query: (.*)`).FindStringSubmatch(keda)[1:]
+	for _, panel := range dashboard.Panels {
+		queries = append(queries, strings.ReplaceAll(panel.Targets[0].Expr, "$__rate_interval", "1m"))
+	}
+	rules, path := "groups:\n- name: all\n  rules:\n", t.TempDir()+"/rules.yaml"
+	for _, query := range queries {
+		rules += "  - {record: query, expr: '" + query + "'}\n"
+	}
+	sure(0, os.WriteFile(path, []byte(rules), 0o600))
+	run(t, "promtool", "check", "rules", "--lint=none", path)
+
+	known := strings.ReplaceAll(string(sure(os.ReadFile("../../cmd/carillon/METRICS.md"))), "{", "`")
+	for _, name := range regexp.MustCompile(`carillon_\w+`).FindAllString(rules+string(sure(os.ReadFile("../monitoring/alerts.yaml"))), -1) {
+		contains(t, known, "`"+strings.TrimSuffix(name, "_bucket")+"`")
+	}
+}
