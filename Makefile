@@ -12,10 +12,19 @@ PARALLEL   ?= 4
 KILLS      ?= 20
 SCENARIO   ?= kills replace wipe
 SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all $(if $(filter 0,$(shell id -u)),full hangs ailing)
-DRILLS     ?= grow replace copies wipe backup split majority besieged
+DRILLS     ?= grow replace copies wipe backup split majority besieged travel
+TRAPS      ?= lag-wipe-kill old-disk mid-move there-and-back log-gap preferred split-unanswered split-frozen old-acks old-binary
+LANES      ?= 2
 BENCHFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
+ARCHES     ?= amd64 arm64
+# Debian's, which sees Debian's Selenium.
+PYTHON     ?= /usr/bin/python3
+BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN) timeout 300
+# Helm brings all types of Kubernetes along: without optimizing they compile much sooner.
+TOOLS      := CGO_ENABLED=0 GOFLAGS="-trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false'"
 
+.PHONY: lint types clients page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -47,7 +56,39 @@ fresh: proto
 	if [ -n "$$changed" ]; then echo "generated code is not fresh, run make proto and commit:"; echo "$$changed"; exit 1; fi
 
 race: ## run all tests with the race detector
-	go test -race ./...
+	go test -race -parallel $(PARALLEL) ./...
+
+lint: types ## lint and type-check the Python, JavaScript and shell; this and the next four need what .ci/tools installs
+	git diff --exit-code client/js/carillon.d.mts
+	tsc -p .ci/tsconfig.json
+	flake8 --max-line-length 125 client node/web
+	mypy --strict --python-version 3.9 --cache-dir /dev/null client/python
+	shellcheck .ci/run .ci/tools deploy/*.sh deploy/package/*.sh
+
+types:
+	tsc client/js/carillon.mjs --allowJs --strict --declaration --emitDeclarationOnly --target es2022 --moduleResolution node
+
+clients: build ## test the Python and JavaScript clients against three servers with TLS and tokens
+	BASE_PORT=17950 $(BESIDE) sh -c '$(PYTHON) -m unittest discover client/python && node --test client/js/carillon.test.mjs'
+
+page: build ## test the web page in headless Chromium
+	$(BESIDE) $(PYTHON) -m unittest discover node/web
+
+screenshots: build ## take the pictures of the README anew
+	$(BESIDE) $(PYTHON) node/web/screenshots.py node/web
+
+shipping: ARCHES = $(shell go env GOARCH)
+shipping: dist tools ## test the deb, the Helm chart, the alerts and the dashboard
+	cd deploy/tools && PATH=$$PATH:$(CURDIR)/bin/tools/usr/bin ../../bin/tools/tools.test
+
+tools:
+	$(TOOLS) go test -C deploy/tools -c -vet=off -ldflags=-s -o ../../bin/tools/
+
+bin/tools/nfpm: deploy/tools/go.mod
+	$(TOOLS) go build -C deploy/tools -ldflags=-s -o ../../$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+
+dist: build bin/tools/nfpm ## build tar.gz, deb, rpm and the image for ARCHES (amd64 arm64) into bin/dist
+	+deploy/package/build.sh $(VERSION) $(ARCHES)
 
 sim: ## only the simulations, clusters and streams in bubbles of fake time, five times
 	go test -race -count=5 ./shard ./shard/executor ./transport ./transport/peer
@@ -70,9 +111,14 @@ bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL a
 jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of jepsen-lite/DESIGN.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build ## every scenario, under 300 timers a second (half an hour); those of disks that fill or hang only as root
-	@red=; for s in $(SCENARIOS) $(DRILLS); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills 8 -rate 300 || red="$$red $$s"; done; \
-	if [ -n "$$red" ]; then echo "failed:$$red"; exit 1; fi
+jepsen-all: build bin/carillon-first ## every scenario, LANES (2) at a time, under 300 timers a second (half an hour); those of disks that fill or hang only as root
+	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(TRAPS))
+
+scenario-%:
+	go run ./jepsen-lite -binary $(BIN) -scenario $* -kills 8 -rate 300
+
+bin/carillon-first: # the first release, for the scenario old-binary
+	dir=$$(mktemp -d) && git archive 2de8481 | tar -x -C $$dir && CGO_ENABLED=0 go build -C $$dir -trimpath -o $(abspath $@) ./cmd/carillon && rm -r $$dir
 
 cluster: build ## start three server processes on loopback, stop them with Ctrl-C
 	deploy/local-cluster.sh $(BIN)
