@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
@@ -103,8 +104,10 @@ func (m machine) Form(e *group.Entry[*raftfsm.Command, raftfsm.Result]) (data, e
 	s := m.s
 	e.Refuse(func(i int) *raftfsm.Result { return malformed(e.Commands[i]) })
 	for i := 0; i < len(e.Commands) && s.exec.Throttled(); i++ {
-		if revision := max(e.Commands[i].GetComplete().GetRevision(), e.Commands[i].GetRetry().GetRevision()); revision != 0 {
-			s.exec.Answered(revision)
+		if ack := e.Commands[i].GetComplete(); ack != nil {
+			s.exec.Answered(executor.Answer{Namespace: ack.Namespace, ID: ack.Id, Revision: ack.Revision})
+		} else if nack := e.Commands[i].GetRetry(); nack != nil {
+			s.exec.Answered(executor.Answer{Namespace: nack.Namespace, ID: nack.Id, Revision: nack.Revision})
 		}
 	}
 	clock, refused := s.fsm.Stamp(e.Epoch, s.d.Now().UnixMilli(), e.Commands)

@@ -63,8 +63,9 @@ type Exec struct {
 	ahead map[Queue]*aheadList
 	news  []Queue
 	taken taken
-	// permits are what deliveries count for in their queues' limits, by revision.
-	permits map[uint64]permit
+	// permits are what deliveries count for in their queues' limits; permitOf finds that of one that is handed out.
+	permits  map[raftfsm.Ref]permit
+	permitOf map[Answer]raftfsm.Ref
 }
 
 // hand is the side of an Exec that the baton holder alone touches. Its mutex is never waited for but by Remove and by
@@ -141,7 +142,7 @@ func newExec(l *Loop, o Options, start int64) *Exec {
 	e := &Exec{
 		o: o.withDefaults(), loop: l,
 		slots: new(slotTable), lists: make(map[Queue]*readyList), calls: make(map[Queue]bool),
-		ahead: make(map[Queue]*aheadList), permits: make(map[uint64]permit),
+		ahead: make(map[Queue]*aheadList), permits: make(map[raftfsm.Ref]permit), permitOf: make(map[Answer]raftfsm.Ref),
 	}
 	e.hand.newWheel(start)
 	e.hand.next = never
@@ -314,7 +315,7 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 	l := s.list
 	ready := s.state == stateReady
 	e.unask(s)
-	e.leavePermit(s)
+	e.leavePermit(slot, s)
 	e.slots.clear(slot)
 	if !ready {
 		return

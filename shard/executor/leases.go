@@ -71,7 +71,8 @@ func (e *Exec) takeOver(out []Out) {
 		if throttle := e.throttleOf(queueOf(record)); throttle != nil {
 			key := e.o.Table.Key(ref.Slot)
 			throttle.inherit(key)
-			e.grant(ref.Revision, permit{throttle: throttle, queue: queueOf(record), key: key})
+			e.grant(ref, permit{throttle: throttle, queue: queueOf(record), key: key})
+			e.expect(ref, record)
 		}
 		e.inherited[ref.Slot] = before{ref.Revision, t.Epoch}
 	}

@@ -79,14 +79,14 @@ func (b *throttled) judge(id, key string) {
 
 func (b *throttled) remove(id, key string) {
 	if b.revisions[id]%2 == 0 {
-		b.exec.Answered(b.revisions[id])
+		b.exec.Answered(Answer{"default", id, b.revisions[id]})
 		b.table.remove(id, 0)
 	} else { // it is cancelled, and its handler runs on
 		b.table.remove(id, 0)
 		if b.settle(); b.throttle.out != len(b.out) {
 			b.t.Fatalf("%s has lost its permit", id)
 		}
-		b.exec.Answered(b.revisions[id])
+		b.exec.Answered(Answer{"default", id, b.revisions[id]})
 	}
 	delete(b.out, id)
 	b.pending[key] = slices.DeleteFunc(b.pending[key], func(other string) bool { return other == id })
@@ -130,6 +130,23 @@ func TestLinesKeepOrderAndLimits(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A restore brings timers of several shards together, with the revisions that they had. Each took the permit of the other: 39 were out under a limit of 15.
+func TestEqualRevisionsHaveTheirOwnPermits(t *testing.T) {
+	t.Parallel()
+	b, throttle := newBench(t), NewThrottle(time.Now, func() {})
+	throttle.Set(Limits{PerKeyConcurrency: 2})
+	b.exec.o.Limiter = oneThrottle{throttle}
+	for i, id := range []string{"a", "b", "c"} {
+		b.table.scheduleWith(id, "q", b.millis(), 3_600_000, b.millis(), &logv1.Extra{Key: "k"})
+		b.table.slots[i].Revision = 1
+	}
+	b.lead(1)
+	b.settle()
+	if got := len(b.exec.Take(q("q"), 3)); got != 2 {
+		t.Errorf("%d are out, want 2", got)
+	}
 }
 
 // The steps of the claims of three nodes come in any order, with any time in between.

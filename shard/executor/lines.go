@@ -50,6 +50,7 @@ type permit struct {
 	throttle *Throttle
 	queue    Queue
 	key      raftfsm.Key
+	answer   Answer
 	awaited  bool
 	// answered says that its answer is on its way into the log. lease ends it if its timer has changed without one.
 	answered bool
@@ -80,7 +81,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 			return keyHolds
 		}
 	}
-	e.release(entry.revision, false) // of a completion that was lost
+	e.release(entry.ref(), false) // of a completion that was lost
 	verdict, wait := throttle.admit(key, e)
 	switch verdict {
 	case queueHolds:
@@ -99,7 +100,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		l.lines.set(waiting, now.since+cmp.Or(wait, linePoll+time.Duration(len(l.lines))*linePollEach))
 	default:
 		if throttle != nil {
-			e.grant(entry.revision, permit{throttle: throttle, queue: l.queue, key: key})
+			e.grant(entry.ref(), permit{throttle: throttle, queue: l.queue, key: key})
 		}
 		if waiting != nil {
 			e.call(l, waiting, now)
@@ -129,44 +130,62 @@ func (e *Exec) call(l *readyList, waiting *line, now reading) {
 	l.lines.set(waiting, now.since+lookAgain) // should the entry go stale
 }
 
+// Answer names the delivery that one is to. The revision alone does not: timers share it that a restore has brought together from several shards,
+// or that one entry has made at feature level 0.
+type Answer struct {
+	Namespace, ID string
+	Revision      uint64
+}
+
+// expect lets the answer to a delivery find its permit, if it has one.
+func (e *Exec) expect(ref raftfsm.Ref, r *raftfsm.Record) {
+	if p, ok := e.permits[ref]; ok {
+		p.answer = Answer{r.Namespace, r.ID, r.Revision}
+		e.permits[ref], e.permitOf[p.answer] = p, ref
+	}
+}
+
 // Answered is told of each answer to a delivery, also of one that is stale, before it is proposed.
-func (e *Exec) Answered(revision uint64) {
+func (e *Exec) Answered(a Answer) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if p, ok := e.permits[revision]; p.lease != nil {
-		e.release(revision, false)
+	ref := e.permitOf[a]
+	if p, ok := e.permits[ref]; p.lease != nil {
+		e.release(ref, false)
 	} else if p.answered = true; ok {
-		e.permits[revision] = p
+		e.permits[ref] = p
 	}
 }
 
 // leavePermit ends the permit of a slot whose timer has changed. If no answer has done that a handler still runs, and keeps it.
-func (e *Exec) leavePermit(s *slotState) {
-	revision := s.revision
-	p, ok := e.permits[revision]
+func (e *Exec) leavePermit(slot uint32, s *slotState) {
+	ref := raftfsm.Ref{Slot: slot, Revision: s.revision}
+	p, ok := e.permits[ref]
 	if !ok || p.answered || s.state != stateOut {
-		e.release(revision, false)
+		e.release(ref, false)
 		return
 	}
-	p.lease = time.AfterFunc(time.Duration(s.at-e.loop.clock.read().millis)*time.Millisecond, func() { e.Answered(revision) })
-	e.permits[revision] = p
+	answer := p.answer
+	p.lease = time.AfterFunc(time.Duration(s.at-e.loop.clock.read().millis)*time.Millisecond, func() { e.Answered(answer) })
+	e.permits[ref] = p
 }
 
-func (e *Exec) grant(revision uint64, p permit) {
+func (e *Exec) grant(ref raftfsm.Ref, p permit) {
 	if p.awaited = p.throttle.tight(p.key); p.awaited {
 		e.awaited.Add(1)
 	}
-	e.permits[revision] = p
+	e.permits[ref] = p
 	e.permitted.Add(1)
 }
 
-// release ends the permit of a revision, if it has one; one that is unused has not counted for a rate.
-func (e *Exec) release(revision uint64, unused bool) {
-	p, ok := e.permits[revision]
+// release ends the permit of a delivery, if it has one; one that is unused has not counted for a rate.
+func (e *Exec) release(ref raftfsm.Ref, unused bool) {
+	p, ok := e.permits[ref]
 	if !ok {
 		return
 	}
-	if delete(e.permits, revision); p.lease != nil {
+	delete(e.permitOf, p.answer)
+	if delete(e.permits, ref); p.lease != nil {
 		p.lease.Stop()
 	}
 	if e.permitted.Add(-1); p.awaited {
@@ -183,7 +202,7 @@ func (e *Exec) release(revision uint64, unused bool) {
 }
 
 func (e *Exec) releaseAll() {
-	for revision := range e.permits {
-		e.release(revision, false)
+	for ref := range e.permits {
+		e.release(ref, false)
 	}
 }

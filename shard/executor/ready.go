@@ -16,6 +16,8 @@ type readyEntry struct {
 	late uint32
 }
 
+func (a readyEntry) ref() raftfsm.Ref { return raftfsm.Ref{Slot: a.slot, Revision: a.revision} }
+
 func (a readyEntry) before(b readyEntry) bool {
 	if a.due != b.due {
 		return a.due < b.due

@@ -99,7 +99,7 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 			switch h := t.handed[i]; h.Verdict {
 			case raftfsm.Refused:
 				e.refuse(t.refs[i], t.entries[i])
-				e.release(t.refs[i].Revision, true)
+				e.release(t.refs[i], true)
 			case raftfsm.Give:
 				out = append(out, e.handOut(t.entries[i], h.Record, now))
 				room--
@@ -108,7 +108,7 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 				room--
 			default:
 				e.ask(h, t.entries[i], now)
-				e.release(t.refs[i].Revision, true)
+				e.release(t.refs[i], true)
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) (early
 			}
 		}
 		t.entries = append(t.entries, head)
-		t.refs = append(t.refs, raftfsm.Ref{Slot: head.slot, Revision: head.revision})
+		t.refs = append(t.refs, head.ref())
 	}
 	return false
 }
@@ -168,6 +168,7 @@ func (e *Exec) handOut(entry readyEntry, record *raftfsm.Record, now reading) De
 	}
 	s.state, s.list, s.record, s.at, s.span = stateOut, nil, record, leaseEnd, uint32(record.Retry.Lease)
 	e.slots.put(entry.slot, s)
+	e.expect(entry.ref(), record)
 	e.observe(entry, record, now)
 	d := Delivery{Record: record, Token: e.token(record), HandedOut: now.millis, LeaseEnd: leaseEnd}
 	d.Token.HandedOut = now.millis
