@@ -333,3 +333,14 @@ func TestAppliesInTurnMissNothing(t *testing.T) {
 		t.Errorf("it fired %d times in ten periods", fired)
 	}
 }
+
+// The bound was counted from when a schedule had made the timer, so its first touch had it ring at once.
+func TestBoundCountsFromTheFirstTouch(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(schedule("a", w.now+100_000))
+	w.now += 50_000
+	if r := w.do(touchOf("a", 1000, 0, &logv1.Touch{MaxWaitMs: 10_000})); r.Answer != AnswerMoved || r.Due != w.now+1001 {
+		t.Errorf("answer %d, due in %d ms; want it moved, and due in 1001", r.Answer, r.Due-w.now)
+	}
+}

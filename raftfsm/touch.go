@@ -105,7 +105,11 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 	case !m.Touch.KeepFirst:
 		f.s.adopt(e, m)
 	}
-	written, due, answer := touched(m, e.extra.Touched.GetBoundMs(), e.body.created)
+	first := e.body.created
+	if e.extra.Touched == nil { // a schedule has made it
+		first = m.Touch.AtMs
+	}
+	written, due, answer := touched(m, e.extra.Touched.GetBoundMs(), first)
 	if t.record.attempt > 0 { // what has failed comes with the next ring
 		written, due, _ = touched(m, 0, m.Touch.AtMs)
 		answer = AnswerFiredBefore
