@@ -344,3 +344,13 @@ func TestBoundCountsFromTheFirstTouch(t *testing.T) {
 		t.Errorf("answer %d, due in %d ms; want it moved, and due in 1001", r.Answer, r.Due-w.now)
 	}
 }
+
+// A touch that keeps the settings moved a timer beyond its expiry: it was answered as moved, and never rang.
+func TestTouchKeepsNoExpiry(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(scheduleOf(&logv1.Schedule{Id: "a", Queue: "q", DueMs: w.now + 100, Extra: &logv1.Extra{ExpiryMs: w.now + 200}}))
+	if r := w.do(touchOf("a", 1000, 0, &logv1.Touch{KeepFirst: true})); r.Code != Invalid {
+		t.Errorf("%+v, and it expires at %d", r, w.describe("a").Expiry)
+	}
+}

@@ -104,6 +104,8 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 		return f.touchFirst(t, c, m, AnswerFiredBefore)
 	case !m.Touch.KeepFirst:
 		f.s.adopt(e, m)
+	case e.extra.ExpiryMs != 0:
+		return *invalid("keep_first", "the timer has an expiry, which a touch cannot keep")
 	}
 	first := e.body.created
 	if e.extra.Touched == nil { // a schedule has made it
