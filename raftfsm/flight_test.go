@@ -354,3 +354,17 @@ func TestTouchKeepsNoExpiry(t *testing.T) {
 		t.Errorf("%+v, and it expires at %d", r, w.describe("a").Expiry)
 	}
 }
+
+// A client that has paused a timer knows nothing of the job that paused it before.
+func TestUndoLeavesWhatAClientPaused(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(schedule("a", w.now+1000))
+	for _, job := range []string{"j", ""} {
+		w.do(&Command{Job: job, Kind: &logv1.Command_Pause{Pause: &logv1.Pause{Id: "a"}}})
+	}
+	w.now += 1000
+	if w.do(undoOf("j", "a")); w.fire("a") != nil {
+		t.Error("delivered, though a client has paused it")
+	}
+}

@@ -96,6 +96,9 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause) Result {
 		return *r
 	}
 	e := s.edit(t)
+	if e.extra.Paused && s.undoable(t) { // the pause is the client's from now on
+		return f.put(t, e)
+	}
 	if e.extra.Paused {
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
 	}

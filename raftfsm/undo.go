@@ -77,6 +77,20 @@ func (s *state) void(t *target, revision uint64) {
 	}
 }
 
+// undoable says that the last change of a timer was a job's, which has its copy still.
+func (s *state) undoable(t *target) bool {
+	jobs := JobNamespace(t.namespace, "")
+	for namespace := range s.receipts.of {
+		if !strings.HasPrefix(namespace, jobs) {
+			continue
+		}
+		if kept := s.find(namespace, t.id); kept.pending && kept.record.revision == t.record.revision {
+			return true
+		}
+	}
+	return false
+}
+
 // refile makes an edited record ready for the place of a target.
 func (s *state) refile(t *target, e *edit, revision uint64) {
 	s.accepted++
