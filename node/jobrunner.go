@@ -52,6 +52,8 @@ var jobCommands = map[string]func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Comm
 type jobPlace struct {
 	shard, tries   int
 	after, refusal string
+	// full says that an undo has met the quota of its namespace, and stops.
+	full bool
 }
 
 // job is the latest form of one; nil if it is gone.
@@ -91,7 +93,7 @@ func (n *Node) runJobs(ctx context.Context) error {
 
 // stepJob does the next piece of a job, or ends it.
 func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
-	if j.Stop || n.outlived(j) || p.shard >= n.router.Shards() {
+	if j.Stop || p.full || n.outlived(j) || p.shard >= n.router.Shards() {
 		return n.endJob(ctx, j, p)
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.patience())
@@ -105,6 +107,9 @@ func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 	if err != nil {
 		return err
 	}
+	round := n.quotas.begin(n.state())
+	defer round.end()
+	page.Timers = p.fitting(ctx, round, j, page.Timers)
 	piece, out := share{shard: p.shard}, make([]transport.Outcome, len(page.Timers))
 	for i, t := range page.Timers {
 		piece.commands, piece.places = append(piece.commands, jobCommand(j, t.Record)), append(piece.places, i)
@@ -135,6 +140,18 @@ func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 	return nil
 }
 
+// fitting cuts a piece off at the first cancelled timer for which its namespace has no room. The bytes of a copy count all the time.
+func (p *jobPlace) fitting(ctx context.Context, round *admission, j *logv1.Job, piece []raftfsm.Status) []raftfsm.Status {
+	ns := round.state.Tenancy.namespaces[j.Namespace]
+	for i, t := range piece {
+		if t.Record.Extra.GetBefore().GetCancelled() && round.take(ctx, ns, raftfsm.Usage{Timers: 1}, 0) != nil {
+			p.full, p.refusal = true, fmt.Sprintf("namespace %s is at its quota of %d timers: make room, and undo again", ns.Name, ns.MaxTimers)
+			return piece[:i]
+		}
+	}
+	return piece
+}
+
 // outlived says that the first copies of a job have gone: a new leader would change their timers a second time.
 func (n *Node) outlived(j *logv1.Job) bool {
 	return n.now().UnixMilli() >= j.StartedMs+raftfsm.UndoMillis
@@ -156,7 +173,7 @@ func (n *Node) endJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 	}
 	_, err = n.amendTenancy(ctx, func(all *logv1.Tenancy) error {
 		if now := byName(ownedBy(all.Jobs, j.Namespace), j.Name); proto.Equal(now, j) {
-			now.EndedMs, now.Refusal = n.now().UnixMilli(), cmp.Or(p.refusal, j.Refusal)
+			now.EndedMs, now.Refusal, now.Stop = n.now().UnixMilli(), cmp.Or(p.refusal, j.Refusal), j.Stop || p.full
 			if n.outlived(j) {
 				now.Stop, now.Refusal = true, "a job ends after two hours"
 			}
@@ -164,5 +181,8 @@ func (n *Node) endJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 		}
 		return nil
 	})
+	if err == nil {
+		*p = jobPlace{} // an undo that is asked for again at once begins at the beginning
+	}
 	return err
 }

@@ -165,7 +165,7 @@ func (s *jobs) Undo(ctx context.Context, r *carillonv1.JobName) (*carillonv1.Job
 		case undoUntil(j) < s.n.now().UnixMilli():
 			return refuse("name", r.Name, "it could be undone until %s", instantText(undoUntil(j)))
 		default:
-			j.Undo, j.Stop, j.EndedMs = true, false, 0
+			j.Undo, j.Stop, j.EndedMs, j.Refusal = true, false, 0, ""
 		}
 		return nil
 	})

@@ -76,7 +76,7 @@ func (b *backend) Apply(ctx context.Context, commands []*raftfsm.Command) []tran
 	}
 	out := make([]transport.Outcome, len(commands))
 	for from, to := 0, 0; to < len(commands); from = to {
-		round := admission{quotas: b.n.quotas, state: state, began: b.n.mono(), taken: map[*account]raftfsm.Usage{}}
+		round := b.n.quotas.begin(state)
 		for ; to < len(commands) && !round.spent; to++ {
 			out[to].Err = round.admit(ctx, commands[to])
 		}
@@ -96,6 +96,10 @@ type admission struct {
 	spent bool
 }
 
+func (q *quotas) begin(state *clusterState) *admission {
+	return &admission{quotas: q, state: state, began: q.n.mono(), taken: map[*account]raftfsm.Usage{}}
+}
+
 // admit gives the timers of a command their defaults, and refuses it if they are too much. Those of an atomic batch share their namespace.
 func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 	var ns *logv1.Namespace
@@ -108,6 +112,11 @@ func (c *admission) admit(ctx context.Context, command *raftfsm.Command) error {
 			setDefaults(s, ns, c.state.count())
 		}
 	}
+	return c.take(ctx, ns, adds, schedules)
+}
+
+// take books what is added to a namespace, by so many schedules, or refuses it. One that nobody created, nil, has no quotas.
+func (c *admission) take(ctx context.Context, ns *logv1.Namespace, adds raftfsm.Usage, schedules int64) error {
 	switch {
 	case ns == nil:
 		return nil
@@ -177,7 +186,7 @@ func (c *admission) judge(ns *logv1.Namespace, a *account, adds raftfsm.Usage, s
 		return refuse(&c.refused.timers, ns.MaxTimers, "timers", quotaRetry)
 	case ns.MaxBytes > 0 && adds.Bytes > 0 && would.Bytes > ns.MaxBytes:
 		return refuse(&c.refused.bytes, ns.MaxBytes, "bytes of payload", quotaRetry)
-	case ns.ScheduleRate > 0:
+	case ns.ScheduleRate > 0 && schedules > 0:
 		if tokens, each := a.schedules.fill(ns.ScheduleRate, len(c.state.Members), c.n.mono()); tokens == 0 {
 			return refuse(&c.refused.rate, ns.ScheduleRate, "schedules a second", max(each, quotaRetry/10))
 		}

@@ -38,6 +38,7 @@ func TestNamespaces(t *testing.T) {
 	c.startAll(3)
 	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
 	t.Run("batches that meet", func(t *testing.T) { testBatchesMeet(t, c) })
+	t.Run("undo", func(t *testing.T) { testUndoKeepsTheQuota(t, c) })
 	t.Run("rates", func(t *testing.T) { testRates(t, c) })
 	t.Run("delete", func(t *testing.T) { testDelete(t, c) })
 }
@@ -89,6 +90,32 @@ func testQuotas(t *testing.T, c *testCluster) {
 	if lease := sure(shop.Get(ctx, "13")).Retry.Lease; lease != 2*time.Minute {
 		t.Errorf("lease %v", lease)
 	}
+}
+
+// Who cancelled in bulk, filled the quota again and undid the job had twice the quota.
+func testUndoKeepsTheQuota(t *testing.T, c *testCluster) {
+	ctx, cl := t.Context(), c.tenant("regrets", client.NamespaceSettings{})
+	timers := timersIn(time.Hour, 16)
+	sure(cl.ScheduleBatch(ctx, timers[:10]))
+	job := sure(cl.AwaitJob(ctx, sure(cl.StartJob(ctx, client.Bulk{Action: "cancel", All: true})), nil))
+	sure(cl.ScheduleBatch(ctx, timers[10:]))
+	undo := func(quota int64, state, refusal string) {
+		t.Helper()
+		sure(cl.UpdateNamespace(ctx, "regrets", client.NamespaceSettings{MaxTimers: &quota}))
+		eventually(t, func() error {
+			job = sure(cl.AwaitJob(ctx, sure(cl.UndoJob(ctx, job.Name)), nil))
+			count := sure(cl.Count(ctx, client.CountQuery{}))
+			if count > quota {
+				t.Fatalf("%d timers, the quota is %d", count, quota)
+			}
+			if count != quota || job.State != state || job.Refusal != refusal {
+				return fmt.Errorf("%d timers after %+v", count, job)
+			}
+			return nil
+		})
+	}
+	undo(10, "stopped", "namespace regrets is at its quota of 10 timers: make room, and undo again")
+	undo(16, "undone", "")
 }
 
 // Each node is brought more than the whole quota at the same time.
