@@ -368,3 +368,28 @@ func TestUndoLeavesWhatAClientPaused(t *testing.T) {
 		t.Error("delivered, though a client has paused it")
 	}
 }
+
+// The undo of the last job counted as a change, so that of the job before it took nothing back.
+func TestJobsAreUndoneFromTheLastToTheFirst(t *testing.T) {
+	t.Parallel()
+	for _, client := range []bool{false, true} {
+		w := newFlight(t, 0)
+		first := w.now + 1000
+		w.do(schedule("a", first))
+		if w.do(forJob("move", reschedule("a", first+1000))); client {
+			first += 2000
+			w.do(reschedule("a", first))
+		}
+		w.do(forJob("pause", &Command{Kind: &logv1.Command_Pause{Pause: &logv1.Pause{Id: "a"}}}))
+		w.do(forJob("cancel", cancel("a")))
+		for _, job := range []string{"cancel", "pause", "move"} {
+			w.do(undoOf(job, "a"))
+		}
+		if w.now = first - 1; w.fire("a") != nil {
+			t.Errorf("it is early; a client has moved it in between: %v", client)
+		}
+		if w.now++; w.fire("a") == nil {
+			t.Errorf("it is not due; a client has moved it in between: %v", client)
+		}
+	}
+}

@@ -96,7 +96,7 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause) Result {
 		return *r
 	}
 	e := s.edit(t)
-	if e.extra.Paused && s.undoable(t) { // the pause is the client's from now on
+	if e.extra.Paused && s.copyAt(t, t.record.revision).pending { // the pause is the client's from now on
 		return f.put(t, e)
 	}
 	if e.extra.Paused {

@@ -52,7 +52,7 @@ func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
 	}
 	_, before.Cancelled = c.message.(*logv1.Cancel)
 	_, before.Resumed = c.message.(*logv1.Resume)
-	before.NextDueMs, e.record.nextDue = e.record.nextDue, s.clock+UndoMillis
+	before.Revision, before.NextDueMs, e.record.nextDue = e.record.revision, e.record.nextDue, s.clock+UndoMillis
 	if e.extra.Before = before; !before.Cancelled {
 		e.body.payload = nil // the timer has it
 	}
@@ -77,18 +77,18 @@ func (s *state) void(t *target, revision uint64) {
 	}
 }
 
-// undoable says that the last change of a timer was a job's, which has its copy still.
-func (s *state) undoable(t *target) bool {
+// copyAt finds the copy of the job that gave a timer a revision.
+func (s *state) copyAt(t *target, revision uint64) (found target) {
 	jobs := JobNamespace(t.namespace, "")
 	for namespace := range s.receipts.of {
-		if !strings.HasPrefix(namespace, jobs) {
+		if !strings.HasPrefix(namespace, jobs) || found.pending && found.namespace < namespace {
 			continue
 		}
-		if kept := s.find(namespace, t.id); kept.pending && kept.record.revision == t.record.revision {
-			return true
+		if kept := s.find(namespace, t.id); kept.pending && kept.record.revision == revision {
+			found = kept
 		}
 	}
-	return false
+	return found
 }
 
 // refile makes an edited record ready for the place of a target.
@@ -117,10 +117,16 @@ func (f *FSM) undo(t *target, m *logv1.Undo) Result {
 		f.putBack(t, e, before.GetKey())
 	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
 		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing})
+		before.Revision = 0
 	default:
 		return Result{Code: RevisionMismatch, Revision: t.record.revision}
 	}
 	s.remove(&kept)
+	if earlier := s.copyAt(t, before.GetRevision()); earlier.pending && before.GetKey() == "" { // the timer is as that job left it
+		e := s.edit(&earlier)
+		s.refile(&earlier, e, s.revision)
+		s.replace(&earlier, &e.record, &e.body)
+	}
 	return Result{Revision: s.revision}
 }
 

@@ -562,7 +562,7 @@ func Comment(name string) string {
 	case "carillon.v1.Jobs.Stop":
 		return "Stop ends a job where it is."
 	case "carillon.v1.Jobs.Undo":
-		return "Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone."
+		return "Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone, but one that the job resumed is paused as it is. It stops at the namespace's quota of timers, and goes on when it is asked for again."
 	case "carillon.v1.JobRequest.action":
 		return "Action is cancel, pause, resume, move, or redrive, which is about dead letters."
 	case "carillon.v1.JobRequest.prefix":

@@ -42,7 +42,8 @@ type JobsClient interface {
 	List(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 	// Stop ends a job where it is.
 	Stop(ctx context.Context, in *JobName, opts ...grpc.CallOption) (*Job, error)
-	// Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone.
+	// Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone, but
+	// one that the job resumed is paused as it is. It stops at the namespace's quota of timers, and goes on when it is asked for again.
 	Undo(ctx context.Context, in *JobName, opts ...grpc.CallOption) (*Job, error)
 }
 
@@ -118,7 +119,8 @@ type JobsServer interface {
 	List(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	// Stop ends a job where it is.
 	Stop(context.Context, *JobName) (*Job, error)
-	// Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone.
+	// Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone, but
+	// one that the job resumed is paused as it is. It stops at the namespace's quota of timers, and goes on when it is asked for again.
 	Undo(context.Context, *JobName) (*Job, error)
 	mustEmbedUnimplementedJobsServer()
 }

@@ -1167,6 +1167,7 @@ type Before struct {
 	Key           string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Cancelled     bool   `protobuf:"varint,3,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
 	Resumed       bool   `protobuf:"varint,4,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1227,6 +1228,13 @@ func (x *Before) GetResumed() bool {
 		return x.Resumed
 	}
 	return false
+}
+
+func (x *Before) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // Extra is kept beside a timer as it is here. Its first part is the client's, the second is what has become of it.
@@ -4492,12 +4500,13 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
 	"\x03job\x18\x03 \x01(\tR\x03job\x12\x16\n" +
 	"\x06firing\x18\x04 \x01(\bR\x06firing\x12\x12\n" +
-	"\x04hold\x18\x05 \x01(\x04R\x04hold\"r\n" +
+	"\x04hold\x18\x05 \x01(\x04R\x04hold\"\x8e\x01\n" +
 	"\x06Before\x12\x1e\n" +
 	"\vnext_due_ms\x18\x01 \x01(\x03R\tnextDueMs\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
 	"\tcancelled\x18\x03 \x01(\bR\tcancelled\x12\x18\n" +
-	"\aresumed\x18\x04 \x01(\bR\aresumed\"\xca\x06\n" +
+	"\aresumed\x18\x04 \x01(\bR\aresumed\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\"\xca\x06\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
