@@ -88,7 +88,7 @@ func ErrOf(r raftfsm.Result) error {
 		return &NotPendingError{State: raftfsm.State(r.Answer)}
 	case raftfsm.Invalid:
 		field, limit, _ := strings.Cut(r.Detail, ": ")
-		return &InvalidError{Field: field, Value: "the value", Limit: limit}
+		return &InvalidError{Field: field, Value: "(as given)", Limit: limit}
 	}
 	if err, known := plain[r.Code]; known {
 		return err

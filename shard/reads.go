@@ -60,7 +60,7 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 	rows, err := s.fsm.Forecast(q)
 	if err != nil {
 		field, limit, _ := strings.Cut(err.Error(), ": ")
-		return nil, &InvalidError{Field: field, Value: "the value", Limit: limit}
+		return nil, &InvalidError{Field: field, Value: "(as given)", Limit: limit}
 	}
 	return rows, s.known(q.Shards)
 }

@@ -163,7 +163,7 @@ func (t route) readTimer(request object, body []byte) error {
 		place := cmp.Or(t.body[camel(name)], "timer."+camel(name))
 		field := fieldAt(methods()[t.call].Input(), place)
 		if field == nil {
-			return invalid("body", "the field "+show(name), "queue, webhook, text, labels, headers, "+
+			return invalid("body", "the field "+show(name), "queue, webhook, text, labels, headers, repeat, retry, "+
 				strings.Join(slices.Sorted(maps.Keys(t.body)), ", ")+", or another field of a timer")
 		}
 		value, err := valueOf(name, fields[name], field)
@@ -211,9 +211,12 @@ func readZone(fields map[string]json.RawMessage) {
 
 // valueOf is what a field of a PUT becomes. Numbers, and a payload in JSON, stay as they were written.
 func valueOf(name string, raw json.RawMessage, field protoreflect.FieldDescriptor) (value any, err error) {
+	var days []string
 	switch {
 	case name == "json":
 		return string(raw), nil
+	case name == "except" && json.Unmarshal(raw, &days) == nil:
+		return strings.Join(days, ","), nil
 	case field.Kind() == protoreflect.StringKind && raw[0] != '"':
 		return nil, invalid(name, show(string(raw)), "a text in quotes")
 	case name == "base64":

@@ -22,6 +22,7 @@ func TestShortRoutesSpellCalls(t *testing.T) {
 			`{"ifExists":"replace","timer":{"id":"x","local":"2030-01-31 08:00 Asia/Tokyo","retry":{"lease":5,"multiplier":3}}}`},
 		{"PUT", "/v1/timers/x", `{"in":"1s","cron":null,"json":null,"base64":null,"text":"a"}`, `{"ifExists":"replace","timer":{"delay":"1s","id":"x","text":"a"}}`},
 		{"PUT", "/v1/timers/x", `{"json":null,"text":null}`, `{"ifExists":"replace","timer":{"contentType":"application/json","id":"x","text":"null"}}`},
+		{"PUT", "/v1/timers/x", `{"except":["2030-05-01","feasts"]}`, `{"ifExists":"replace","timer":{"id":"x","repeat":{"except":"2030-05-01,feasts"}}}`},
 		{"GET", "/v1/timers/list", "", `{"id":"list"}`},
 		{"DELETE", "/v1/timers/x?expected_revision=7", "", `{"expectedRevision":"7","id":"x"}`},
 		{"GET", "/v1/timers/?prefix=a&label=k=v&label=l=&state=paused,firing", "", `{"filter":{"labels":{"k":"v","l":""},"states":["paused","firing"]},"prefix":"a"}`},

@@ -79,7 +79,7 @@ func (o *applyOptions) read(cmd *cobra.Command, args []string) (err error) {
 	ofOne := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(scheduleFlags).flags(ofOne)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if ofOne.Lookup(f.Name) != nil {
+		if ofOne.Lookup(f.Name) != nil && onCommandLine(cmd.Flags(), f.Name) {
 			err = usagef("--%s and --file: it belongs to a schedule in the file", f.Name)
 		}
 	})

@@ -48,7 +48,9 @@ func newBulkAction(action, short, example string) *cobra.Command {
 		Use: action, Short: short, Example: "  carillon bulk " + action + " " + example, Args: arguments(),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			switch {
-			case reflect.ValueOf(filters).IsZero() != bulk.All:
+			case bulk.All && !reflect.ValueOf(filters).IsZero():
+				return usagef("--all and a filter: only one can be given")
+			case !bulk.All && reflect.ValueOf(filters).IsZero():
 				return usagef("either a filter is needed, as --label campaign=xmas, or --all")
 			case action == "move" && (bulk.By == 0) == (to == ""):
 				return usagef("either --by or --to is needed")
@@ -113,6 +115,9 @@ func (s *session) followJob(ctx context.Context) func(client.Job, error) error {
 }
 
 func progressText(j client.Job) string {
+	if left := j.Changed - j.Undone; j.State == "undone" && left > 0 {
+		return fmt.Sprintf("%s of %s taken back; %s had fired or changed", thousands(j.Undone), thousands(j.Changed), thousands(left))
+	}
 	if j.Undone > 0 || strings.HasPrefix(j.State, "undo") {
 		return fmt.Sprintf("%s of %s taken back", thousands(j.Undone), thousands(j.Changed))
 	}

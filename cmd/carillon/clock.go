@@ -47,13 +47,27 @@ func (s *session) followTestClock(ctx context.Context, cmd *cobra.Command, args 
 	if cmd.Flags().Lookup("namespace") == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if clock, _ := s.Clock(ctx); clock.Test { // older nodes have none
+	if clock := clockOf(ctx, s.Client); clock.Test {
 		if s.testTime = clock.Now; cmd.PreRunE != nil {
 			cmd.SetContext(context.WithValue(cmd.Context(), testTimeKey{}, clock.Now))
 			return cmd.PreRunE(cmd, args)
 		}
 	}
 	return nil
+}
+
+// clockOf is that of a client's namespace, if a node tells it soon; older ones have none.
+func clockOf(ctx context.Context, c *client.Client) client.Clock {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	clock, _ := c.Clock(ctx)
+	return clock
+}
+
+// byTestClock dates the arrival of a delivery by a clock that stands at its due time when it is handed out.
+func byTestClock(handle client.Handler) client.Handler {
+	return func(ctx context.Context, d client.Delivery) error {
+		d.Received = d.Due.Add(d.Received.Sub(d.HandedOut))
+		return handle(ctx, d)
+	}
 }

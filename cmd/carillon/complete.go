@@ -27,6 +27,7 @@ type candidates func(cmd *cobra.Command, typed string) []string
 var completions = map[string]candidates{
 	"ID": asking(timerIDs), "prefix": asking(timerIDs), "QUEUE": queueNames, "queue": queueNames, "NODE": nodeNames, "node": nodeNames,
 	"CONTEXT": contextNames, "context": contextNames, "LEVEL": logLevels, "log-level": logLevels,
+	"JOB":        namesOf((*client.Client).Jobs, func(j client.Job) string { return j.Name }),
 	"namespace":  namesOf((*client.Client).Namespaces, func(n client.Namespace) string { return n.Name }),
 	"zone":       func(*cobra.Command, string) []string { return (*recur.Zones)(nil).Names() },
 	"state":      fixed("pending firing paused"),

@@ -14,6 +14,7 @@ import (
 
 func newForecastCommand() *cobra.Command {
 	var from string
+	var way connection
 	query := client.ForecastQuery{Steps: 60}
 	cmd := &cobra.Command{
 		Use:   "forecast",
@@ -37,8 +38,10 @@ counts alone; BEFORE counts what was due before the first step, AFTER what lies 
 	spanVar(f, &query.Step, "step", "count per this `time`: 1s, 1m or 1h (default 1m)")
 	numberVar(f, &query.Steps, "steps", 1, 3600, "this `number` of steps, 1 to 3600")
 	f.StringVar(&query.Queue, "queue", "", "only timers for this `queue`, or scheme and host of a webhook")
-	f.StringVar(&query.Namespace, "namespace", "", "only timers of this `tenant` (default all)")
-	return askCluster(cmd, func(ctx context.Context, s *session, _ []string) error {
+	f.StringVar(&way.namespace, "namespace", "", "only timers of this `tenant` (default all)")
+	way.flags(f)
+	return way.ask(cmd, func(ctx context.Context, s *session, _ []string) error {
+		query.Namespace = way.namespace
 		forecast, err := s.Forecast(ctx, query)
 		if err != nil {
 			return err

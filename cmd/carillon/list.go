@@ -31,6 +31,9 @@ func (l *filterFlags) flags(f *pflag.FlagSet) {
 	f.StringVar(&l.queue, "queue", "", "timers for this `queue`")
 	f.StringVar(&l.dueFrom, "due-from", "", "next due at this `instant` or later")
 	f.StringVar(&l.dueBefore, "due-before", "", "next due before this `instant`")
+	for _, name := range []string{"prefix", "label", "state", "queue", "due-from", "due-before"} {
+		f.Lookup(name).Annotations = map[string][]string{narrows: {}}
+	}
 }
 
 func (l *filterFlags) filter(cmd *cobra.Command) (f client.Filter, err error) {

@@ -46,8 +46,13 @@ func grave(f *pflag.Flag) bool {
 // rivals exclude each other: one on the command line leaves the other unset.
 var rivals = map[string]string{"queue": "webhook", "webhook": "queue", "all": "limit", "limit": "all"}
 
-// preset is the annotation of an option that has its value from a source.
-const preset = "preset"
+// Annotations of options.
+const (
+	// preset marks one that has its value from a source.
+	preset = "preset"
+	// narrows marks a filter. Its source is named, or a count would be wrong without a sign.
+	narrows = "narrows"
+)
 
 // onCommandLine says that an option was typed. Only then is it an error that it does not apply.
 func onCommandLine(flags *pflag.FlagSet, option string) bool {
@@ -81,24 +86,27 @@ func applySettings(cmd *cobra.Command) error {
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Changed && !onCommandLine(cmd.Flags(), rivals[f.Name]) && !slices.Contains([]string{"help", "config", "context"}, f.Name) {
-			err = cmp.Or(err, setFromFirst(cmd.Flags(), f.Name, sources))
+			err = cmp.Or(err, setFromFirst(cmd, f, sources))
 		}
 	})
 	return err
 }
 
-func setFromFirst(flags *pflag.FlagSet, option string, sources []source) error {
+func setFromFirst(cmd *cobra.Command, f *pflag.Flag, sources []source) error {
 	for _, look := range sources {
-		s := look(option)
+		s := look(f.Name)
 		if s == nil {
 			continue
 		}
 		for _, value := range s.values {
-			if err := flags.Set(option, value); err != nil {
+			if err := cmd.Flags().Set(f.Name, value); err != nil {
 				return usagef("%s: %w", s.from, valueError(err))
 			}
+			if f.Annotations[narrows] != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "carillon: %s sets the filter --%s %s\n", s.from, f.Name, shown(value))
+			}
 		}
-		return flags.SetAnnotation(option, preset, []string{s.from})
+		return cmd.Flags().SetAnnotation(f.Name, preset, []string{s.from})
 	}
 	return nil
 }

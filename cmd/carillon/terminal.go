@@ -123,7 +123,7 @@ func (t *terminal) layOut(header []string, rows [][]string) (widths []int, hidde
 	return widths, hidden
 }
 
-// breakAt splits off what fits so many columns, at a blank if there is one.
+// breakAt splits off what fits so many columns, at a blank if there is one, else behind a sign: so no number is cut in two.
 func breakAt(text string, columns int) (line, rest string) {
 	for i, r := range text {
 		if columns -= widthOf(string(r)); columns >= 0 {
@@ -131,6 +131,9 @@ func breakAt(text string, columns int) (line, rest string) {
 		}
 		if blank := strings.LastIndexByte(text[:i+1], ' '); blank > 0 {
 			return text[:blank], text[blank+1:]
+		}
+		if sign := strings.LastIndexAny(text[:i], "=-/:,"); sign > 0 {
+			i = sign + 1
 		}
 		return text[:i], text[i:]
 	}

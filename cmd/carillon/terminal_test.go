@@ -29,6 +29,18 @@ func TestTablesFitATerminal(t *testing.T) {
 	}
 }
 
+// A limit of 20 read as 2.
+func TestLinesBreakBesideNumbers(t *testing.T) {
+	t.Parallel()
+	for columns := leastColumns; columns < 40; columns++ {
+		var out strings.Builder
+		_ = printTable(&terminal{Writer: &out, columns: columns}, nil, [][]string{{"concurrency=2000 per-key-concurrency=150"}})
+		if got := out.String(); !strings.Contains(got, "2000") || !strings.Contains(got, "150") {
+			t.Errorf("%d columns:\n%s", columns, got)
+		}
+	}
+}
+
 func TestPaceIsThatOfTheInterval(t *testing.T) {
 	t.Parallel()
 	before := client.Vitals{Nodes: []client.NodeVitals{{Node: "a", Fired: 50, Lateness: map[time.Duration]int64{9: 50}}, {Node: "b", Fired: 900}}}

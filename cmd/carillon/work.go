@@ -130,6 +130,9 @@ func (w *workFlags) run(cmd *cobra.Command, queues, command []string) error {
 	if len(command) > 0 {
 		handle = run.handle
 	}
+	if clockOf(ctx, c).Test {
+		handle = byTestClock(handle)
+	}
 	defer run.kill() // what did not end in time
 	defer hurried(cmd.Context(), func() { run.kill(); c.Close() })()
 	if w.count > 0 {

@@ -72,6 +72,9 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 }
 
 func (z *Zones) several(first, rest, zone string) (*Rule, error) {
+	if strings.Trim(first, blanks) == "" || strings.Trim(rest, blanks) == "" {
+		return nil, &Error{"cron", first + ";" + rest, "an expression on either side of each ;"}
+	}
 	r, err := z.Cron(first, zone)
 	if err == nil {
 		r.next, err = z.Cron(rest, zone)
