@@ -171,6 +171,27 @@ class PageTest(unittest.TestCase):
             self.b.sees(text, "dialog, .badge")
             self.assertEqual(len([*self.c.list()]), left)
 
+    def test_a_question_goes_with_its_view(self) -> None:
+        self.c.schedule("a", after="1h", queue="q")
+        self.b.open("bulk")
+        self.b.press("Plan")
+        self.b.sees("1 timer", "dialog")
+        self.b.driver.execute_script("location.hash = 'overview'")
+        self.b.wait.until(lambda _: not self.b.texts("dialog"))
+
+    def test_a_touch_has_a_bound(self) -> None:
+        self.b.open("schedule")
+        Select(self.b.find("[name=ifExists]")).select_by_value("touch")
+        self.b.fill(id="cart", when="1h", maxWait="2h")
+        self.b.press("Schedule")
+        self.b.sees("Hear it ring")
+        self.assertEqual(self.c.touch("cart", after="3h", queue="demo").effect, "at_bound")
+
+    def test_a_list_tells_local_time(self) -> None:
+        self.c.schedule("report", cron="0 5 * * *", zone="America/New_York", queue="q")
+        self.b.open("timers")
+        self.b.sees("05:00:00 America/New_York", "td")
+
     def test_a_bulk_job_is_stopped(self) -> None:
         timer = {"namespace": self.c.namespace, "delay": "1h", "queue": "q"}
         for batch in range(50):
@@ -224,6 +245,10 @@ class PageTest(unittest.TestCase):
             self.b.find(f"#{call} summary").click()
             self.b.find(f"#{call} button").click()
             self.b.sees(want, f"#{call} [role=status]")
+        self.b.find("#timersScheduleBatch summary").click()
+        self.b.find("#timersScheduleBatch button").click()
+        self.b.sees('"revision"', "#timersScheduleBatch [role=status]")
+        self.assertEqual([t.id for t in self.c.list()], ["egg", "tea"])  # in the chosen namespace
 
     def test_nodes_shards_and_moves(self) -> None:
         self.b.open("cluster")

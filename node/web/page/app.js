@@ -43,6 +43,7 @@ function show() {
   const [name, query] = location.hash.slice(1).split("?");
   const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : VIEWS.overview;
   document.title = `${view.title} · Carillon`;
+  document.querySelector("dialog")?.close(); // its question was about the view that is left
   signOut.hidden = !session.token;
   update(menu, Object.entries(VIEWS).map(([name, v]) => v.key &&
     h("a", { href: to(name), "aria-current": v === view && "page", "aria-keyshortcuts": v.key }, v.title, h("kbd", { "aria-hidden": true }, v.key))));

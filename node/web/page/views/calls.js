@@ -23,9 +23,10 @@ export default function calls() {
 /** @param {Json} op @param {Json} schemas */
 function operation(op, schemas) {
   const json = op.requestBody?.content["application/json"];
+  const body = op.method === "POST" ? inNamespace(json.example, json.schema, schemas) : json?.example;
   const [answer, command] = [h("div.stack", { role: "status" }), h("pre")];
-  const request = form("stack", attempt, field("Path", "path", { value: op.path.replace("{id}", "tea"), pattern: "/v1/.*", required: true }),
-    json && h("label", {}, "Body", h("textarea", { name: "body", rows: 6, spellcheck: "false" }, JSON.stringify(json.example, null, 2))),
+  const request = form("stack", attempt, field("Path", "path", { value: examplePath(op), pattern: "/v1/.*", required: true }),
+    json && h("label", {}, "Body", h("textarea", { name: "body", rows: 6, spellcheck: "false" }, JSON.stringify(body, null, 2))),
     command, h("button.primary", {}, "Send"));
   const showCommand = () => update(command, curl(op.method, valuesOf(request)));
   request.oninput = showCommand;
@@ -48,13 +49,33 @@ function operation(op, schemas) {
     }, "It takes no fields.")));
 }
 
+/** @param {Json} op */
+function examplePath({ path, parameters = [] }) {
+  const named = parameters.some((/** @type {Json} */ p) => p.name === "namespace");
+  return path.replace("{id}", "tea") + (named ? `?namespace=${encodeURIComponent(session.namespace)}` : "");
+}
+
+/**
+ * An example with the chosen namespace wherever its schema has one.
+ * @param {any} example @param {Json} schema @param {Json} schemas @returns {any}
+ */
+function inNamespace(example, schema, schemas) {
+  if (typeof example !== "object") return example;
+  if (Array.isArray(example)) return example.map((item) => inNamespace(item, schema, schemas));
+  const properties = propertiesOf(schema, schemas);
+  const fields = Object.entries(example).map(([name, value]) => [name, inNamespace(value, properties[name] ?? {}, schemas)]);
+  return { ...(properties.namespace && { namespace: session.namespace }), ...Object.fromEntries(fields) };
+}
+
+/** @param {Json} schema @param {Json} schemas @returns {Json} */
+const propertiesOf = (schema, schemas) => (schemas[(schema.items ?? schema).$ref?.split("/").pop()] ?? schema).properties ?? {};
+
 /**
  * The fields of a schema, and of those in it.
  * @param {Json} schema @param {Json} schemas @param {string[]} path @returns {Json[]}
  */
 function fieldsOf(schema, schemas, path = []) {
-  const { properties = {} } = schemas[(schema.items ?? schema).$ref?.split("/").pop()] ?? schema;
-  return Object.entries(path.length < 4 ? properties : {}).flatMap(([name, f]) => [{ ...f, name: [...path, name].join(".") }, ...fieldsOf(f, schemas, [...path, name])]);
+  return Object.entries(path.length < 4 ? propertiesOf(schema, schemas) : {}).flatMap(([name, f]) => [{ ...f, name: [...path, name].join(".") }, ...fieldsOf(f, schemas, [...path, name])]);
 }
 
 /** @param {string} method @param {Record<string, string>} values */

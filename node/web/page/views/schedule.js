@@ -19,6 +19,10 @@ export default function schedule() {
   const when = field("Time or rule", "when", { value: EXAMPLES.in, required: true });
   const repeating = h("div.pair", { hidden: true }, field("Time zone", "zone", { value: localZone, list: "zones" }),
     field("Start", "start", { placeholder: "now" }), field("Except on", "except", { placeholder: "2030-05-01, holidays" }));
+  const taken = choice("If the ID is taken", "ifExists", POLICIES);
+  const touching = h("div.pair", { hidden: true }, field("Longest wait in all", "maxWait", { placeholder: "1d" }),
+    choice("Keep the payload of", "keep", { last: "the last touch", first: "the first touch" }));
+  taken.onchange = () => (touching.hidden = valuesOf(taken).ifExists !== "touch");
   const zones = /** @type {string[]} */ (/** @type {any} */ (Intl).supportedValuesOf("timeZone"));
   const fields = form("stack", submit,
     field("ID", "id", { value: `hello-${Math.random().toString(36).slice(2, 6)}`, required: true }),
@@ -26,7 +30,7 @@ export default function schedule() {
     field("Queue, or the URL of a webhook", "target", { value: "demo", required: true }),
     field("Payload", "text", { rows: 3 }, "textarea"),
     h("div.pair", {}, field("Labels", "labels", { placeholder: "customer=7" }), field("Key, for the queue's limits", "key")),
-    choice("If the ID is taken", "ifExists", POLICIES),
+    taken, touching,
     h("button.primary", {}, "Schedule"));
   const times = live(() => preview(valuesOf(fields)));
   kind.onchange = () => {
@@ -62,6 +66,7 @@ async function preview(values) {
 async function submit(values) {
   const { id, target, text, key, ifExists } = values;
   const timer = { namespace: session.namespace, id, text, key, labels: labelsOf(values.labels), [/^https?:\/\//.test(target) ? "webhook" : "queue"]: target };
-  await call("timers/schedule", { timer: { ...timer, ...timing(values) }, ifExists });
+  const touch = ifExists === "touch" && { maxWait: values.maxWait, keepFirst: values.keep === "first" };
+  await call("timers/schedule", { timer: { ...timer, ...timing(values) }, ifExists, ...touch });
   location.assign(to("timer", { id }));
 }

@@ -37,6 +37,9 @@ export function filterFields(params) {
 export const filterOf = ({ queue, labels, state, from, before }) => (queue || labels || state || from || before) &&
   { queue, labels: labelsOf(labels), states: state && [state], dueFrom: instantOf(from), dueBefore: instantOf(before) };
 
+/** @param {import("../api.js").Json} status */
+const inItsZone = ({ timer, localDue }) => timer.local ?? (localDue && `${localDue.slice(0, 19).replace("T", " ")} ${timer.repeat?.zone ?? "UTC"}`);
+
 /** @param {Record<string, string>} params */
 async function find(params) {
   const [{ prefix }, filter] = [params, filterOf(params)];
@@ -54,7 +57,7 @@ async function find(params) {
   return [card("", table(rows, {
     ID: (t) => timerLink(t.timer.id),
     State: (t) => stateBadge(t.state),
-    "Next due": (t) => time(t.nextDue),
+    "Next due": (t) => [time(t.nextDue), h("small.block", {}, inItsZone(t))],
     Target: (t) => t.timer.queue ?? t.timer.webhook,
     Labels: (t) => tags(t.timer.labels),
   }, cursor ? "None so far; the next page looks further." : "No timer fits.")), pager("timers", params, cursor)];
