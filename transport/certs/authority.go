@@ -112,13 +112,15 @@ func (a *Authority) IssueClient(name string, until time.Time) error {
 	return a.issue(name, &x509.Certificate{}, until)
 }
 
-// node is the certificate in the folder of a node; nil if there is none.
+// node is the certificate in the folder of a node, whatever has become of its key; nil if there is none.
 func (a *Authority) node(name string) *x509.Certificate {
-	pair, err := tls.LoadX509KeyPair(filepath.Join(a.dir, name, carillonv1.CertificateFile), filepath.Join(a.dir, name, carillonv1.KeyFile))
-	if err != nil || pair.Leaf.VerifyHostname(carillonv1.NodeName) != nil {
-		return nil
+	text, _ := os.ReadFile(filepath.Join(a.dir, name, carillonv1.CertificateFile)) // none is none
+	if block, _ := pem.Decode(text); block != nil {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && c.VerifyHostname(carillonv1.NodeName) == nil {
+			return c
+		}
 	}
-	return pair.Leaf
+	return nil
 }
 
 func (a *Authority) issue(name string, t *x509.Certificate, until time.Time, more ...file) error {

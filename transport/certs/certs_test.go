@@ -47,6 +47,14 @@ func TestReload(t *testing.T) {
 	}
 }
 
+// The renewal that mended a lost key dropped the hosts.
+func TestHostsOutliveTheKey(t *testing.T) {
+	t.Parallel()
+	a, s := nodeOf(t)
+	check(t, os.Remove(filepath.Join(s.dir, "tls.key")), a.IssueNode("n1", nil, time.Now().Add(time.Hour)))
+	check(t, a.node("n1").VerifyHostname("n1.example"))
+}
+
 // While an authority is changed its key may be that of any certificate that is trusted.
 func TestTheSecondAuthoritySigns(t *testing.T) {
 	t.Parallel()
