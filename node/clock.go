@@ -316,7 +316,7 @@ func (n *Node) compareClocks(ctx context.Context) error {
 	for _, err := range silent {
 		var refused *peer.HandshakeError
 		if errors.As(err, &refused) && refused.Code == peer.RefusedDisk {
-			return fmt.Errorf("%w, or was removed from its cluster: %s; %s", errDiskChanged, refused.Message, newNode)
+			return fmt.Errorf("%w, or was removed from its cluster (%s). If it was removed, disable its service; else %s", errDiskChanged, refused.Message, newNode)
 		}
 	}
 	return nil

@@ -31,7 +31,7 @@ func (n *Node) report() *logv1.NodeReport {
 	report.Clock, _ = n.clock.trouble()
 	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
 	report.MapFloor = max(n.identity.get().MapVersion, n.identity.get().RulesVersion)
-	report.Auth, report.Tls = n.config.Auth.Required, n.config.TLS.step()
+	report.Auth, report.Issuer, report.Tls = n.config.Auth.Required, n.config.Auth.JWTIssuer, n.config.TLS.step()
 	if why := n.directory.failed.Load(); why != nil {
 		report.DirectoryFailed = *why
 	}
@@ -171,6 +171,9 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 		status.DirectoryLeader = d.Leader()
 	}
 	countCopies(status, state, reports)
+	if state.Level >= movesLevel {
+		status.Copies = max(status.Copies, int32(len(state.Placement)*min(state.Replicas, len(n.coming(state)))))
+	}
 	return status, nil
 }
 

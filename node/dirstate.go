@@ -86,7 +86,7 @@ var (
 	errDiskChanged = errors.New("the node ID is known with another disk")
 	// errChanged: the state is not the one that the entry was decided on.
 	errChanged = errors.New("the directory has changed meanwhile")
-	errRemoved = errors.New("the node was removed from its cluster: with an empty data folder it joins as a new one")
+	errRemoved = errors.New("the node was removed from its cluster: disable its service; with an empty data folder it would join as a new one")
 	errNewer   = errors.New("it is of a newer version of carillon: start that one")
 )
 

@@ -49,12 +49,28 @@ func (n *Node) steer(ctx context.Context) error {
 
 // plan is the state in which all hosts have their shares; nil if they have. Without views all shards are taken to have a leader.
 func (n *Node) plan(state *clusterState, views []groupView) *clusterState {
-	needed := slices.ContainsFunc(sortedKeys(state.Farewells), state.hasPart)
 	hosts := state.hosts(func(node string) bool {
-		p, seen := n.gossip.find(node) // nodes that are started together are planned for together
-		return seen && !p.Leaving && (needed || n.mono().Sub(p.Since) > 2*n.config.BalanceAfter)
+		wait, here := n.untilShare(state, node)
+		return here && wait <= 0
 	})
 	return state.planned(hosts, func(shard int) bool { return views == nil || views[shard].leader != "" })
+}
+
+// untilShare is how long a node without a part waits for one: those that are started together are planned for together.
+func (n *Node) untilShare(state *clusterState, node string) (wait time.Duration, here bool) {
+	p, seen := n.gossip.find(node)
+	if seen && !slices.ContainsFunc(sortedKeys(state.Farewells), state.hasPart) {
+		wait = 2*n.config.BalanceAfter - n.mono().Sub(p.Since)
+	}
+	return wait, seen && !p.Leaving
+}
+
+// coming are the hosts, with those that still wait for their share.
+func (n *Node) coming(state *clusterState) []string {
+	return state.hosts(func(node string) bool {
+		_, here := n.untilShare(state, node)
+		return here
+	})
 }
 
 // steerOnce takes a step for each group, and notes in the map what has come to its end.
@@ -160,6 +176,11 @@ func (n *Node) moves(state *clusterState, reports map[string]*logv1.NodeReport) 
 		}
 		if m.underWay() {
 			list = append(list, &carillonv1.Move{Shard: int32(id), To: m.Joining, From: m.Leaving, Reason: s.String()})
+		}
+	}
+	for _, id := range n.coming(state) {
+		if wait, _ := n.untilShare(state, id); wait > 0 && !state.hasPart(id) {
+			list = append(list, &carillonv1.Move{Shard: nodeTrouble, To: []string{id}, Reason: fmt.Sprintf("is new, and gets its share in %d s", wait/time.Second+1)})
 		}
 	}
 	for _, id := range sortedKeys(state.Farewells) {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/carillon-timers/carillon/client"
 )
@@ -66,6 +68,26 @@ func TestADeadNodeIsReplaced(t *testing.T) {
 	c.waitReady()
 	c.await(c.client().Remove(t.Context(), "n1", client.LeaveOptions{}))
 	c.whole(25)
+}
+
+// While new nodes waited for their share the status had nothing under way and all copies whole, so carillon cluster copies returned at once.
+func TestNewNodesAreWaitedFor(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2)
+	for expect, id := range []string{"n1", "n2"} {
+		config := c.config(id, 1-expect)
+		config.BalanceAfter = time.Hour
+		c.start(config)
+		c.waitReady()
+	}
+	cl := c.client()
+	eventually(t, func() error {
+		s := sure(cl.Status(t.Context()))
+		if len(s.Moves) != 1 || !slices.Equal(s.Moves[0].To, []string{"n2"}) || s.Copies != 4 || s.CopiesWhole != 2 {
+			return fmt.Errorf("%d of %d copies, under way %+v", s.CopiesWhole, s.Copies, s.Moves)
+		}
+		return nil
+	})
 }
 
 // The only copy goes to another node and comes back. The node that has founded the shards does not do so again, nor does it delete what it has when a

@@ -236,7 +236,7 @@ func (n *Node) startParts() running {
 			n.start("certificates", n.watchCerts), n.start("tokens", n.auth.run), n.start("JWT keys", n.auth.watchKeys),
 			n.start("quotas", n.quotas.run), n.start("sweep", n.sweep), n.start("throttles", n.throttles.run), n.start("jobs", n.runJobs),
 			n.start("recollection", n.proofs.recall), n.start("formation", n.formation.run), n.start("placement", n.place),
-			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("clock", n.watchClock),
+			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("compare with peers", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
 			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("first terms", n.raiseTerms), n.start("splits", n.splitShards),
 			n.start("recovery", n.decideRecovery),

@@ -169,11 +169,11 @@ func (n *Node) certTrouble() string {
 	return fmt.Sprintf("its certificate is valid until %s, %d more days: renew it", n.certs.Expires().UTC().Format(time.RFC3339), max(0, n.certLeft()/(24*time.Hour)))
 }
 
-// lockTroubles names the nodes that are less locked than another: one open door opens the cluster.
+// lockTroubles names the nodes whose locks differ from another's: one open door opens the cluster, and a worker needs all nodes.
 func lockTroubles(reports map[string]*logv1.NodeReport) (list []*carillonv1.ReplicaTrouble) {
-	auth, step := false, uint32(0)
+	auth, issuer, step := false, "", uint32(0)
 	for _, r := range reports {
-		auth, step = auth || r.Auth, max(step, min(r.Tls, uint32(len(tlsModes)-1)))
+		auth, issuer, step = auth || r.Auth, max(issuer, r.Issuer), max(step, min(r.Tls, uint32(len(tlsModes)-1)))
 	}
 	for _, node := range sortedKeys(reports) {
 		add := func(reason string) {
@@ -181,6 +181,8 @@ func lockTroubles(reports map[string]*logv1.NodeReport) (list []*carillonv1.Repl
 		}
 		if auth && !reports[node].Auth {
 			add("runs without --auth, unlike others: there anybody may do anything")
+		} else if reports[node].Issuer != issuer {
+			add(fmt.Sprintf("takes no JWTs of %s, unlike others: give all nodes the same --jwt-issuer and --jwt-keys", issuer))
 		}
 		if own := reports[node].Tls; own < step {
 			add(fmt.Sprintf("its TLS mode is %s, that of others %s", cmp.Or(tlsModes[own], "none"), tlsModes[step]))

@@ -55,6 +55,9 @@ func TestTLSModes(t *testing.T) {
 }
 
 func TestANodeWithoutTokensIsATrouble(t *testing.T) {
+	if got := lockTroubles(map[string]*logv1.NodeReport{"n1": {Auth: true}, "n2": {Auth: true, Issuer: "idp"}}); len(got) != 1 || got[0].Node != "n1" {
+		t.Errorf("with JWTs on one node: %v", got)
+	}
 	if got := lockTroubles(map[string]*logv1.NodeReport{"n1": {Auth: true}, "n2": {}}); len(got) != 1 || got[0].Node != "n2" {
 		t.Error(got)
 	}

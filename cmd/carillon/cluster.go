@@ -102,6 +102,8 @@ func copies(s client.ClusterStatus) string {
 	switch {
 	case s.Copies == 0: // an older server does not tell
 		return "-"
+	case s.CopiesWhole == s.Copies && s.Copies < 3*s.Shards:
+		return fmt.Sprintf("whole, but only %d of each timer: no node may fail", s.Copies/s.Shards)
 	case s.CopiesWhole == s.Copies:
 		return "healthy"
 	case s.RestoringLeft == 0:

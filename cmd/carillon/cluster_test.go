@@ -45,11 +45,12 @@ n3    0-3,7        no      the node does not answer
 func TestCopiesAreShown(t *testing.T) {
 	t.Parallel()
 	for want, s := range map[string]client.ClusterStatus{
-		"-":                                    {},
-		"healthy":                              {Copies: 48, CopiesWhole: 48},
-		"32 of 48 copies whole":                {Copies: 48, CopiesWhole: 32},
-		"31 of 48 copies restored, 4 min left": {Copies: 48, CopiesWhole: 31, RestoringLeft: 4*time.Minute + 10*time.Second},
-		"47 of 48 copies restored, 3 s left":   {Copies: 48, CopiesWhole: 47, RestoringLeft: 2100 * time.Millisecond},
+		"-":       {},
+		"healthy": {Copies: 48, CopiesWhole: 48},
+		"whole, but only 1 of each timer: no node may fail": {Shards: 16, Copies: 16, CopiesWhole: 16},
+		"32 of 48 copies whole":                             {Copies: 48, CopiesWhole: 32},
+		"31 of 48 copies restored, 4 min left":              {Copies: 48, CopiesWhole: 31, RestoringLeft: 4*time.Minute + 10*time.Second},
+		"47 of 48 copies restored, 3 s left":                {Copies: 48, CopiesWhole: 47, RestoringLeft: 2100 * time.Millisecond},
 	} {
 		if got := copies(s); got != want {
 			t.Errorf("got %q, want %q", got, want)

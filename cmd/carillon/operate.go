@@ -42,6 +42,7 @@ func changeCluster(cmd *cobra.Command, commit func(ctx context.Context, s *sessi
 			return err
 		}
 		if *detach {
+			defer fmt.Fprintln(s.errs, "It is committed; carillon cluster status says how far it is.")
 			return s.print(change, []row{{"map version", fmt.Sprint(change.MapVersion)}})
 		}
 		if err := s.await(ctx, change); err != nil {
@@ -83,7 +84,7 @@ func moveName(m client.ReplicaMove) string {
 	case m.Shard == -1:
 		return "directory"
 	}
-	return shown(cmp.Or(strings.Join(m.From, " "), "cluster"))
+	return shown(cmp.Or(strings.Join(m.From, " "), strings.Join(m.To, " "), "cluster"))
 }
 
 func (s *session) printMoves(moves []client.ReplicaMove) error {

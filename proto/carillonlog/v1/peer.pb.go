@@ -1075,6 +1075,8 @@ type NodeReport struct {
 	// Auth says that its calls need a token. Tls is 0 without, then allow, prefer, require.
 	Auth bool   `protobuf:"varint,32,opt,name=auth,proto3" json:"auth,omitempty"`
 	Tls  uint32 `protobuf:"varint,33,opt,name=tls,proto3" json:"tls,omitempty"`
+	// Issuer is that of the JWTs which it takes.
+	Issuer string `protobuf:"bytes,34,opt,name=issuer,proto3" json:"issuer,omitempty"`
 	// DirectoryApplied is the last entry of the directory that it has applied.
 	DirectoryApplied uint64 `protobuf:"varint,8,opt,name=directory_applied,json=directoryApplied,proto3" json:"directory_applied,omitempty"`
 	// Seen is how far the replicas of the node that asks had come at least, by group, as this node remembers.
@@ -1196,6 +1198,13 @@ func (x *NodeReport) GetTls() uint32 {
 		return x.Tls
 	}
 	return 0
+}
+
+func (x *NodeReport) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
 }
 
 func (x *NodeReport) GetDirectoryApplied() uint64 {
@@ -2288,7 +2297,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xb1\x05\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xc9\x05\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2302,7 +2311,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x04disk\x18\x1e \x01(\tR\x04disk\x12 \n" +
 	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12\x12\n" +
 	"\x04auth\x18  \x01(\bR\x04auth\x12\x10\n" +
-	"\x03tls\x18! \x01(\rR\x03tls\x12+\n" +
+	"\x03tls\x18! \x01(\rR\x03tls\x12\x16\n" +
+	"\x06issuer\x18\" \x01(\tR\x06issuer\x12+\n" +
 	"\x11directory_applied\x18\b \x01(\x04R\x10directoryApplied\x128\n" +
 	"\x04seen\x18\t \x03(\v2$.carillonlog.v1.NodeReport.SeenEntryR\x04seen\x12\x1c\n" +
 	"\trestoring\x18\n" +
