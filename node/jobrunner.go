@@ -144,7 +144,10 @@ func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 func (p *jobPlace) fitting(ctx context.Context, round *admission, j *logv1.Job, piece []raftfsm.Status) []raftfsm.Status {
 	ns := round.state.Tenancy.namespaces[j.Namespace]
 	for i, t := range piece {
-		if t.Record.Extra.GetBefore().GetCancelled() && round.take(ctx, ns, raftfsm.Usage{Timers: 1}, 0) != nil {
+		if ns == nil || !t.Record.Extra.GetBefore().GetCancelled() {
+			continue
+		}
+		if round.take(ctx, ns, round.growth(ns, &logv1.Schedule{Namespace: j.Namespace, Id: t.Record.ID}), 0) != nil {
 			p.full, p.refusal = true, fmt.Sprintf("namespace %s is at its quota of %d timers: make room, and undo again", ns.Name, ns.MaxTimers)
 			return piece[:i]
 		}

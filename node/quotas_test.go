@@ -39,6 +39,7 @@ func TestNamespaces(t *testing.T) {
 	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
 	t.Run("batches that meet", func(t *testing.T) { testBatchesMeet(t, c) })
 	t.Run("undo", func(t *testing.T) { testUndoKeepsTheQuota(t, c) })
+	t.Run("undo of what is back", func(t *testing.T) { testUndoBooksNothingTwice(t, c) })
 	t.Run("rates", func(t *testing.T) { testRates(t, c) })
 	t.Run("delete", func(t *testing.T) { testDelete(t, c) })
 }
@@ -116,6 +117,25 @@ func testUndoKeepsTheQuota(t *testing.T, c *testCluster) {
 	}
 	undo(10, "stopped", "namespace regrets is at its quota of 10 timers: make room, and undo again")
 	undo(16, "undone", "")
+}
+
+// Timers that their program had scheduled again were booked a second time: the undo stopped before the one that had room, however often it was asked.
+func testUndoBooksNothingTwice(t *testing.T, c *testCluster) {
+	ctx, cl := t.Context(), c.tenant("again", client.NamespaceSettings{})
+	timers := timersIn(time.Hour, 4)
+	for i := range timers {
+		timers[i].ID = fmt.Sprint("{one}", i)
+	}
+	sure(cl.ScheduleBatch(ctx, timers))
+	job := sure(cl.AwaitJob(ctx, sure(cl.StartJob(ctx, client.Bulk{Action: "cancel", All: true})), nil))
+	sure(cl.ScheduleBatch(ctx, timers[:3]))
+	sure(cl.UpdateNamespace(ctx, "again", client.NamespaceSettings{MaxTimers: new(int64(5))}))
+	eventually(t, func() error {
+		if job = sure(cl.AwaitJob(ctx, sure(cl.UndoJob(ctx, job.Name)), nil)); job.State != "undone" || job.Undone != 1 {
+			return fmt.Errorf("%+v", job)
+		}
+		return nil
+	})
 }
 
 // Each node is brought more than the whole quota at the same time.
