@@ -57,7 +57,9 @@ func (c *connection) dial(ctx context.Context, errs io.Writer) (cl *client.Clien
 	if c.eachCall {
 		config.CallTimeout = c.timeout
 	}
-	config.TLS, config.Token = c.tls, os.Getenv("CARILLON_TOKEN")
+	if config.TLS = c.tls; ctx.Value(otherClusterKey{}) == nil {
+		config.Token = os.Getenv("CARILLON_TOKEN")
+	}
 	if c.tokenFile != "" {
 		config.TokenSource = (&tokenFile{path: c.tokenFile}).read
 		if config.Token, err = config.TokenSource(ctx); err != nil {

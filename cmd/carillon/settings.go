@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -59,6 +60,9 @@ func onCommandLine(flags *pflag.FlagSet, option string) bool {
 	return flags.Changed(option) && flags.Lookup(option).Annotations[preset] == nil
 }
 
+// otherClusterKey marks the context.Context of a command that asks another cluster than $CARILLON_ADDR names. $CARILLON_TOKEN is not for that one.
+type otherClusterKey struct{}
+
 func applySettings(cmd *cobra.Command) error {
 	path := strings.Fields(cmd.CommandPath())[1:]
 	if len(path) == 0 || slices.Contains([]string{"context", "help", "completion", cobra.ShellCompRequestCmd}, path[0]) {
@@ -77,11 +81,14 @@ func applySettings(cmd *cobra.Command) error {
 			name, place = file.current(), 1
 		}
 		if name != "" {
-			context, err := file.context(name)
+			named, err := file.context(name)
 			if err != nil {
 				return err
 			}
-			sources = slices.Insert(sources, place, context)
+			sources = slices.Insert(sources, place, named)
+			if exported := env("addr"); exported != nil && !slices.Equal(exported.values, named("addr").values) {
+				cmd.SetContext(context.WithValue(cmp.Or(cmd.Context(), context.Background()), otherClusterKey{}, true))
+			}
 		}
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {

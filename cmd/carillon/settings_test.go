@@ -1,10 +1,17 @@
 package main
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/carillon-timers/carillon/client"
 )
@@ -138,5 +145,30 @@ func TestContextsAndCompletion(t *testing.T) {
 	}
 	if text, err := os.ReadFile(path); string(text) != mine+"contexts: {}\n" {
 		t.Errorf("the file has become %q, %v", text, err)
+	}
+}
+
+// The token that was exported beside the address of one cluster went to the context of another, and without TLS.
+func TestATokenStaysWithItsAddress(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sent atomic.Bool
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		sent.Store(metadata.ValueFromIncomingContext(stream.Context(), "authorization") != nil)
+		return status.Error(codes.PermissionDenied, "no")
+	}))
+	go server.Serve(listener)
+	defer server.Stop()
+	addr := listener.Addr().String()
+	useConfig(t, "contexts: {test: {addr: '"+addr+"'}}")
+	t.Setenv("CARILLON_TOKEN", "secret")
+	for _, exported := range []string{"", "prod.example:7400", addr} {
+		t.Setenv("CARILLON_ADDR", exported)
+		r := carillon(t, "", "count", "--context", "test")
+		if got, want := sent.Load(), exported == "" || exported == addr; got != want {
+			t.Errorf("beside the address %q the token is sent: %v, want %v; %v", exported, got, want, r)
+		}
 	}
 }
