@@ -337,11 +337,18 @@ func TestAppliesInTurnMissNothing(t *testing.T) {
 // The bound was counted from when a schedule had made the timer, so its first touch had it ring at once.
 func TestBoundCountsFromTheFirstTouch(t *testing.T) {
 	t.Parallel()
-	w := newFlight(t, 0)
-	w.do(schedule("a", w.now+100_000))
-	w.now += 50_000
-	if r := w.do(touchOf("a", 1000, 0, &logv1.Touch{MaxWaitMs: 10_000})); r.Answer != AnswerMoved || r.Due != w.now+1001 {
-		t.Errorf("answer %d, due in %d ms; want it moved, and due in 1001", r.Answer, r.Due-w.now)
+	for _, maxWait := range []int64{10_000, 0} { // of the first touch
+		w := newFlight(t, 0)
+		w.do(schedule("a", w.now+100_000))
+		w.now += 50_000
+		first := w.now
+		if r := w.do(touchOf("a", 1000, 0, &logv1.Touch{MaxWaitMs: maxWait})); r.Answer != AnswerMoved || r.Due != w.now+1001 {
+			t.Errorf("answer %d, due in %d ms; want it moved, and due in 1001", r.Answer, r.Due-w.now)
+		}
+		w.now += 10
+		if r := w.do(touchOf("a", 60_000, 0, &logv1.Touch{MaxWaitMs: 10_000})); r.Answer != AnswerAtBound || r.Due != first+10_000 {
+			t.Errorf("answer %d, due %d ms after the first touch; want it at its bound of 10,000", r.Answer, r.Due-first)
+		}
 	}
 }
 

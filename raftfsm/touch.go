@@ -107,13 +107,9 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 	case e.extra.ExpiryMs != 0:
 		return *invalid("keep_first", "the timer has an expiry, which a touch cannot keep")
 	}
-	first := e.body.created
-	if e.extra.Touched == nil { // a schedule has made it
-		first = m.Touch.AtMs
-	}
-	written, due, answer := touched(m, e.extra.Touched.GetBoundMs(), first)
+	written, due, answer := touched(m, e.extra.Touched)
 	if t.record.attempt > 0 { // what has failed comes with the next ring
-		written, due, _ = touched(m, 0, m.Touch.AtMs)
+		written, due, _ = touched(m, nil)
 		answer = AnswerFiredBefore
 		e.renew()
 	}
@@ -128,18 +124,19 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 
 // touchFirst makes the timer.
 func (f *FSM) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
-	written, due, _ := touched(m, 0, m.Touch.AtMs)
+	written, due, _ := touched(m, nil)
 	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
 	m.Extra.Touched, m.DueMs = written, due+written.SlackMs
 	return Result{Revision: f.create(t, c, m), Due: due, Answer: answer}
 }
 
-// touched is what is kept of a touch, of a timer that has a bound or was first touched at an instant.
-func touched(m *logv1.Schedule, bound, first int64) (written *logv1.Touched, due int64, answer uint32) {
+// touched is what is kept of a touch; before is that of the one before it, or nil.
+func touched(m *logv1.Schedule, before *logv1.Touched) (written *logv1.Touched, due int64, answer uint32) {
+	bound, first := before.GetBoundMs(), cmp.Or(before.GetFirstMs(), m.Touch.AtMs)
 	if bound == 0 && m.Touch.MaxWaitMs > 0 {
 		bound = first + m.Touch.MaxWaitMs
 	}
 	due, answer = bounded(m.DueMs, bound)
 	latest, _ := bounded(due+m.Touch.SlackMs, bound)
-	return &logv1.Touched{BoundMs: bound, SlackMs: latest - due, AtMs: m.Touch.AtMs}, due, answer
+	return &logv1.Touched{BoundMs: bound, SlackMs: latest - due, AtMs: m.Touch.AtMs, FirstMs: first}, due, answer
 }

@@ -900,8 +900,10 @@ type Touched struct {
 	// BoundMs is the latest due time; 0 for none.
 	BoundMs int64 `protobuf:"varint,1,opt,name=bound_ms,json=boundMs,proto3" json:"bound_ms,omitempty"`
 	// SlackMs is how much earlier than its record says the timer is due by the last touch that was written, which came at at_ms.
-	SlackMs       int64 `protobuf:"varint,2,opt,name=slack_ms,json=slackMs,proto3" json:"slack_ms,omitempty"`
-	AtMs          int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	SlackMs int64 `protobuf:"varint,2,opt,name=slack_ms,json=slackMs,proto3" json:"slack_ms,omitempty"`
+	AtMs    int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// FirstMs is when the first touch came, from which a bound counts.
+	FirstMs       int64 `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -953,6 +955,13 @@ func (x *Touched) GetSlackMs() int64 {
 func (x *Touched) GetAtMs() int64 {
 	if x != nil {
 		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Touched) GetFirstMs() int64 {
+	if x != nil {
+		return x.FirstMs
 	}
 	return 0
 }
@@ -4482,11 +4491,12 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"keep_first\x18\x02 \x01(\bR\tkeepFirst\x12\x19\n" +
 	"\bslack_ms\x18\x03 \x01(\x03R\aslackMs\x12\x13\n" +
-	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"T\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"o\n" +
 	"\aTouched\x12\x19\n" +
 	"\bbound_ms\x18\x01 \x01(\x03R\aboundMs\x12\x19\n" +
 	"\bslack_ms\x18\x02 \x01(\x03R\aslackMs\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"P\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x19\n" +
+	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\"P\n" +
 	"\x05Apply\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\bR\x04plan\x12\x1a\n" +
 	"\bfloating\x18\x02 \x01(\bR\bfloating\x12\x17\n" +
