@@ -9,7 +9,7 @@ import (
 )
 
 // Embed runs a cluster of one node inside this program, with its data in a folder, on free ports of loopback. It returns when the node is ready:
-// Addrs says where clients reach it, and stop ends it. A node that is to be one of several is made with New.
+// Addrs says where clients reach it, and stop ends it, as does the end of ctx. A node that is to be one of several is made with New.
 func Embed(ctx context.Context, dir string, adjust ...func(*Config, *Deps)) (n *Node, stop func() error, err error) {
 	const free = "127.0.0.1:0"
 	c, d := DefaultConfig(), Deps{Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}

@@ -86,7 +86,7 @@ func (f scheduleFile) schedule(ctx context.Context, id string, node *yaml.Node) 
 		return client.Timer{ID: id}, err
 	}
 	if id == "" {
-		if id = fields["id"].Value; id == "" {
+		if err := new(fields["id"]).Decode(&id); err != nil || id == "" {
 			return client.Timer{}, errors.New("id is needed")
 		}
 		delete(fields, "id")
