@@ -44,7 +44,7 @@ func (b *throttled) run(d time.Duration) {
 	time.Sleep(d)
 	b.pass(d)
 	if b.throttle.Claim(1, true) != nil {
-		b.throttle.Claimed(time.Now(), 0)
+		b.throttle.Claimed(b.now, 0)
 	}
 	for b.settle(); len(b.told) > 0; b.settle() {
 		clear(b.told)
@@ -94,7 +94,8 @@ func (b *throttled) remove(id, key string) {
 
 func TestLinesKeepOrderAndLimits(t *testing.T) {
 	inBubbles(t, func(t *testing.T, rng *rand.Rand) {
-		b := &throttled{newBench(t), NewThrottle(time.Now, func() {}), Limits{}, map[string][]string{}, map[string]string{}, map[string]time.Time{}, map[string]uint64{}}
+		b := &throttled{newBench(t), nil, Limits{}, map[string][]string{}, map[string]string{}, map[string]time.Time{}, map[string]uint64{}}
+		b.throttle = NewThrottle(func() time.Time { return b.now }, func() {})
 		b.exec.o.Limiter = oneThrottle{b.throttle}
 		b.lead(1)
 		for step := range 1500 {
@@ -135,7 +136,8 @@ func TestLinesKeepOrderAndLimits(t *testing.T) {
 // A restore brings timers of several shards together, with the revisions that they had. Each took the permit of the other: 39 were out under a limit of 15.
 func TestEqualRevisionsHaveTheirOwnPermits(t *testing.T) {
 	t.Parallel()
-	b, throttle := newBench(t), NewThrottle(time.Now, func() {})
+	b := newBench(t)
+	throttle := NewThrottle(func() time.Time { return b.now }, func() {})
 	throttle.Set(Limits{PerKeyConcurrency: 2})
 	b.exec.o.Limiter = oneThrottle{throttle}
 	for i, id := range []string{"a", "b", "c"} {
@@ -146,6 +148,27 @@ func TestEqualRevisionsHaveTheirOwnPermits(t *testing.T) {
 	b.settle()
 	if got := len(b.exec.Take(q("q"), 3)); got != 2 {
 		t.Errorf("%d are out, want 2", got)
+	}
+}
+
+// A hand-out that was held up after it had read the clock passed the rate by a later reading: two bore times 8 ms apart, at a gap of 20.
+func TestARateGoesByTheTimeOfTheHandOut(t *testing.T) {
+	t.Parallel()
+	b, heldUp := newBench(t), time.Duration(0)
+	throttle := NewThrottle(func() time.Time { return b.now.Add(heldUp) }, func() {})
+	throttle.Set(Limits{PerKeyGap: 20 * time.Millisecond})
+	b.exec.o.Limiter = oneThrottle{throttle}
+	for _, id := range []string{"a", "b"} {
+		b.table.scheduleWith(id, "q", b.millis(), 3_600_000, b.millis(), &logv1.Extra{Key: "k"})
+	}
+	b.lead(1)
+	b.settle()
+	for i, want := range []int{1, 0, 1} {
+		if got := len(b.exec.Take(q("q"), 1)); got != want {
+			t.Errorf("after %d0 ms %d are handed out, want %d", i, got, want)
+		}
+		heldUp = 12 * time.Millisecond
+		b.pass(10 * time.Millisecond)
 	}
 }
 
@@ -170,7 +193,7 @@ func TestClaimsNeverExceedTheLimit(t *testing.T) {
 			case what == 0:
 				time.Sleep(time.Duration(rng.Int64N(int64(ClaimLasts * 3 / 2))))
 			case what < 35:
-				if verdict, _ := n.admit(0, e); verdict == passes {
+				if verdict, _ := n.admit(0, e, time.Now()); verdict == passes {
 					n.given++
 				}
 			case what < 50 && n.out > 0:

@@ -82,7 +82,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		}
 	}
 	e.release(entry.ref(), false) // of a completion that was lost
-	verdict, wait := throttle.admit(key, e)
+	verdict, wait := throttle.admit(key, e, e.loop.clock.start.Add(now.since))
 	switch verdict {
 	case queueHolds:
 		l.push(entry)

@@ -57,7 +57,7 @@ type keyUse struct {
 	others map[string]time.Time
 }
 
-// NewThrottle makes one without limits, on a monotonic clock.
+// NewThrottle makes one without limits, on the monotonic clock of the loops.
 func NewThrottle(now func() time.Time, wants func()) *Throttle {
 	return &Throttle{now: now, wants: wants, starved: map[*Exec]bool{}, keys: map[raftfsm.Key]*keyUse{}}
 }
@@ -89,14 +89,14 @@ const (
 	queueHolds
 )
 
-// admit gives a permit, or says when to ask again: 0 if nobody will tell. A nil Throttle lets all pass.
-func (t *Throttle) admit(key raftfsm.Key, e *Exec) (passage, time.Duration) {
+// admit gives a permit to a delivery that bears an instant, or says when to ask again: 0 if nobody will tell. A nil Throttle lets all pass.
+func (t *Throttle) admit(key raftfsm.Key, e *Exec, now time.Time) (passage, time.Duration) {
 	if t == nil {
 		return passes, 0
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, k := t.now(), t.keys[key]
+	k := t.keys[key]
 	switch paused := t.paused(); {
 	case paused > 0:
 		t.starved[e] = true
@@ -108,7 +108,7 @@ func (t *Throttle) admit(key raftfsm.Key, e *Exec) (passage, time.Duration) {
 		return keyHolds, lookAgain
 	case t.keyFull(k):
 		return keyHolds, 0
-	case t.limits.Concurrency > 0 && (t.out >= t.share || now.After(t.shareEnds)):
+	case t.limits.Concurrency > 0 && (t.out >= t.share || t.now().After(t.shareEnds)):
 		t.starved[e] = true
 		t.wants()
 		return queueHolds, lookAgain
