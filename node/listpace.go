@@ -7,11 +7,12 @@ import (
 )
 
 const (
-	// listRate is how many timers a second all long lists of a node get together, for listCaution after a timer of one of its replicas has fired.
-	listRate    = 10_000
-	listCaution = time.Second
+	// listRate is how many timers a second all long lists of a node get together, for listCaution after a timer of one of its replicas has fired:
+	// so long that the first timers after a pause do not meet a list at full speed.
+	listRate    = 5_000
+	listCaution = 10 * time.Second
 	// spreadCost is how many times a timer counts in a list of all shards, which each node works for, whichever is asked.
-	spreadCost = 3
+	spreadCost = 2
 	// listWaitMax bounds the wait of one page, however many lists there are.
 	listWaitMax = 500 * time.Millisecond
 	// smallPage is the largest first page that never waits.

@@ -23,9 +23,9 @@ func TestListsGiveWay(t *testing.T) {
 	}{
 		"nothing fires":      {false, 1, 1000, "{a}", time.Hour, 0},
 		"small pages":        {true, 1, smallPage, "{a}", time.Hour, 0},
-		"one list":           {true, 1, 1000, "{a}", time.Hour, 900 * time.Millisecond},
-		"two share the rate": {true, 2, 1000, "{a}", time.Hour, 1900 * time.Millisecond},
-		"of all shards":      {true, 1, 1000, "", time.Hour, 2700 * time.Millisecond},
+		"one list":           {true, 1, 1000, "{a}", time.Hour, 1800 * time.Millisecond},
+		"two share the rate": {true, 2, 1000, "{a}", time.Hour, 3800 * time.Millisecond},
+		"of all shards":      {true, 1, 1000, "", time.Hour, 3600 * time.Millisecond},
 		"a crowd":            {true, 50, 1000, "{a}", time.Hour, 10 * listWaitMax},
 		"in a hurry":         {true, 1, 1000, "{a}", 20 * time.Millisecond, 90 * time.Millisecond},
 	} {
@@ -48,6 +48,21 @@ func TestListsGiveWay(t *testing.T) {
 				t.Errorf("%s: ten pages took %v, want %v", name, time.Since(began), c.want)
 			}
 		})
+	}
+}
+
+// Timers that fire every few seconds each met a list at full speed.
+func TestListsGiveWayThroughAPause(t *testing.T) {
+	t.Parallel()
+	for pause, paced := range map[time.Duration]bool{5 * time.Second: true, listCaution: false} {
+		var p listPace
+		var fired time.Time
+		p.fired.Store(true)
+		p.rest(fired, 1000)
+		p.rest(fired.Add(pause), 1000)
+		if wait := p.rest(fired.Add(pause), 1000); (wait > 0) != paced {
+			t.Errorf("%v after the last fire a page waits %v", pause, wait)
+		}
 	}
 }
 

@@ -21,7 +21,7 @@ func main() {
 	if len(os.Args) > 1 && (os.Args[1] == "list" || os.Args[1] == "export") {
 		// They read page after page, often on a node's machine: their collector is not to take all its processors.
 		runtime.GOMAXPROCS(1)
-		debug.SetGCPercent(400)
+		debug.SetGCPercent(1600)
 	}
 	os.Exit(mainCode())
 }
