@@ -27,8 +27,8 @@ const settingsHelp = `Each option may also be set in the environment or in a con
   log-level: debug                   the file, for all that have the option
 
 The file is YAML: that of --config or $CARILLON_CONFIG, else ~/.config/carillon/config.yaml. An option that can be repeated takes a list there.
-$CARILLON_TOKEN goes to no context that has another address than $CARILLON_ADDR.
-Those that allow a loss, as --all and --accept-loss, and the settings of queues and namespaces are set for one command only.`
+Those that allow a loss, as --all and --accept-loss, and the settings of queues and namespaces are set for one command only.
+$CARILLON_TOKEN goes to no context that has another address than $CARILLON_ADDR.`
 
 // setting is what something says of an option.
 type setting struct {
