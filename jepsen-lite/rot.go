@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +38,7 @@ func rotting(kind int) blow {
 	return blow{"rot in " + file.pattern + " of", func(n *Nemesis, ctx context.Context, p *local.Node) error {
 		find := func() []string {
 			paths, _ := filepath.Glob(filepath.Join(strings.TrimSuffix(p.Log, ".log"), file.pattern)) // the patterns are sound
-			return paths
+			return slices.DeleteFunc(paths, isEmpty)
 		}
 		for len(find()) == 0 { // a snapshot comes with the load
 			if err := local.Pause(ctx, 100*time.Millisecond); err != nil {
@@ -72,6 +73,12 @@ func rotting(kind int) blow {
 		}
 		return n.restart(ctx, p)
 	}, nil}
+}
+
+// isEmpty says that a file has no bit to change, as that of a snapshot which has just begun.
+func isEmpty(path string) bool {
+	info, err := os.Stat(path)
+	return err != nil || info.Size() == 0
 }
 
 // lostDisk: SIGKILL, and a new start with an empty folder. The node is well when each copy is whole: only then may the next disk be lost.
