@@ -400,3 +400,21 @@ func TestJobsAreUndoneFromTheLastToTheFirst(t *testing.T) {
 		}
 	}
 }
+
+// While the log stood still a lease lapsed before the ack got in, and a cancel then told that a timer was CANCELLED whose work had been done.
+func TestCancelAfterALapseIsFiring(t *testing.T) {
+	t.Parallel()
+	for lapsed, want := range map[bool]uint32{true: AnswerFiring, false: AnswerCancelled} {
+		w := newFlight(t, 0)
+		revision := w.do(schedule("a", w.now+1)).Revision
+		w.now++
+		w.fire("a")
+		w.do(&Command{Kind: &logv1.Command_Retry{Retry: &logv1.Retry{Id: "a", Revision: revision, TokenEpoch: w.f.s.epoch, Lapsed: lapsed}}})
+		if attempt := w.describe("a").Attempt; attempt != 1 {
+			t.Fatalf("%d attempts have failed", attempt)
+		}
+		if got := w.do(cancel("a")).Answer; got != want {
+			t.Errorf("lapsed: %v; answer %d, want %d", lapsed, got, want)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"math"
+	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -57,7 +58,7 @@ func (f *FSM) stamp(epoch uint64, c *Command) *Result {
 		return f.stampDue(&k.Reschedule.DueMs, &k.Reschedule.DelayMs, &k.Reschedule.IsDelay)
 	case *logv1.Command_Cancel:
 		t := f.s.find(space(k.Cancel.Namespace), k.Cancel.Id)
-		k.Cancel.Firing = t.pending && f.mayBeOut(epoch, &t)
+		k.Cancel.Firing = t.pending && (f.mayBeOut(epoch, &t) || f.s.hasLapsed(&t))
 		k.Cancel.Hold = f.hold(epoch, &t)
 	case *logv1.Command_Pause:
 		t := f.s.find(space(k.Pause.Namespace), k.Pause.Id)
@@ -209,6 +210,15 @@ func (f *FSM) mayBeOut(epoch uint64, t *target) bool {
 		return t.record.nextDue <= max(f.s.told, f.lead.clock)+f.o.ClocksApart
 	}
 	return f.s.table.tokenRevision(&t.record) <= f.s.begun && t.record.nextDue <= f.s.reached+f.o.ClocksApart
+}
+
+// hasLapsed says that an attempt got no answer in time: its consumer may have done the work, or still be at it.
+func (s *state) hasLapsed(t *target) bool {
+	if t.record.attempt == 0 {
+		return false
+	}
+	c := s.table.body(&t.record)
+	return slices.ContainsFunc(c.more().GetFailures(), (*logv1.Failure).GetLapsed)
 }
 
 // staleToken refuses what is certain to be refused by Apply, and an older epoch's token once the timer has been handed out
