@@ -27,7 +27,11 @@ type Calendar struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Days are dates and ranges of them, in order: "2030-05-01", "2030-12-24..2030-12-26".
-	Days          []string `protobuf:"bytes,2,rep,name=days,proto3" json:"days,omitempty"`
+	Days []string `protobuf:"bytes,2,rep,name=days,proto3" json:"days,omitempty"`
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Events are those of the iCalendar file, one for each name, at most 1,000. Only the answer of Put has them.
+	Events        []*CalendarEvent `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,6 +80,109 @@ func (x *Calendar) GetDays() []string {
 	return nil
 }
 
+func (x *Calendar) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *Calendar) GetEvents() []*CalendarEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+// CalendarEvent stands for all events of an iCalendar file that have one name.
+type CalendarEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name is their SUMMARY.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Kind is their CATEGORIES, or else the first line of their DESCRIPTION: holiday feeds mark observances there.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Days counts the days that they touch. First and last are the earliest and the latest, as "2030-05-01".
+	Days  int32  `protobuf:"varint,3,opt,name=days,proto3" json:"days,omitempty"`
+	First string `protobuf:"bytes,4,opt,name=first,proto3" json:"first,omitempty"`
+	Last  string `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`
+	// Skipped is true if only or skip kept them out of the calendar.
+	Skipped       bool `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CalendarEvent) Reset() {
+	*x = CalendarEvent{}
+	mi := &file_carillon_v1_calendars_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CalendarEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CalendarEvent) ProtoMessage() {}
+
+func (x *CalendarEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_calendars_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CalendarEvent.ProtoReflect.Descriptor instead.
+func (*CalendarEvent) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CalendarEvent) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CalendarEvent) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CalendarEvent) GetDays() int32 {
+	if x != nil {
+		return x.Days
+	}
+	return 0
+}
+
+func (x *CalendarEvent) GetFirst() string {
+	if x != nil {
+		return x.First
+	}
+	return ""
+}
+
+func (x *CalendarEvent) GetLast() string {
+	if x != nil {
+		return x.Last
+	}
+	return ""
+}
+
+func (x *CalendarEvent) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
 type PutCalendarRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -84,14 +191,18 @@ type PutCalendarRequest struct {
 	// Days are as in Calendar, at most 4,000 with those of ical.
 	Days []string `protobuf:"bytes,3,rep,name=days,proto3" json:"days,omitempty"`
 	// Ical is the text of an iCalendar file: each day that an event touches counts, of one that recurs those of the next 30 years.
-	Ical          string `protobuf:"bytes,4,opt,name=ical,proto3" json:"ical,omitempty"`
+	Ical string `protobuf:"bytes,4,opt,name=ical,proto3" json:"ical,omitempty"`
+	// Only, if it is not empty, takes just the events whose name or kind (see CalendarEvent) contains one of these texts, in any case.
+	// Skip then leaves out those that contain one of its texts. Each has at most 100 texts.
+	Only          []string `protobuf:"bytes,5,rep,name=only,proto3" json:"only,omitempty"`
+	Skip          []string `protobuf:"bytes,6,rep,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutCalendarRequest) Reset() {
 	*x = PutCalendarRequest{}
-	mi := &file_carillon_v1_calendars_proto_msgTypes[1]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -103,7 +214,7 @@ func (x *PutCalendarRequest) String() string {
 func (*PutCalendarRequest) ProtoMessage() {}
 
 func (x *PutCalendarRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_calendars_proto_msgTypes[1]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -116,7 +227,7 @@ func (x *PutCalendarRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCalendarRequest.ProtoReflect.Descriptor instead.
 func (*PutCalendarRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{1}
+	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PutCalendarRequest) GetNamespace() string {
@@ -147,6 +258,20 @@ func (x *PutCalendarRequest) GetIcal() string {
 	return ""
 }
 
+func (x *PutCalendarRequest) GetOnly() []string {
+	if x != nil {
+		return x.Only
+	}
+	return nil
+}
+
+func (x *PutCalendarRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
 type ListCalendarsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -156,7 +281,7 @@ type ListCalendarsRequest struct {
 
 func (x *ListCalendarsRequest) Reset() {
 	*x = ListCalendarsRequest{}
-	mi := &file_carillon_v1_calendars_proto_msgTypes[2]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -168,7 +293,7 @@ func (x *ListCalendarsRequest) String() string {
 func (*ListCalendarsRequest) ProtoMessage() {}
 
 func (x *ListCalendarsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_calendars_proto_msgTypes[2]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -181,7 +306,7 @@ func (x *ListCalendarsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCalendarsRequest.ProtoReflect.Descriptor instead.
 func (*ListCalendarsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{2}
+	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListCalendarsRequest) GetNamespace() string {
@@ -200,7 +325,7 @@ type ListCalendarsResponse struct {
 
 func (x *ListCalendarsResponse) Reset() {
 	*x = ListCalendarsResponse{}
-	mi := &file_carillon_v1_calendars_proto_msgTypes[3]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +337,7 @@ func (x *ListCalendarsResponse) String() string {
 func (*ListCalendarsResponse) ProtoMessage() {}
 
 func (x *ListCalendarsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_calendars_proto_msgTypes[3]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,7 +350,7 @@ func (x *ListCalendarsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCalendarsResponse.ProtoReflect.Descriptor instead.
 func (*ListCalendarsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListCalendarsResponse) GetCalendars() []*Calendar {
@@ -245,7 +370,7 @@ type DeleteCalendarRequest struct {
 
 func (x *DeleteCalendarRequest) Reset() {
 	*x = DeleteCalendarRequest{}
-	mi := &file_carillon_v1_calendars_proto_msgTypes[4]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +382,7 @@ func (x *DeleteCalendarRequest) String() string {
 func (*DeleteCalendarRequest) ProtoMessage() {}
 
 func (x *DeleteCalendarRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_calendars_proto_msgTypes[4]
+	mi := &file_carillon_v1_calendars_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,7 +395,7 @@ func (x *DeleteCalendarRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCalendarRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCalendarRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_calendars_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeleteCalendarRequest) GetNamespace() string {
@@ -291,15 +416,26 @@ var File_carillon_v1_calendars_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_calendars_proto_rawDesc = "" +
 	"\n" +
-	"\x1bcarillon/v1/calendars.proto\x12\vcarillon.v1\"2\n" +
+	"\x1bcarillon/v1/calendars.proto\x12\vcarillon.v1\"\x82\x01\n" +
 	"\bCalendar\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04days\x18\x02 \x03(\tR\x04days\"n\n" +
+	"\x04days\x18\x02 \x03(\tR\x04days\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x122\n" +
+	"\x06events\x18\x04 \x03(\v2\x1a.carillon.v1.CalendarEventR\x06events\"\x8f\x01\n" +
+	"\rCalendarEvent\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04days\x18\x03 \x01(\x05R\x04days\x12\x14\n" +
+	"\x05first\x18\x04 \x01(\tR\x05first\x12\x12\n" +
+	"\x04last\x18\x05 \x01(\tR\x04last\x12\x18\n" +
+	"\askipped\x18\x06 \x01(\bR\askipped\"\x96\x01\n" +
 	"\x12PutCalendarRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04days\x18\x03 \x03(\tR\x04days\x12\x12\n" +
-	"\x04ical\x18\x04 \x01(\tR\x04ical\"4\n" +
+	"\x04ical\x18\x04 \x01(\tR\x04ical\x12\x12\n" +
+	"\x04only\x18\x05 \x03(\tR\x04only\x12\x12\n" +
+	"\x04skip\x18\x06 \x03(\tR\x04skip\"4\n" +
 	"\x14ListCalendarsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"L\n" +
 	"\x15ListCalendarsResponse\x123\n" +
@@ -324,27 +460,29 @@ func file_carillon_v1_calendars_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_calendars_proto_rawDescData
 }
 
-var file_carillon_v1_calendars_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_carillon_v1_calendars_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_carillon_v1_calendars_proto_goTypes = []any{
 	(*Calendar)(nil),              // 0: carillon.v1.Calendar
-	(*PutCalendarRequest)(nil),    // 1: carillon.v1.PutCalendarRequest
-	(*ListCalendarsRequest)(nil),  // 2: carillon.v1.ListCalendarsRequest
-	(*ListCalendarsResponse)(nil), // 3: carillon.v1.ListCalendarsResponse
-	(*DeleteCalendarRequest)(nil), // 4: carillon.v1.DeleteCalendarRequest
+	(*CalendarEvent)(nil),         // 1: carillon.v1.CalendarEvent
+	(*PutCalendarRequest)(nil),    // 2: carillon.v1.PutCalendarRequest
+	(*ListCalendarsRequest)(nil),  // 3: carillon.v1.ListCalendarsRequest
+	(*ListCalendarsResponse)(nil), // 4: carillon.v1.ListCalendarsResponse
+	(*DeleteCalendarRequest)(nil), // 5: carillon.v1.DeleteCalendarRequest
 }
 var file_carillon_v1_calendars_proto_depIdxs = []int32{
-	0, // 0: carillon.v1.ListCalendarsResponse.calendars:type_name -> carillon.v1.Calendar
-	1, // 1: carillon.v1.Calendars.Put:input_type -> carillon.v1.PutCalendarRequest
-	2, // 2: carillon.v1.Calendars.List:input_type -> carillon.v1.ListCalendarsRequest
-	4, // 3: carillon.v1.Calendars.Delete:input_type -> carillon.v1.DeleteCalendarRequest
-	0, // 4: carillon.v1.Calendars.Put:output_type -> carillon.v1.Calendar
-	3, // 5: carillon.v1.Calendars.List:output_type -> carillon.v1.ListCalendarsResponse
-	0, // 6: carillon.v1.Calendars.Delete:output_type -> carillon.v1.Calendar
-	4, // [4:7] is the sub-list for method output_type
-	1, // [1:4] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	1, // 0: carillon.v1.Calendar.events:type_name -> carillon.v1.CalendarEvent
+	0, // 1: carillon.v1.ListCalendarsResponse.calendars:type_name -> carillon.v1.Calendar
+	2, // 2: carillon.v1.Calendars.Put:input_type -> carillon.v1.PutCalendarRequest
+	3, // 3: carillon.v1.Calendars.List:input_type -> carillon.v1.ListCalendarsRequest
+	5, // 4: carillon.v1.Calendars.Delete:input_type -> carillon.v1.DeleteCalendarRequest
+	0, // 5: carillon.v1.Calendars.Put:output_type -> carillon.v1.Calendar
+	4, // 6: carillon.v1.Calendars.List:output_type -> carillon.v1.ListCalendarsResponse
+	0, // 7: carillon.v1.Calendars.Delete:output_type -> carillon.v1.Calendar
+	5, // [5:8] is the sub-list for method output_type
+	2, // [2:5] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_calendars_proto_init() }
@@ -358,7 +496,7 @@ func file_carillon_v1_calendars_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_calendars_proto_rawDesc), len(file_carillon_v1_calendars_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

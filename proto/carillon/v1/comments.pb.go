@@ -55,12 +55,28 @@ func Comment(name string) string {
 		return "Delete takes one away: repeats that name it leave out none of its days any more."
 	case "carillon.v1.Calendar.days":
 		return "Days are dates and ranges of them, in order: \"2030-05-01\", \"2030-12-24..2030-12-26\"."
+	case "carillon.v1.Calendar.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.Calendar.events":
+		return "Events are those of the iCalendar file, one for each name, at most 1,000. Only the answer of Put has them."
+	case "carillon.v1.CalendarEvent":
+		return "CalendarEvent stands for all events of an iCalendar file that have one name."
+	case "carillon.v1.CalendarEvent.name":
+		return "Name is their SUMMARY."
+	case "carillon.v1.CalendarEvent.kind":
+		return "Kind is their CATEGORIES, or else the first line of their DESCRIPTION: holiday feeds mark observances there."
+	case "carillon.v1.CalendarEvent.days":
+		return "Days counts the days that they touch. First and last are the earliest and the latest, as \"2030-05-01\"."
+	case "carillon.v1.CalendarEvent.skipped":
+		return "Skipped is true if only or skip kept them out of the calendar."
 	case "carillon.v1.PutCalendarRequest.name":
 		return "Name is a letter and up to 62 more of [A-Za-z0-9_-]."
 	case "carillon.v1.PutCalendarRequest.days":
 		return "Days are as in Calendar, at most 4,000 with those of ical."
 	case "carillon.v1.PutCalendarRequest.ical":
 		return "Ical is the text of an iCalendar file: each day that an event touches counts, of one that recurs those of the next 30 years."
+	case "carillon.v1.PutCalendarRequest.only":
+		return "Only, if it is not empty, takes just the events whose name or kind (see CalendarEvent) contains one of these texts, in any case. Skip then leaves out those that contain one of its texts. Each has at most 100 texts."
 	case "carillon.v1.Clock":
 		return "Clock is the time of a namespace. On a server that was made with \"carillon dev --clock\" each has its own, which stands still until it is advanced."
 	case "carillon.v1.Clock.Get":
@@ -315,6 +331,10 @@ func Comment(name string) string {
 		return "MaxLateness drops due times that are later than that; unset means no bound."
 	case "carillon.v1.Repeat.except":
 		return "Except has the days on which nothing is due, parted by commas, at most 1,024 bytes: dates, ranges and names of calendars, as \"2030-05-01, 2030-08-01..2030-08-15, holidays\". Not with fixed_delay."
+	case "carillon.v1.Repeat.dialect":
+		return "Dialect is that of cron. It is not in answers."
+	case "carillon.v1.Repeat.local_start":
+		return "LocalStart is start as a local time with its zone, \"2030-03-31 02:30 Europe/Berlin\", and counts in the place of start. A period without a zone follows this zone, and keeps this time of day even if a clock change skips it on the first day. Answers have it only in that case."
 	case "carillon.v1.TimerStatus":
 		return "TimerStatus is a timer as the cluster keeps it."
 	case "carillon.v1.TimerStatus.timer":
@@ -373,10 +393,16 @@ func Comment(name string) string {
 		return "DeliveryUnderWay is true if the timer is, or may be, with a consumer as it was before: that goes on, and its answer counts for nothing. So in the answers of Reschedule, Resume and FireNow. Of Pause the answer still counts."
 	case "carillon.v1.ScheduleResponse.changes":
 		return "Changes names the settings that an apply found to differ, parted by \", \"."
+	case "carillon.v1.ScheduleResponse.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.ScheduleResponse.end":
+		return "End is the latest due time of a repeat as it was understood; unset if there is none."
 	case "carillon.v1.ScheduleBatchRequest.atomic":
 		return "Atomic: all or none. All IDs must be different, share a hash tag, and be of one namespace; the error of the call is that of the first item that fails, with the metadata item."
 	case "carillon.v1.ScheduleBatchResponse.results":
 		return "Results are in the order of the items."
+	case "carillon.v1.ScheduleBatchResponse.warnings":
+		return "Warnings are about how the JSON of the batch was read, and name the item. Each result has its own, too."
 	case "carillon.v1.ItemError":
 		return "ItemError is the error of one item of a batch; the fields are those of a gRPC status."
 	case "carillon.v1.ListRequest.prefix":
@@ -399,6 +425,8 @@ func Comment(name string) string {
 		return "NextCursor is empty on the last page."
 	case "carillon.v1.CancelBatchRequest.atomic":
 		return "Atomic: as in ScheduleBatchRequest. A timer that is not known fails the batch."
+	case "carillon.v1.RescheduleResponse.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.PauseRequest.freeze":
 		return "Freeze keeps the time that is left: Resume makes the timer due after it. Without it the due time stays."
 	case "carillon.v1.ExplainResponse.events":
@@ -427,6 +455,12 @@ func Comment(name string) string {
 		return "ZoneVersion is the release of the IANA time zone database that the node uses."
 	case "carillon.v1.PreviewResponse.warnings":
 		return "Warnings say what is valid, and likely not meant."
+	case "carillon.v1.PreviewResponse.description":
+		return "Description is the rule in English words: \"at 10:15 on the last Friday of the month\"."
+	case "carillon.v1.PreviewResponse.cron":
+		return "Cron is the expression as it would be stored, after the translation from its dialect; empty for a period."
+	case "carillon.v1.PreviewResponse.end":
+		return "End is the latest due time as it was understood; unset if there is none."
 	case "carillon.v1.PreviewTime":
 		return "PreviewTime is one due time."
 	case "carillon.v1.PreviewTime.local":
@@ -435,12 +469,16 @@ func Comment(name string) string {
 		return "ZoneName is the short name of that offset, as CEST."
 	case "carillon.v1.PreviewTime.notes":
 		return "Notes say, for people, what a change of the clock or a setting has to do with this due time."
+	case "carillon.v1.PreviewTime.weekday":
+		return "Weekday is that of the local time, in English: \"Friday\"."
 	case "carillon.v1.Guarantee":
 		return "Guarantee is what a timer promises about its deliveries."
 	case "carillon.v1.Misfire":
 		return "Misfire says what becomes of due times that passed while nobody could fire or take them."
 	case "carillon.v1.Overlap":
 		return "Overlap says what becomes of a due time that comes while the delivery of the one before is not settled."
+	case "carillon.v1.Dialect":
+		return "Dialect says for which system a cron expression was written. The server translates it, and stores and shows the translation."
 	case "carillon.v1.State":
 		return "State is how far a timer has come."
 	case "carillon.v1.IfExists":
@@ -571,6 +609,8 @@ func Comment(name string) string {
 		return "By is how much later a move makes each timer due, or earlier if it is negative; to gives them all one due time instead."
 	case "carillon.v1.JobRequest.request_id":
 		return "RequestID makes a repeated Start answer with the job of the first."
+	case "carillon.v1.JobPlan.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.Job.selection":
 		return "Selection says for people which timers it is about."
 	case "carillon.v1.Job.state":
@@ -581,6 +621,8 @@ func Comment(name string) string {
 		return "Refusal is why the last timer that could not be changed was not."
 	case "carillon.v1.Job.undo_until":
 		return "UndoUntil is set while it can be undone: for an hour from its end, and at most two from its start."
+	case "carillon.v1.Job.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.Queues":
 		return "Queues shows how deep they are, limits them and pauses them. A queue needs no creating. That of webhooks is their scheme, host and port."
 	case "carillon.v1.Queues.List":
@@ -609,6 +651,8 @@ func Comment(name string) string {
 		return "Overdue is how long the oldest of the ready timers has waited."
 	case "carillon.v1.Queue.paused_until":
 		return "PausedUntil is when the pause ends by itself; unset if it does not."
+	case "carillon.v1.Queue.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.PauseQueueRequest.for":
 		return "For is how long; unset means until Resume."
 	}

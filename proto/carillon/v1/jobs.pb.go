@@ -130,10 +130,12 @@ func (x *JobRequest) GetRequestId() string {
 }
 
 type JobPlan struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	FirstId       string                 `protobuf:"bytes,2,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
-	FirstDue      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=first_due,json=firstDue,proto3" json:"first_due,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Count    int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	FirstId  string                 `protobuf:"bytes,2,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	FirstDue *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=first_due,json=firstDue,proto3" json:"first_due,omitempty"`
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +191,13 @@ func (x *JobPlan) GetFirstDue() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *JobPlan) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type Job struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -205,7 +214,9 @@ type Job struct {
 	Refusal string                 `protobuf:"bytes,8,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	Started *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=started,proto3" json:"started,omitempty"`
 	// UndoUntil is set while it can be undone: for an hour from its end, and at most two from its start.
-	UndoUntil     *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=undo_until,json=undoUntil,proto3" json:"undo_until,omitempty"`
+	UndoUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=undo_until,json=undoUntil,proto3" json:"undo_until,omitempty"`
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -306,6 +317,13 @@ func (x *Job) GetStarted() *timestamppb.Timestamp {
 func (x *Job) GetUndoUntil() *timestamppb.Timestamp {
 	if x != nil {
 		return x.UndoUntil
+	}
+	return nil
+}
+
+func (x *Job) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -465,11 +483,12 @@ const file_carillon_v1_jobs_proto_rawDesc = "" +
 	"\x02by\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x02by\x12*\n" +
 	"\x02to\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\b \x01(\tR\trequestId\"s\n" +
+	"request_id\x18\b \x01(\tR\trequestId\"\x8f\x01\n" +
 	"\aJobPlan\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x19\n" +
 	"\bfirst_id\x18\x02 \x01(\tR\afirstId\x127\n" +
-	"\tfirst_due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfirstDue\"\xbc\x02\n" +
+	"\tfirst_due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfirstDue\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x02\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1c\n" +
@@ -482,7 +501,8 @@ const file_carillon_v1_jobs_proto_rawDesc = "" +
 	"\astarted\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x129\n" +
 	"\n" +
 	"undo_until\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\tundoUntil\"/\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\tundoUntil\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"/\n" +
 	"\x0fListJobsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"8\n" +
 	"\x10ListJobsResponse\x12$\n" +

@@ -105,7 +105,9 @@ type Queue struct {
 	Settings *QueueSettings       `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
 	Paused   bool                 `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
 	// PausedUntil is when the pause ends by itself; unset if it does not.
-	PausedUntil   *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=paused_until,json=pausedUntil,proto3" json:"paused_until,omitempty"`
+	PausedUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=paused_until,json=pausedUntil,proto3" json:"paused_until,omitempty"`
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +208,13 @@ func (x *Queue) GetPaused() bool {
 func (x *Queue) GetPausedUntil() *timestamppb.Timestamp {
 	if x != nil {
 		return x.PausedUntil
+	}
+	return nil
+}
+
+func (x *Queue) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -483,7 +492,7 @@ const file_carillon_v1_queues_proto_rawDesc = "" +
 	"perKeyRate\x88\x01\x01B\x0e\n" +
 	"\f_concurrencyB\x16\n" +
 	"\x14_per_key_concurrencyB\x0f\n" +
-	"\r_per_key_rate\"\xdc\x02\n" +
+	"\r_per_key_rate\"\xf8\x02\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x14\n" +
@@ -495,7 +504,8 @@ const file_carillon_v1_queues_proto_rawDesc = "" +
 	"\bsettings\x18\b \x01(\v2\x1a.carillon.v1.QueueSettingsR\bsettings\x12\x16\n" +
 	"\x06paused\x18\t \x01(\bR\x06paused\x12=\n" +
 	"\fpaused_until\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\vpausedUntil\"1\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\vpausedUntil\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"1\n" +
 	"\x11ListQueuesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"@\n" +
 	"\x12ListQueuesResponse\x12*\n" +

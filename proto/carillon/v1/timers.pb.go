@@ -190,6 +190,68 @@ func (Overlap) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{2}
 }
 
+// Dialect says for which system a cron expression was written. The server translates it, and stores and shows the
+// translation.
+type Dialect int32
+
+const (
+	// Unspecified is CRON, with a warning if Quartz would read the expression differently. "cron(...)" and "rate(...)" are AWS.
+	Dialect_DIALECT_UNSPECIFIED Dialect = 0
+	// Cron numbers the weekdays from 0 or 7 (Sunday) and 1 (Monday).
+	Dialect_DIALECT_CRON Dialect = 1
+	// Spring has six fields with seconds in front and cron's weekdays. A day must match both day fields.
+	Dialect_DIALECT_SPRING Dialect = 2
+	// Quartz has six fields with seconds in front and an optional year, which must be "*". Weekday 1 is Sunday.
+	Dialect_DIALECT_QUARTZ Dialect = 3
+	// AWS (EventBridge) has six fields: no seconds, and the year last, which must be "*". Weekday 1 is Sunday.
+	Dialect_DIALECT_AWS Dialect = 4
+)
+
+// Enum value maps for Dialect.
+var (
+	Dialect_name = map[int32]string{
+		0: "DIALECT_UNSPECIFIED",
+		1: "DIALECT_CRON",
+		2: "DIALECT_SPRING",
+		3: "DIALECT_QUARTZ",
+		4: "DIALECT_AWS",
+	}
+	Dialect_value = map[string]int32{
+		"DIALECT_UNSPECIFIED": 0,
+		"DIALECT_CRON":        1,
+		"DIALECT_SPRING":      2,
+		"DIALECT_QUARTZ":      3,
+		"DIALECT_AWS":         4,
+	}
+)
+
+func (x Dialect) Enum() *Dialect {
+	p := new(Dialect)
+	*p = x
+	return p
+}
+
+func (x Dialect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Dialect) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_timers_proto_enumTypes[3].Descriptor()
+}
+
+func (Dialect) Type() protoreflect.EnumType {
+	return &file_carillon_v1_timers_proto_enumTypes[3]
+}
+
+func (x Dialect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Dialect.Descriptor instead.
+func (Dialect) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{3}
+}
+
 // State is how far a timer has come.
 type State int32
 
@@ -246,11 +308,11 @@ func (x State) String() string {
 }
 
 func (State) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[3].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[4].Descriptor()
 }
 
 func (State) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[3]
+	return &file_carillon_v1_timers_proto_enumTypes[4]
 }
 
 func (x State) Number() protoreflect.EnumNumber {
@@ -259,7 +321,7 @@ func (x State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use State.Descriptor instead.
 func (State) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
 }
 
 // IfExists says what Schedule does when a pending timer has the ID already.
@@ -312,11 +374,11 @@ func (x IfExists) String() string {
 }
 
 func (IfExists) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[4].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
 }
 
 func (IfExists) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[4]
+	return &file_carillon_v1_timers_proto_enumTypes[5]
 }
 
 func (x IfExists) Number() protoreflect.EnumNumber {
@@ -325,7 +387,7 @@ func (x IfExists) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use IfExists.Descriptor instead.
 func (IfExists) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
 }
 
 // Effect is what a touch or an apply has done.
@@ -379,11 +441,11 @@ func (x Effect) String() string {
 }
 
 func (Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[6].Descriptor()
 }
 
 func (Effect) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[5]
+	return &file_carillon_v1_timers_proto_enumTypes[6]
 }
 
 func (x Effect) Number() protoreflect.EnumNumber {
@@ -392,7 +454,7 @@ func (x Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Effect.Descriptor instead.
 func (Effect) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
 }
 
 // CancelOutcome has three answers; a timer that is not known is the error NOT_FOUND.
@@ -436,11 +498,11 @@ func (x CancelOutcome) String() string {
 }
 
 func (CancelOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[6].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[7].Descriptor()
 }
 
 func (CancelOutcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[6]
+	return &file_carillon_v1_timers_proto_enumTypes[7]
 }
 
 func (x CancelOutcome) Number() protoreflect.EnumNumber {
@@ -449,7 +511,7 @@ func (x CancelOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CancelOutcome.Descriptor instead.
 func (CancelOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
 }
 
 // Timer is what a client schedules.
@@ -842,7 +904,13 @@ type Repeat struct {
 	Overlap     Overlap              `protobuf:"varint,11,opt,name=overlap,proto3,enum=carillon.v1.Overlap" json:"overlap,omitempty"`
 	// Except has the days on which nothing is due, parted by commas, at most 1,024 bytes: dates, ranges and names of calendars, as
 	// "2030-05-01, 2030-08-01..2030-08-15, holidays". Not with fixed_delay.
-	Except        string `protobuf:"bytes,13,opt,name=except,proto3" json:"except,omitempty"`
+	Except string `protobuf:"bytes,13,opt,name=except,proto3" json:"except,omitempty"`
+	// Dialect is that of cron. It is not in answers.
+	Dialect Dialect `protobuf:"varint,14,opt,name=dialect,proto3,enum=carillon.v1.Dialect" json:"dialect,omitempty"`
+	// LocalStart is start as a local time with its zone, "2030-03-31 02:30 Europe/Berlin", and counts in the place of start.
+	// A period without a zone follows this zone, and keeps this time of day even if a clock change skips it on the first day.
+	// Answers have it only in that case.
+	LocalStart    string `protobuf:"bytes,15,opt,name=local_start,json=localStart,proto3" json:"local_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -977,6 +1045,20 @@ func (x *Repeat) GetOverlap() Overlap {
 func (x *Repeat) GetExcept() string {
 	if x != nil {
 		return x.Except
+	}
+	return ""
+}
+
+func (x *Repeat) GetDialect() Dialect {
+	if x != nil {
+		return x.Dialect
+	}
+	return Dialect_DIALECT_UNSPECIFIED
+}
+
+func (x *Repeat) GetLocalStart() string {
+	if x != nil {
+		return x.LocalStart
 	}
 	return ""
 }
@@ -1371,7 +1453,11 @@ type ScheduleResponse struct {
 	DeliveryUnderWay bool   `protobuf:"varint,7,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
 	Effect           Effect `protobuf:"varint,8,opt,name=effect,proto3,enum=carillon.v1.Effect" json:"effect,omitempty"`
 	// Changes names the settings that an apply found to differ, parted by ", ".
-	Changes       string `protobuf:"bytes,9,opt,name=changes,proto3" json:"changes,omitempty"`
+	Changes string `protobuf:"bytes,9,opt,name=changes,proto3" json:"changes,omitempty"`
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// End is the latest due time of a repeat as it was understood; unset if there is none.
+	End           *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1469,6 +1555,20 @@ func (x *ScheduleResponse) GetChanges() string {
 	return ""
 }
 
+func (x *ScheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ScheduleResponse) GetEnd() *timestamppb.Timestamp {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 type ScheduleBatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Items []*ScheduleRequest     `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -1526,7 +1626,9 @@ func (x *ScheduleBatchRequest) GetAtomic() bool {
 type ScheduleBatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Results are in the order of the items.
-	Results       []*ScheduleResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*ScheduleResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// Warnings are about how the JSON of the batch was read, and name the item. Each result has its own, too.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1564,6 +1666,13 @@ func (*ScheduleBatchResponse) Descriptor() ([]byte, []int) {
 func (x *ScheduleBatchResponse) GetResults() []*ScheduleResult {
 	if x != nil {
 		return x.Results
+	}
+	return nil
+}
+
+func (x *ScheduleBatchResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2550,8 +2659,10 @@ type RescheduleResponse struct {
 	Due              *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
 	Revision         int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	DeliveryUnderWay bool                   `protobuf:"varint,3,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RescheduleResponse) Reset() {
@@ -2603,6 +2714,13 @@ func (x *RescheduleResponse) GetDeliveryUnderWay() bool {
 		return x.DeliveryUnderWay
 	}
 	return false
+}
+
+func (x *RescheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type PauseRequest struct {
@@ -3258,7 +3376,13 @@ type PreviewResponse struct {
 	// ZoneVersion is the release of the IANA time zone database that the node uses.
 	ZoneVersion string `protobuf:"bytes,4,opt,name=zone_version,json=zoneVersion,proto3" json:"zone_version,omitempty"`
 	// Warnings say what is valid, and likely not meant.
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Description is the rule in English words: "at 10:15 on the last Friday of the month".
+	Description string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	// Cron is the expression as it would be stored, after the translation from its dialect; empty for a period.
+	Cron string `protobuf:"bytes,7,opt,name=cron,proto3" json:"cron,omitempty"`
+	// End is the latest due time as it was understood; unset if there is none.
+	End           *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3328,6 +3452,27 @@ func (x *PreviewResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *PreviewResponse) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *PreviewResponse) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *PreviewResponse) GetEnd() *timestamppb.Timestamp {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // PreviewTime is one due time.
 type PreviewTime struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3337,7 +3482,9 @@ type PreviewTime struct {
 	// ZoneName is the short name of that offset, as CEST.
 	ZoneName string `protobuf:"bytes,3,opt,name=zone_name,json=zoneName,proto3" json:"zone_name,omitempty"`
 	// Notes say, for people, what a change of the clock or a setting has to do with this due time.
-	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	// Weekday is that of the local time, in English: "Friday".
+	Weekday       string `protobuf:"bytes,5,opt,name=weekday,proto3" json:"weekday,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3400,6 +3547,13 @@ func (x *PreviewTime) GetNotes() []string {
 	return nil
 }
 
+func (x *PreviewTime) GetWeekday() string {
+	if x != nil {
+		return x.Weekday
+	}
+	return ""
+}
+
 var File_carillon_v1_timers_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_timers_proto_rawDesc = "" +
@@ -3442,7 +3596,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x04 \x01(\x01R\n" +
 	"multiplier\x12!\n" +
-	"\fmax_attempts\x18\x05 \x01(\x05R\vmaxAttempts\"\xfd\x03\n" +
+	"\fmax_attempts\x18\x05 \x01(\x05R\vmaxAttempts\"\xce\x04\n" +
 	"\x06Repeat\x121\n" +
 	"\x05every\x18\x01 \x01(\v2\x19.google.protobuf.DurationH\x00R\x05every\x12\x14\n" +
 	"\x04cron\x18\x02 \x01(\tH\x00R\x04cron\x12\x18\n" +
@@ -3459,7 +3613,10 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\fmax_lateness\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vmaxLateness\x12.\n" +
 	"\aoverlap\x18\v \x01(\x0e2\x14.carillon.v1.OverlapR\aoverlap\x12\x16\n" +
-	"\x06except\x18\r \x01(\tR\x06exceptB\x06\n" +
+	"\x06except\x18\r \x01(\tR\x06except\x12.\n" +
+	"\adialect\x18\x0e \x01(\x0e2\x14.carillon.v1.DialectR\adialect\x12\x1f\n" +
+	"\vlocal_start\x18\x0f \x01(\tR\n" +
+	"localStartB\x06\n" +
 	"\x04rule\"\x9a\x04\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
@@ -3493,7 +3650,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"keep_first\x18\x06 \x01(\bR\tkeepFirst\x12/\n" +
 	"\x05slack\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
-	"\x04plan\x18\b \x01(\bR\x04plan\"\xa5\x02\n" +
+	"\x04plan\x18\b \x01(\bR\x04plan\"\xef\x02\n" +
 	"\x10ScheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
@@ -3503,12 +3660,16 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x04zone\x18\x06 \x01(\tR\x04zone\x12,\n" +
 	"\x12delivery_under_way\x18\a \x01(\bR\x10deliveryUnderWay\x12+\n" +
 	"\x06effect\x18\b \x01(\x0e2\x13.carillon.v1.EffectR\x06effect\x12\x18\n" +
-	"\achanges\x18\t \x01(\tR\achanges\"b\n" +
+	"\achanges\x18\t \x01(\tR\achanges\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\x12,\n" +
+	"\x03end\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x03end\"b\n" +
 	"\x14ScheduleBatchRequest\x122\n" +
 	"\x05items\x18\x01 \x03(\v2\x1c.carillon.v1.ScheduleRequestR\x05items\x12\x16\n" +
-	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"N\n" +
+	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"j\n" +
 	"\x15ScheduleBatchResponse\x125\n" +
-	"\aresults\x18\x01 \x03(\v2\x1b.carillon.v1.ScheduleResultR\aresults\"|\n" +
+	"\aresults\x18\x01 \x03(\v2\x1b.carillon.v1.ScheduleResultR\aresults\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"|\n" +
 	"\x0eScheduleResult\x12/\n" +
 	"\x02ok\x18\x01 \x01(\v2\x1d.carillon.v1.ScheduleResponseH\x00R\x02ok\x12.\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.carillon.v1.ItemErrorH\x00R\x05errorB\t\n" +
@@ -3579,11 +3740,12 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x05 \x01(\tR\trequestId\x12+\n" +
 	"\x11expected_revision\x18\x06 \x01(\x03R\x10expectedRevisionB\x06\n" +
-	"\x04when\"\x8c\x01\n" +
+	"\x04when\"\xa8\x01\n" +
 	"\x12RescheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12,\n" +
-	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\"\xa0\x01\n" +
+	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xa0\x01\n" +
 	"\fPauseRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
@@ -3630,18 +3792,22 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x06repeat\x18\x01 \x01(\v2\x13.carillon.v1.RepeatR\x06repeat\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x05R\x05count\x12\x1c\n" +
-	"\tnamespace\x18\x04 \x01(\tR\tnamespace\"\xa8\x01\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\"\x8c\x02\n" +
 	"\x0fPreviewResponse\x12.\n" +
 	"\x05times\x18\x01 \x03(\v2\x18.carillon.v1.PreviewTimeR\x05times\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12!\n" +
 	"\fzone_version\x18\x04 \x01(\tR\vzoneVersion\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x84\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12 \n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\x12\x12\n" +
+	"\x04cron\x18\a \x01(\tR\x04cron\x12,\n" +
+	"\x03end\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x03end\"\x9e\x01\n" +
 	"\vPreviewTime\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\tR\x05local\x12\x1b\n" +
 	"\tzone_name\x18\x03 \x01(\tR\bzoneName\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes*_\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\x12\x18\n" +
+	"\aweekday\x18\x05 \x01(\tR\aweekday*_\n" +
 	"\tGuarantee\x12\x19\n" +
 	"\x15GUARANTEE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17GUARANTEE_AT_LEAST_ONCE\x10\x01\x12\x1a\n" +
@@ -3655,7 +3821,13 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x13OVERLAP_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fOVERLAP_SKIP\x10\x01\x12\x0f\n" +
 	"\vOVERLAP_ONE\x10\x02\x12\x11\n" +
-	"\rOVERLAP_ALLOW\x10\x03*\x9e\x01\n" +
+	"\rOVERLAP_ALLOW\x10\x03*m\n" +
+	"\aDialect\x12\x17\n" +
+	"\x13DIALECT_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fDIALECT_CRON\x10\x01\x12\x12\n" +
+	"\x0eDIALECT_SPRING\x10\x02\x12\x12\n" +
+	"\x0eDIALECT_QUARTZ\x10\x03\x12\x0f\n" +
+	"\vDIALECT_AWS\x10\x04*\x9e\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_PENDING\x10\x01\x12\x10\n" +
@@ -3716,157 +3888,161 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_timers_proto_rawDescData
 }
 
-var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
 var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
 	(Misfire)(0),                  // 1: carillon.v1.Misfire
 	(Overlap)(0),                  // 2: carillon.v1.Overlap
-	(State)(0),                    // 3: carillon.v1.State
-	(IfExists)(0),                 // 4: carillon.v1.IfExists
-	(Effect)(0),                   // 5: carillon.v1.Effect
-	(CancelOutcome)(0),            // 6: carillon.v1.CancelOutcome
-	(*Timer)(nil),                 // 7: carillon.v1.Timer
-	(*RetryPolicy)(nil),           // 8: carillon.v1.RetryPolicy
-	(*Repeat)(nil),                // 9: carillon.v1.Repeat
-	(*TimerStatus)(nil),           // 10: carillon.v1.TimerStatus
-	(*Skipped)(nil),               // 11: carillon.v1.Skipped
-	(*ScheduleRequest)(nil),       // 12: carillon.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 13: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 14: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 15: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 16: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 17: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 18: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 19: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 20: carillon.v1.ListRequest
-	(*Filter)(nil),                // 21: carillon.v1.Filter
-	(*CountRequest)(nil),          // 22: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 23: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 24: carillon.v1.ListResponse
-	(*CancelRequest)(nil),         // 25: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 26: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 27: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 28: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 29: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 30: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 31: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 32: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 33: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 34: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 35: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 36: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 37: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 38: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 39: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 40: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 41: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 42: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 43: carillon.v1.PreviewTime
-	nil,                           // 44: carillon.v1.Timer.HeadersEntry
-	nil,                           // 45: carillon.v1.Timer.LabelsEntry
-	nil,                           // 46: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 47: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 49: google.protobuf.Duration
+	(Dialect)(0),                  // 3: carillon.v1.Dialect
+	(State)(0),                    // 4: carillon.v1.State
+	(IfExists)(0),                 // 5: carillon.v1.IfExists
+	(Effect)(0),                   // 6: carillon.v1.Effect
+	(CancelOutcome)(0),            // 7: carillon.v1.CancelOutcome
+	(*Timer)(nil),                 // 8: carillon.v1.Timer
+	(*RetryPolicy)(nil),           // 9: carillon.v1.RetryPolicy
+	(*Repeat)(nil),                // 10: carillon.v1.Repeat
+	(*TimerStatus)(nil),           // 11: carillon.v1.TimerStatus
+	(*Skipped)(nil),               // 12: carillon.v1.Skipped
+	(*ScheduleRequest)(nil),       // 13: carillon.v1.ScheduleRequest
+	(*ScheduleResponse)(nil),      // 14: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 15: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 16: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 17: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 18: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 19: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 20: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 21: carillon.v1.ListRequest
+	(*Filter)(nil),                // 22: carillon.v1.Filter
+	(*CountRequest)(nil),          // 23: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 24: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 25: carillon.v1.ListResponse
+	(*CancelRequest)(nil),         // 26: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 27: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 28: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 29: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 30: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 31: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 32: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 33: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 34: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 35: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 36: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 37: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 38: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 39: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 40: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 41: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 42: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 43: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 44: carillon.v1.PreviewTime
+	nil,                           // 45: carillon.v1.Timer.HeadersEntry
+	nil,                           // 46: carillon.v1.Timer.LabelsEntry
+	nil,                           // 47: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 48: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 50: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	48, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	49, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	44, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	45, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
-	8,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
-	9,  // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	49, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	48, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	49, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	50, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	45, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	46, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	9,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
+	10, // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
+	50, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	49, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
 	0,  // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	49, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	49, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	49, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	49, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	48, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	48, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	50, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	50, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	50, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	50, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	49, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	49, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
 	1,  // 15: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	49, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	50, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
 	2,  // 17: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
-	7,  // 18: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
-	3,  // 19: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	48, // 20: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	48, // 21: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	49, // 22: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
-	11, // 23: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	48, // 24: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
-	7,  // 25: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	4,  // 26: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	49, // 27: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
-	49, // 28: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
-	48, // 29: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	5,  // 30: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
-	12, // 31: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	16, // 32: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	13, // 33: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	17, // 34: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	46, // 35: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	10, // 36: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	21, // 37: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	47, // 38: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	3,  // 39: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	48, // 40: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	48, // 41: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	21, // 42: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	10, // 43: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	6,  // 44: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	25, // 45: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	29, // 46: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	26, // 47: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	17, // 48: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	48, // 49: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	49, // 50: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	48, // 51: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	48, // 52: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	48, // 53: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	10, // 54: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	40, // 55: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	48, // 56: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	9,  // 57: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	48, // 58: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	43, // 59: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	48, // 60: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	12, // 61: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	14, // 62: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	12, // 63: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
-	12, // 64: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
-	18, // 65: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	20, // 66: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	25, // 67: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	22, // 68: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	27, // 69: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	30, // 70: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	32, // 71: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	34, // 72: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	36, // 73: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	38, // 74: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	41, // 75: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	13, // 76: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	15, // 77: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	13, // 78: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
-	13, // 79: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
-	19, // 80: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	24, // 81: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	26, // 82: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	23, // 83: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	28, // 84: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	31, // 85: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	33, // 86: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	35, // 87: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	37, // 88: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	39, // 89: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	42, // 90: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	76, // [76:91] is the sub-list for method output_type
-	61, // [61:76] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	3,  // 18: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
+	8,  // 19: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
+	4,  // 20: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
+	49, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	49, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	50, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	12, // 24: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
+	49, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	8,  // 26: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	5,  // 27: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	50, // 28: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	50, // 29: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	49, // 30: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	6,  // 31: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	49, // 32: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
+	13, // 33: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	17, // 34: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	14, // 35: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	18, // 36: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	47, // 37: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	11, // 38: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	22, // 39: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	48, // 40: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	4,  // 41: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	49, // 42: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	49, // 43: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	22, // 44: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	11, // 45: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	7,  // 46: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	26, // 47: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	30, // 48: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	27, // 49: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	18, // 50: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	49, // 51: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	50, // 52: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	49, // 53: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	49, // 54: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	49, // 55: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	11, // 56: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	41, // 57: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	49, // 58: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	10, // 59: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	49, // 60: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	44, // 61: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	49, // 62: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
+	49, // 63: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	13, // 64: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	15, // 65: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	13, // 66: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	13, // 67: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	19, // 68: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	21, // 69: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	26, // 70: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	23, // 71: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	28, // 72: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	31, // 73: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	33, // 74: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	35, // 75: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	37, // 76: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	39, // 77: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	42, // 78: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	14, // 79: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	16, // 80: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	14, // 81: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	14, // 82: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	20, // 83: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	25, // 84: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	27, // 85: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	24, // 86: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	29, // 87: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	32, // 88: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	34, // 89: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	36, // 90: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	38, // 91: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	40, // 92: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	43, // 93: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	79, // [79:94] is the sub-list for method output_type
+	64, // [64:79] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -3902,7 +4078,7 @@ func file_carillon_v1_timers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
-			NumEnums:      7,
+			NumEnums:      8,
 			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,

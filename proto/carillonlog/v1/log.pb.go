@@ -1776,6 +1776,12 @@ type Repeat struct {
 	Namespace string `protobuf:"bytes,15,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// ExtendedCron says that cron has L, W, # or several expressions.
 	ExtendedCron bool `protobuf:"varint,16,opt,name=extended_cron,json=extendedCron,proto3" json:"extended_cron,omitempty"`
+	// CronStarStep says that a field of cron such as */7, whose step leaves one value, counts as beginning with "*". Without
+	// it, such a field is that value, as it was for rules stored before level 4.
+	CronStarStep bool `protobuf:"varint,17,opt,name=cron_star_step,json=cronStarStep,proto3" json:"cron_star_step,omitempty"`
+	// SkippedStartMs is the local time that was written as the start of a period, as if it were UTC, if a clock change skips
+	// it; else 0. Later due times keep its time of day.
+	SkippedStartMs int64 `protobuf:"varint,18,opt,name=skipped_start_ms,json=skippedStartMs,proto3" json:"skipped_start_ms,omitempty"`
 	// TickMs is the due time on the grid; due_ms may lie elsewhere in the window.
 	TickMs int64 `protobuf:"varint,20,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
 	// Fired counts the due times that were settled after a hand-out, or made a timer of their own.
@@ -1931,6 +1937,20 @@ func (x *Repeat) GetExtendedCron() bool {
 		return x.ExtendedCron
 	}
 	return false
+}
+
+func (x *Repeat) GetCronStarStep() bool {
+	if x != nil {
+		return x.CronStarStep
+	}
+	return false
+}
+
+func (x *Repeat) GetSkippedStartMs() int64 {
+	if x != nil {
+		return x.SkippedStartMs
+	}
+	return 0
 }
 
 func (x *Repeat) GetTickMs() int64 {
@@ -4562,7 +4582,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\xa6\x05\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\x82\x06\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -4582,7 +4602,9 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06period\x18\r \x01(\tB\x04\x88\xb5\x18\x03R\x06period\x12\x1c\n" +
 	"\x06except\x18\x0e \x01(\tB\x04\x88\xb5\x18\x03R\x06except\x12\"\n" +
 	"\tnamespace\x18\x0f \x01(\tB\x04\x88\xb5\x18\x03R\tnamespace\x12)\n" +
-	"\rextended_cron\x18\x10 \x01(\bB\x04\x88\xb5\x18\x03R\fextendedCron\x12\x17\n" +
+	"\rextended_cron\x18\x10 \x01(\bB\x04\x88\xb5\x18\x03R\fextendedCron\x12*\n" +
+	"\x0ecron_star_step\x18\x11 \x01(\bB\x04\x88\xb5\x18\x04R\fcronStarStep\x12.\n" +
+	"\x10skipped_start_ms\x18\x12 \x01(\x03B\x04\x88\xb5\x18\x04R\x0eskippedStartMs\x12\x17\n" +
 	"\atick_ms\x18\x14 \x01(\x03R\x06tickMs\x12\x14\n" +
 	"\x05fired\x18\x15 \x01(\x03R\x05fired\x12\x1d\n" +
 	"\n" +

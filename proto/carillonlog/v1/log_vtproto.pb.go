@@ -1767,6 +1767,25 @@ func (m *Repeat) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa0
 	}
+	if m.SkippedStartMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SkippedStartMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
+	}
+	if m.CronStarStep {
+		i--
+		if m.CronStarStep {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.ExtendedCron {
 		i--
 		if m.ExtendedCron {
@@ -4879,6 +4898,12 @@ func (m *Repeat) SizeVT() (n int) {
 	}
 	if m.ExtendedCron {
 		n += 3
+	}
+	if m.CronStarStep {
+		n += 3
+	}
+	if m.SkippedStartMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SkippedStartMs))
 	}
 	if m.TickMs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.TickMs))
@@ -10164,6 +10189,45 @@ func (m *Repeat) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ExtendedCron = bool(v != 0)
+		case 17:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CronStarStep", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CronStarStep = bool(v != 0)
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SkippedStartMs", wireType)
+			}
+			m.SkippedStartMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SkippedStartMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 20:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field TickMs", wireType)
@@ -20338,6 +20402,45 @@ func (m *Repeat) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.ExtendedCron = bool(v != 0)
+		case 17:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CronStarStep", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CronStarStep = bool(v != 0)
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SkippedStartMs", wireType)
+			}
+			m.SkippedStartMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SkippedStartMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 20:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field TickMs", wireType)
