@@ -54,6 +54,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Now is the clock; time.Now if nil. It stamps Delivery.Received and measures the time since a first attempt.
 	Now func() time.Time
+	// OnWarning is called for each warning in an answer, before the call returns, and from several goroutines at once. It
+	// must not wait. If it is nil, warnings go to Logger, each text at most once a minute.
+	OnWarning func(Warning)
 }
 
 func (c Config) withDefaults() Config {
@@ -71,6 +74,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.OnWarning == nil {
+		c.OnWarning = c.logWarnings()
 	}
 	return c
 }

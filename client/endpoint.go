@@ -67,6 +67,7 @@ func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
 		grpc.WithDisableRetry(), // retries are ours: they keep the request ID
 		grpc.WithNoProxy(),      // nodes are reached directly
 		grpc.WithDisableServiceConfig(),
+		grpc.WithChainUnaryInterceptor(c.reportWarnings),
 		grpc.WithUserAgent("carillon-go/2"), // 1, without the number, dropped what it had not begun when a node stopped
 	}, c.DialOptions...)
 	if c.TokenSource != nil {

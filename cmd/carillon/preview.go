@@ -56,9 +56,6 @@ change of the clock skips are due once, together, right afterwards; a local time
 		if err != nil {
 			return err
 		}
-		for _, warning := range preview.Warnings {
-			fmt.Fprintln(s.errs, "carillon: warning: "+warning)
-		}
 		return printPreview(s.out, s.output, preview)
 	})
 }
