@@ -89,6 +89,14 @@ type Delivery struct {
 	Token []byte
 
 	lease *lease // of a delivery that a handler has; nil else
+	runID int64  // 0 from a node of an older version
+}
+
+// DedupKey is the same for all attempts of one run of a timer, and differs between runs: store it with the effect of a
+// handler to recognise a repeated delivery. The Python and JavaScript SDKs compute the same key.
+func (d Delivery) DedupKey() string {
+	run := cmp.Or(d.runID, d.Due.UnixMilli())
+	return fmt.Sprintf("%s/%s#%d", d.Namespace, d.ID, run)
 }
 
 func deliveryOf(pb *carillonv1.Delivery, received time.Time) Delivery {
@@ -111,6 +119,7 @@ func deliveryOf(pb *carillonv1.Delivery, received time.Time) Delivery {
 		Last:        pb.GetLast(),
 		AtMostOnce:  pb.GetGuarantee() == carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE,
 		Token:       pb.GetToken(),
+		runID:       pb.GetRunId(),
 	}
 }
 

@@ -111,4 +111,5 @@ func deliveryOf(into *carillonv1.Delivery, d executor.Delivery) {
 	into.Last = r.Retry.MaxAttempts > 0 && t.Attempt+1 >= r.Retry.MaxAttempts
 	into.Token, into.Epoch, into.Revision = t.Append(into.Token[:0]), int64(t.Epoch), int64(t.Revision)
 	into.Attempt, into.Shard = int32(t.Attempt)+1, int32(t.Shard)
+	into.RunId = r.RunID()
 }

@@ -561,6 +561,8 @@ func Comment(name string) string {
 		return "Last is true if a failure of this attempt is the end: the dead letters."
 	case "carillon.v1.Delivery.guarantee":
 		return "Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing."
+	case "carillon.v1.Delivery.run_id":
+		return "RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key."
 	case "carillon.v1.Delivery.text":
 		return "Text is the payload if that is a text; only in answers over HTTP."
 	case "carillon.v1.SettleResponse.settled":

@@ -692,6 +692,9 @@ type Delivery struct {
 	Last bool `protobuf:"varint,16,opt,name=last,proto3" json:"last,omitempty"`
 	// Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing.
 	Guarantee Guarantee `protobuf:"varint,17,opt,name=guarantee,proto3,enum=carillon.v1.Guarantee" json:"guarantee,omitempty"`
+	// RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a
+	// timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key.
+	RunId int64 `protobuf:"varint,25,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
 	// Text is the payload if that is a text; only in answers over HTTP.
 	Text          string `protobuf:"bytes,30,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -845,6 +848,13 @@ func (x *Delivery) GetGuarantee() Guarantee {
 		return x.Guarantee
 	}
 	return Guarantee_GUARANTEE_UNSPECIFIED
+}
+
+func (x *Delivery) GetRunId() int64 {
+	if x != nil {
+		return x.RunId
+	}
+	return 0
 }
 
 func (x *Delivery) GetText() string {
@@ -1762,7 +1772,7 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\asettled\x18\x02 \x03(\v2\x14.carillon.v1.SettledR\asettled\x124\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x16.carillon.v1.HeartbeatR\theartbeat\"9\n" +
 	"\tHeartbeat\x12,\n" +
-	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\xf3\x05\n" +
+	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\x8a\x06\n" +
 	"\bDelivery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -1782,7 +1792,8 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\aattempt\x18\x0e \x01(\x05R\aattempt\x12\x14\n" +
 	"\x05shard\x18\x0f \x01(\x05R\x05shard\x12\x12\n" +
 	"\x04last\x18\x10 \x01(\bR\x04last\x124\n" +
-	"\tguarantee\x18\x11 \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x12\x12\n" +
+	"\tguarantee\x18\x11 \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x12\x15\n" +
+	"\x06run_id\x18\x19 \x01(\x03R\x05runId\x12\x12\n" +
 	"\x04text\x18\x1e \x01(\tR\x04text\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -578,6 +578,13 @@ func (m *Delivery) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf2
 	}
+	if m.RunId != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RunId))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xc8
+	}
 	if m.Guarantee != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Guarantee))
 		i--
@@ -1820,6 +1827,9 @@ func (m *Delivery) SizeVT() (n int) {
 	}
 	if m.Guarantee != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Guarantee))
+	}
+	if m.RunId != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.RunId))
 	}
 	l = len(m.Text)
 	if l > 0 {
@@ -4112,6 +4122,25 @@ func (m *Delivery) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Guarantee |= Guarantee(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 25:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RunId", wireType)
+			}
+			m.RunId = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RunId |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
