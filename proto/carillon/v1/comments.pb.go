@@ -234,7 +234,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timers.Apply":
 		return "Apply is Schedule with IF_EXISTS_APPLY: for repeats that a program declares at each start."
 	case "carillon.v1.Timers.Get":
-		return "Get returns one timer, also a finished one while it is retained. It is a linearizable read."
+		return "Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a linearizable read."
 	case "carillon.v1.Timers.List":
 		return "List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same."
 	case "carillon.v1.Timers.Cancel":
@@ -350,7 +350,7 @@ func Comment(name string) string {
 	case "carillon.v1.TimerStatus.shard":
 		return "Shard holds the timer."
 	case "carillon.v1.TimerStatus.fired":
-		return "Fired counts the due times of a repeat that were fired."
+		return "Fired counts the runs of a repeat that were fired and did not end as dead letters. With OVERLAP_ALLOW it counts the runs that became timers of their own, whatever became of those."
 	case "carillon.v1.TimerStatus.time_left":
 		return "TimeLeft is set while the timer is paused and frozen: how long after Resume it is due."
 	case "carillon.v1.TimerStatus.skipped":
@@ -361,6 +361,10 @@ func Comment(name string) string {
 		return "LocalDue is the due time in RFC 3339 with the offset of the timer's zone, if it has one."
 	case "carillon.v1.TimerStatus.bound":
 		return "Bound is the instant beyond which no touch moves it; unset if there is none."
+	case "carillon.v1.TimerStatus.dead_runs":
+		return "DeadRuns counts the runs of a repeat that ended as dead letters. Both fired and dead_runs count towards max_count."
+	case "carillon.v1.TimerStatus.rule_due":
+		return "RuleDue is the time of a repeat's present run by its rule, if that is not the due time: the start of its window, or the run that follows a FireNow."
 	case "carillon.v1.Skipped":
 		return "Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted."
 	case "carillon.v1.Skipped.overlap":
@@ -372,7 +376,7 @@ func Comment(name string) string {
 	case "carillon.v1.Skipped.late":
 		return "Late: they were missed by more than max_lateness."
 	case "carillon.v1.ScheduleRequest.request_id":
-		return "RequestID, at most 64 bytes, makes a repeated call have the effect of one. Empty means no protection."
+		return "RequestID, at most 64 bytes, makes a repeated call have the effect of one. It gets the first call's answer, also if the timer's state made that a refusal such as TIMER_NOT_FOUND. Empty means no protection."
 	case "carillon.v1.ScheduleRequest.expected_revision":
 		return "ExpectedRevision, if not 0, must be the timer's revision (with if_exists REPLACE)."
 	case "carillon.v1.ScheduleRequest.max_wait":
@@ -383,6 +387,18 @@ func Comment(name string) string {
 		return "Slack, with TOUCH, is how late the timer may ring after a change of leader, and so how often a touch is written: 1 ms to 24 h; by default 30 s, or 25 delays if that is less."
 	case "carillon.v1.ScheduleRequest.plan":
 		return "Plan, with APPLY, changes nothing, and answers as if."
+	case "carillon.v1.ScheduleRequest.imported":
+		return "Imported gives the new timer the state that TimerStatus showed of an exported one. Not with TOUCH or APPLY."
+	case "carillon.v1.ImportedState":
+		return "ImportedState is what had become of an exported timer. The timer is created in that state in one write, so a paused timer is never due in between."
+	case "carillon.v1.ImportedState.time_left":
+		return "TimeLeft, if it is set, freezes the paused timer: it is due so long after Resume. 0 to 100 years."
+	case "carillon.v1.ImportedState.bound":
+		return "Bound is the instant beyond which no touch moves the timer. Not with a repeat."
+	case "carillon.v1.ImportedState.placed":
+		return "Placed says that the timer's due time is exact: no window is added to it, and it may lie outside of a repeat's start and end. It needs a due time."
+	case "carillon.v1.ImportedState.rule_due":
+		return "RuleDue, only with placed, and fired, dead_runs and skipped are those of TimerStatus. They need a repeat."
 	case "carillon.v1.ScheduleResponse.due":
 		return "Due is the absolute due time in whole milliseconds."
 	case "carillon.v1.ScheduleResponse.kept":
@@ -418,7 +434,7 @@ func Comment(name string) string {
 	case "carillon.v1.Filter.states":
 		return "States are PENDING, FIRING and PAUSED; none means all of them."
 	case "carillon.v1.Filter.due_from":
-		return "DueFrom and due_before bound the next due time: from the first, before the second."
+		return "DueFrom and due_before bound the next due time: from the first, before the second. A paused timer counts as if it were resumed now, so a frozen one is due after its time_left."
 	case "carillon.v1.Filter.queue":
 		return "Queue that a timer must be for, or scheme, host and port of a webhook (\"https://example.com:443\"); empty means any target."
 	case "carillon.v1.ListResponse.next_cursor":
@@ -625,6 +641,8 @@ func Comment(name string) string {
 		return "UndoUntil is set while it can be undone: for an hour from its end, and at most two from its start."
 	case "carillon.v1.Job.warnings":
 		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.Job.in_flight":
+		return "InFlight counts the changed timers that a consumer had, or may have had, at that moment: the job did not stop those deliveries, and a moved timer runs again. Skipped counts the timers that fitted and could not be changed; see refusal."
 	case "carillon.v1.Queues":
 		return "Queues shows how deep they are, limits them and pauses them. A queue needs no creating. That of webhooks is their scheme, host and port."
 	case "carillon.v1.Queues.List":

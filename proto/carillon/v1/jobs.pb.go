@@ -216,7 +216,11 @@ type Job struct {
 	// UndoUntil is set while it can be undone: for an hour from its end, and at most two from its start.
 	UndoUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=undo_until,json=undoUntil,proto3" json:"undo_until,omitempty"`
 	// Warnings say what was accepted but is probably not what the caller meant.
-	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// InFlight counts the changed timers that a consumer had, or may have had, at that moment: the job did not stop those
+	// deliveries, and a moved timer runs again. Skipped counts the timers that fitted and could not be changed; see refusal.
+	InFlight      int64 `protobuf:"varint,12,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	Skipped       int64 `protobuf:"varint,13,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +330,20 @@ func (x *Job) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Job) GetInFlight() int64 {
+	if x != nil {
+		return x.InFlight
+	}
+	return 0
+}
+
+func (x *Job) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
 }
 
 type ListJobsRequest struct {
@@ -488,7 +506,7 @@ const file_carillon_v1_jobs_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x19\n" +
 	"\bfirst_id\x18\x02 \x01(\tR\afirstId\x127\n" +
 	"\tfirst_due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfirstDue\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x02\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x8f\x03\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1c\n" +
@@ -502,7 +520,9 @@ const file_carillon_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"undo_until\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\tundoUntil\x12\x1a\n" +
-	"\bwarnings\x18\v \x03(\tR\bwarnings\"/\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\x12\x1b\n" +
+	"\tin_flight\x18\f \x01(\x03R\binFlight\x12\x18\n" +
+	"\askipped\x18\r \x01(\x03R\askipped\"/\n" +
 	"\x0fListJobsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"8\n" +
 	"\x10ListJobsResponse\x12$\n" +

@@ -1113,7 +1113,8 @@ type TimerStatus struct {
 	LastError string `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 	// Shard holds the timer.
 	Shard int32 `protobuf:"varint,8,opt,name=shard,proto3" json:"shard,omitempty"`
-	// Fired counts the due times of a repeat that were fired.
+	// Fired counts the runs of a repeat that were fired and did not end as dead letters. With OVERLAP_ALLOW it counts the runs
+	// that became timers of their own, whatever became of those.
 	Fired int64 `protobuf:"varint,9,opt,name=fired,proto3" json:"fired,omitempty"`
 	// TimeLeft is set while the timer is paused and frozen: how long after Resume it is due.
 	TimeLeft *durationpb.Duration `protobuf:"bytes,10,opt,name=time_left,json=timeLeft,proto3" json:"time_left,omitempty"`
@@ -1124,7 +1125,12 @@ type TimerStatus struct {
 	// LocalDue is the due time in RFC 3339 with the offset of the timer's zone, if it has one.
 	LocalDue string `protobuf:"bytes,13,opt,name=local_due,json=localDue,proto3" json:"local_due,omitempty"`
 	// Bound is the instant beyond which no touch moves it; unset if there is none.
-	Bound         *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=bound,proto3" json:"bound,omitempty"`
+	Bound *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=bound,proto3" json:"bound,omitempty"`
+	// DeadRuns counts the runs of a repeat that ended as dead letters. Both fired and dead_runs count towards max_count.
+	DeadRuns int64 `protobuf:"varint,20,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	// RuleDue is the time of a repeat's present run by its rule, if that is not the due time: the start of its window, or the
+	// run that follows a FireNow.
+	RuleDue       *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1257,6 +1263,20 @@ func (x *TimerStatus) GetBound() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TimerStatus) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetRuleDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RuleDue
+	}
+	return nil
+}
+
 // Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1334,7 +1354,8 @@ type ScheduleRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Timer    *Timer                 `protobuf:"bytes,1,opt,name=timer,proto3" json:"timer,omitempty"`
 	IfExists IfExists               `protobuf:"varint,2,opt,name=if_exists,json=ifExists,proto3,enum=carillon.v1.IfExists" json:"if_exists,omitempty"`
-	// RequestID, at most 64 bytes, makes a repeated call have the effect of one. Empty means no protection.
+	// RequestID, at most 64 bytes, makes a repeated call have the effect of one. It gets the first call's answer, also if the
+	// timer's state made that a refusal such as TIMER_NOT_FOUND. Empty means no protection.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// ExpectedRevision, if not 0, must be the timer's revision (with if_exists REPLACE).
 	ExpectedRevision int64 `protobuf:"varint,4,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
@@ -1346,7 +1367,9 @@ type ScheduleRequest struct {
 	// or 25 delays if that is less.
 	Slack *durationpb.Duration `protobuf:"bytes,7,opt,name=slack,proto3" json:"slack,omitempty"`
 	// Plan, with APPLY, changes nothing, and answers as if.
-	Plan          bool `protobuf:"varint,8,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan bool `protobuf:"varint,8,opt,name=plan,proto3" json:"plan,omitempty"`
+	// Imported gives the new timer the state that TimerStatus showed of an exported one. Not with TOUCH or APPLY.
+	Imported      *ImportedState `protobuf:"bytes,20,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1437,6 +1460,120 @@ func (x *ScheduleRequest) GetPlan() bool {
 	return false
 }
 
+func (x *ScheduleRequest) GetImported() *ImportedState {
+	if x != nil {
+		return x.Imported
+	}
+	return nil
+}
+
+// ImportedState is what had become of an exported timer. The timer is created in that state in one write, so a paused timer
+// is never due in between.
+type ImportedState struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Paused bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	// TimeLeft, if it is set, freezes the paused timer: it is due so long after Resume. 0 to 100 years.
+	TimeLeft *durationpb.Duration `protobuf:"bytes,2,opt,name=time_left,json=timeLeft,proto3" json:"time_left,omitempty"`
+	// Bound is the instant beyond which no touch moves the timer. Not with a repeat.
+	Bound *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=bound,proto3" json:"bound,omitempty"`
+	// Placed says that the timer's due time is exact: no window is added to it, and it may lie outside of a repeat's start
+	// and end. It needs a due time.
+	Placed bool `protobuf:"varint,4,opt,name=placed,proto3" json:"placed,omitempty"`
+	// RuleDue, only with placed, and fired, dead_runs and skipped are those of TimerStatus. They need a repeat.
+	RuleDue       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
+	Fired         int64                  `protobuf:"varint,6,opt,name=fired,proto3" json:"fired,omitempty"`
+	DeadRuns      int64                  `protobuf:"varint,7,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Skipped       *Skipped               `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportedState) Reset() {
+	*x = ImportedState{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportedState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportedState) ProtoMessage() {}
+
+func (x *ImportedState) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportedState.ProtoReflect.Descriptor instead.
+func (*ImportedState) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ImportedState) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *ImportedState) GetTimeLeft() *durationpb.Duration {
+	if x != nil {
+		return x.TimeLeft
+	}
+	return nil
+}
+
+func (x *ImportedState) GetBound() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Bound
+	}
+	return nil
+}
+
+func (x *ImportedState) GetPlaced() bool {
+	if x != nil {
+		return x.Placed
+	}
+	return false
+}
+
+func (x *ImportedState) GetRuleDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RuleDue
+	}
+	return nil
+}
+
+func (x *ImportedState) GetFired() int64 {
+	if x != nil {
+		return x.Fired
+	}
+	return 0
+}
+
+func (x *ImportedState) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
+}
+
+func (x *ImportedState) GetSkipped() *Skipped {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
 type ScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Due is the absolute due time in whole milliseconds.
@@ -1464,7 +1601,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1613,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1626,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -1581,7 +1718,7 @@ type ScheduleBatchRequest struct {
 
 func (x *ScheduleBatchRequest) Reset() {
 	*x = ScheduleBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1730,7 @@ func (x *ScheduleBatchRequest) String() string {
 func (*ScheduleBatchRequest) ProtoMessage() {}
 
 func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1743,7 @@ func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ScheduleBatchRequest) GetItems() []*ScheduleRequest {
@@ -1635,7 +1772,7 @@ type ScheduleBatchResponse struct {
 
 func (x *ScheduleBatchResponse) Reset() {
 	*x = ScheduleBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1784,7 @@ func (x *ScheduleBatchResponse) String() string {
 func (*ScheduleBatchResponse) ProtoMessage() {}
 
 func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1797,7 @@ func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScheduleBatchResponse) GetResults() []*ScheduleResult {
@@ -1690,7 +1827,7 @@ type ScheduleResult struct {
 
 func (x *ScheduleResult) Reset() {
 	*x = ScheduleResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1839,7 @@ func (x *ScheduleResult) String() string {
 func (*ScheduleResult) ProtoMessage() {}
 
 func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1852,7 @@ func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResult.ProtoReflect.Descriptor instead.
 func (*ScheduleResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScheduleResult) GetOutcome() isScheduleResult_Outcome {
@@ -1772,7 +1909,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1921,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1934,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -1838,7 +1975,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1987,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +2000,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetRequest) GetNamespace() string {
@@ -1889,7 +2026,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +2038,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2051,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetResponse) GetTimer() *TimerStatus {
@@ -1940,7 +2077,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2089,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2102,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListRequest) GetNamespace() string {
@@ -2010,7 +2147,8 @@ type Filter struct {
 	Labels map[string]string `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// States are PENDING, FIRING and PAUSED; none means all of them.
 	States []State `protobuf:"varint,2,rep,packed,name=states,proto3,enum=carillon.v1.State" json:"states,omitempty"`
-	// DueFrom and due_before bound the next due time: from the first, before the second.
+	// DueFrom and due_before bound the next due time: from the first, before the second. A paused timer counts as if it were
+	// resumed now, so a frozen one is due after its time_left.
 	DueFrom   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=due_from,json=dueFrom,proto3" json:"due_from,omitempty"`
 	DueBefore *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=due_before,json=dueBefore,proto3" json:"due_before,omitempty"`
 	// Queue that a timer must be for, or scheme, host and port of a webhook ("https://example.com:443"); empty means any target.
@@ -2021,7 +2159,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2171,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2184,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Filter) GetLabels() map[string]string {
@@ -2095,7 +2233,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2245,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2258,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CountRequest) GetNamespace() string {
@@ -2153,7 +2291,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2303,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2316,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -2199,7 +2337,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2211,7 +2349,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2224,7 +2362,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListResponse) GetTimers() []*TimerStatus {
@@ -2253,7 +2391,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2403,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2416,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CancelRequest) GetNamespace() string {
@@ -2319,7 +2457,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2331,7 +2469,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2344,7 +2482,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelResponse) GetOutcome() CancelOutcome {
@@ -2372,7 +2510,7 @@ type CancelBatchRequest struct {
 
 func (x *CancelBatchRequest) Reset() {
 	*x = CancelBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2522,7 @@ func (x *CancelBatchRequest) String() string {
 func (*CancelBatchRequest) ProtoMessage() {}
 
 func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2535,7 @@ func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CancelBatchRequest) GetItems() []*CancelRequest {
@@ -2423,7 +2561,7 @@ type CancelBatchResponse struct {
 
 func (x *CancelBatchResponse) Reset() {
 	*x = CancelBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2573,7 @@ func (x *CancelBatchResponse) String() string {
 func (*CancelBatchResponse) ProtoMessage() {}
 
 func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2586,7 @@ func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchResponse.ProtoReflect.Descriptor instead.
 func (*CancelBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelBatchResponse) GetResults() []*CancelResult {
@@ -2471,7 +2609,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2621,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2634,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -2557,7 +2695,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2707,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2720,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RescheduleRequest) GetNamespace() string {
@@ -2667,7 +2805,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2817,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2830,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RescheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -2737,7 +2875,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2887,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2900,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PauseRequest) GetNamespace() string {
@@ -2810,7 +2948,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2960,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2973,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PauseResponse) GetRevision() int64 {
@@ -2864,7 +3002,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +3014,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +3027,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -2931,7 +3069,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3081,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3094,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ResumeResponse) GetDue() *timestamppb.Timestamp {
@@ -2992,7 +3130,7 @@ type FireNowRequest struct {
 
 func (x *FireNowRequest) Reset() {
 	*x = FireNowRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3142,7 @@ func (x *FireNowRequest) String() string {
 func (*FireNowRequest) ProtoMessage() {}
 
 func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3155,7 @@ func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowRequest.ProtoReflect.Descriptor instead.
 func (*FireNowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FireNowRequest) GetNamespace() string {
@@ -3059,7 +3197,7 @@ type FireNowResponse struct {
 
 func (x *FireNowResponse) Reset() {
 	*x = FireNowResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3071,7 +3209,7 @@ func (x *FireNowResponse) String() string {
 func (*FireNowResponse) ProtoMessage() {}
 
 func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3084,7 +3222,7 @@ func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowResponse.ProtoReflect.Descriptor instead.
 func (*FireNowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FireNowResponse) GetDue() *timestamppb.Timestamp {
@@ -3118,7 +3256,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3130,7 +3268,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3143,7 +3281,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ExplainRequest) GetNamespace() string {
@@ -3171,7 +3309,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3321,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3334,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExplainResponse) GetTimer() *TimerStatus {
@@ -3230,7 +3368,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3380,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3393,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Event) GetAt() *timestamppb.Timestamp {
@@ -3309,7 +3447,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3459,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3472,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PreviewRequest) GetRepeat() *Repeat {
@@ -3389,7 +3527,7 @@ type PreviewResponse struct {
 
 func (x *PreviewResponse) Reset() {
 	*x = PreviewResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3539,7 @@ func (x *PreviewResponse) String() string {
 func (*PreviewResponse) ProtoMessage() {}
 
 func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3552,7 @@ func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResponse.ProtoReflect.Descriptor instead.
 func (*PreviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PreviewResponse) GetTimes() []*PreviewTime {
@@ -3491,7 +3629,7 @@ type PreviewTime struct {
 
 func (x *PreviewTime) Reset() {
 	*x = PreviewTime{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3641,7 @@ func (x *PreviewTime) String() string {
 func (*PreviewTime) ProtoMessage() {}
 
 func (x *PreviewTime) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3654,7 @@ func (x *PreviewTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTime.ProtoReflect.Descriptor instead.
 func (*PreviewTime) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PreviewTime) GetDue() *timestamppb.Timestamp {
@@ -3617,7 +3755,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\adialect\x18\x0e \x01(\x0e2\x14.carillon.v1.DialectR\adialect\x12\x1f\n" +
 	"\vlocal_start\x18\x0f \x01(\tR\n" +
 	"localStartB\x06\n" +
-	"\x04rule\"\x9a\x04\n" +
+	"\x04rule\"\xee\x04\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x12.carillon.v1.StateR\x05state\x12\x1a\n" +
@@ -3634,12 +3772,14 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\askipped\x18\v \x01(\v2\x14.carillon.v1.SkippedR\askipped\x12\x12\n" +
 	"\x04text\x18\f \x01(\tR\x04text\x12\x1b\n" +
 	"\tlocal_due\x18\r \x01(\tR\blocalDue\x120\n" +
-	"\x05bound\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x05bound\"i\n" +
+	"\x05bound\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x05bound\x12\x1b\n" +
+	"\tdead_runs\x18\x14 \x01(\x03R\bdeadRuns\x125\n" +
+	"\brule_due\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\aruleDue\"i\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
 	"\x06merged\x18\x03 \x01(\x03R\x06merged\x12\x12\n" +
-	"\x04late\x18\x04 \x01(\x03R\x04late\"\xd5\x02\n" +
+	"\x04late\x18\x04 \x01(\x03R\x04late\"\x8d\x03\n" +
 	"\x0fScheduleRequest\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x122\n" +
 	"\tif_exists\x18\x02 \x01(\x0e2\x15.carillon.v1.IfExistsR\bifExists\x12\x1d\n" +
@@ -3650,7 +3790,17 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"keep_first\x18\x06 \x01(\bR\tkeepFirst\x12/\n" +
 	"\x05slack\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
-	"\x04plan\x18\b \x01(\bR\x04plan\"\xef\x02\n" +
+	"\x04plan\x18\b \x01(\bR\x04plan\x126\n" +
+	"\bimported\x18\x14 \x01(\v2\x1a.carillon.v1.ImportedStateR\bimported\"\xc3\x02\n" +
+	"\rImportedState\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x126\n" +
+	"\ttime_left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\btimeLeft\x120\n" +
+	"\x05bound\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05bound\x12\x16\n" +
+	"\x06placed\x18\x04 \x01(\bR\x06placed\x125\n" +
+	"\brule_due\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aruleDue\x12\x14\n" +
+	"\x05fired\x18\x06 \x01(\x03R\x05fired\x12\x1b\n" +
+	"\tdead_runs\x18\a \x01(\x03R\bdeadRuns\x12.\n" +
+	"\askipped\x18\b \x01(\v2\x14.carillon.v1.SkippedR\askipped\"\xef\x02\n" +
 	"\x10ScheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
@@ -3889,7 +4039,7 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
 	(Misfire)(0),                  // 1: carillon.v1.Misfire
@@ -3905,144 +4055,151 @@ var file_carillon_v1_timers_proto_goTypes = []any{
 	(*TimerStatus)(nil),           // 11: carillon.v1.TimerStatus
 	(*Skipped)(nil),               // 12: carillon.v1.Skipped
 	(*ScheduleRequest)(nil),       // 13: carillon.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 14: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 15: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 16: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 17: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 18: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 19: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 20: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 21: carillon.v1.ListRequest
-	(*Filter)(nil),                // 22: carillon.v1.Filter
-	(*CountRequest)(nil),          // 23: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 24: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 25: carillon.v1.ListResponse
-	(*CancelRequest)(nil),         // 26: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 27: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 28: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 29: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 30: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 31: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 32: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 33: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 34: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 35: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 36: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 37: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 38: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 39: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 40: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 41: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 42: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 43: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 44: carillon.v1.PreviewTime
-	nil,                           // 45: carillon.v1.Timer.HeadersEntry
-	nil,                           // 46: carillon.v1.Timer.LabelsEntry
-	nil,                           // 47: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 48: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 50: google.protobuf.Duration
+	(*ImportedState)(nil),         // 14: carillon.v1.ImportedState
+	(*ScheduleResponse)(nil),      // 15: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 16: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 17: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 18: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 19: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 20: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 21: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 22: carillon.v1.ListRequest
+	(*Filter)(nil),                // 23: carillon.v1.Filter
+	(*CountRequest)(nil),          // 24: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 25: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 26: carillon.v1.ListResponse
+	(*CancelRequest)(nil),         // 27: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 28: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 29: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 30: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 31: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 32: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 33: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 34: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 35: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 36: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 37: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 38: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 39: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 40: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 41: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 42: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 43: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 44: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 45: carillon.v1.PreviewTime
+	nil,                           // 46: carillon.v1.Timer.HeadersEntry
+	nil,                           // 47: carillon.v1.Timer.LabelsEntry
+	nil,                           // 48: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 49: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	49, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	50, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	45, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	46, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	50, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	51, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	46, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	47, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
 	9,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
 	10, // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	50, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	49, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	51, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	50, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
 	0,  // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	50, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	50, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	50, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	50, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	49, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	49, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	51, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	51, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	51, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	51, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	50, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	50, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
 	1,  // 15: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	50, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	51, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
 	2,  // 17: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
 	3,  // 18: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
 	8,  // 19: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
 	4,  // 20: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	49, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	49, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	50, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	50, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	50, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	51, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
 	12, // 24: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	49, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
-	8,  // 26: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	5,  // 27: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	50, // 28: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
-	50, // 29: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
-	49, // 30: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	6,  // 31: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
-	49, // 32: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
-	13, // 33: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	17, // 34: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	14, // 35: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	18, // 36: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	47, // 37: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	11, // 38: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	22, // 39: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	48, // 40: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	4,  // 41: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	49, // 42: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	49, // 43: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	22, // 44: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	11, // 45: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	7,  // 46: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	26, // 47: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	30, // 48: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	27, // 49: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	18, // 50: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	49, // 51: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	50, // 52: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	49, // 53: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	49, // 54: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	49, // 55: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	11, // 56: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	41, // 57: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	49, // 58: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	10, // 59: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	49, // 60: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	44, // 61: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	49, // 62: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
-	49, // 63: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	13, // 64: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	15, // 65: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	13, // 66: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
-	13, // 67: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
-	19, // 68: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	21, // 69: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	26, // 70: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	23, // 71: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	28, // 72: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	31, // 73: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	33, // 74: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	35, // 75: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	37, // 76: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	39, // 77: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	42, // 78: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	14, // 79: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	16, // 80: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	14, // 81: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
-	14, // 82: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
-	20, // 83: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	25, // 84: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	27, // 85: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	24, // 86: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	29, // 87: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	32, // 88: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	34, // 89: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	36, // 90: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	38, // 91: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	40, // 92: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	43, // 93: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	79, // [79:94] is the sub-list for method output_type
-	64, // [64:79] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	50, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	50, // 26: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
+	8,  // 27: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	5,  // 28: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	51, // 29: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	51, // 30: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	14, // 31: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
+	51, // 32: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
+	50, // 33: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
+	50, // 34: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
+	12, // 35: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
+	50, // 36: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	6,  // 37: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	50, // 38: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
+	13, // 39: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	18, // 40: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	15, // 41: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	19, // 42: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	48, // 43: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	11, // 44: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	23, // 45: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	49, // 46: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	4,  // 47: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	50, // 48: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	50, // 49: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	23, // 50: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	11, // 51: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	7,  // 52: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	27, // 53: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	31, // 54: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	28, // 55: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	19, // 56: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	50, // 57: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	51, // 58: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	50, // 59: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	50, // 60: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	50, // 61: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	11, // 62: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	42, // 63: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	50, // 64: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	10, // 65: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	50, // 66: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	45, // 67: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	50, // 68: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
+	50, // 69: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	13, // 70: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	16, // 71: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	13, // 72: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	13, // 73: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	20, // 74: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	22, // 75: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	27, // 76: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	24, // 77: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	29, // 78: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	32, // 79: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	34, // 80: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	36, // 81: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	38, // 82: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	40, // 83: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	43, // 84: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	15, // 85: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	17, // 86: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	15, // 87: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	15, // 88: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	21, // 89: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	26, // 90: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	28, // 91: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	25, // 92: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	30, // 93: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	33, // 94: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	35, // 95: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	37, // 96: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	39, // 97: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	41, // 98: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	44, // 99: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	85, // [85:100] is the sub-list for method output_type
+	70, // [70:85] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -4061,15 +4218,15 @@ func file_carillon_v1_timers_proto_init() {
 		(*Repeat_Cron)(nil),
 		(*Repeat_Period)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[9].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[10].OneofWrappers = []any{
 		(*ScheduleResult_Ok)(nil),
 		(*ScheduleResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[22].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[23].OneofWrappers = []any{
 		(*CancelResult_Ok)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[23].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[24].OneofWrappers = []any{
 		(*RescheduleRequest_Due)(nil),
 		(*RescheduleRequest_Delay)(nil),
 	}
@@ -4079,7 +4236,7 @@ func file_carillon_v1_timers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

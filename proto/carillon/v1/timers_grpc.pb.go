@@ -59,7 +59,8 @@ type TimersClient interface {
 	Touch(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error)
 	// Apply is Schedule with IF_EXISTS_APPLY: for repeats that a program declares at each start.
 	Apply(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ScheduleResponse, error)
-	// Get returns one timer, also a finished one while it is retained. It is a linearizable read.
+	// Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a
+	// linearizable read.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
 	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
@@ -265,7 +266,8 @@ type TimersServer interface {
 	Touch(context.Context, *ScheduleRequest) (*ScheduleResponse, error)
 	// Apply is Schedule with IF_EXISTS_APPLY: for repeats that a program declares at each start.
 	Apply(context.Context, *ScheduleRequest) (*ScheduleResponse, error)
-	// Get returns one timer, also a finished one while it is retained. It is a linearizable read.
+	// Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a
+	// linearizable read.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
 	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.

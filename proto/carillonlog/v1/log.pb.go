@@ -199,7 +199,9 @@ type Command struct {
 	// Job names the one for which a copy of the timer is kept as it was before.
 	Job string `protobuf:"bytes,30,opt,name=job,proto3" json:"job,omitempty"`
 	// TestClockMs is the time of the command's namespace, where each has its own.
-	TestClockMs   int64 `protobuf:"varint,31,opt,name=test_clock_ms,json=testClockMs,proto3" json:"test_clock_ms,omitempty"`
+	TestClockMs int64 `protobuf:"varint,31,opt,name=test_clock_ms,json=testClockMs,proto3" json:"test_clock_ms,omitempty"`
+	// KnownDue is set by the leader if it knows the due time of the command's timer better than the timer's record does.
+	KnownDue      *KnownDue `protobuf:"bytes,32,opt,name=known_due,json=knownDue,proto3" json:"known_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +392,13 @@ func (x *Command) GetTestClockMs() int64 {
 	return 0
 }
 
+func (x *Command) GetKnownDue() *KnownDue {
+	if x != nil {
+		return x.KnownDue
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -484,6 +493,59 @@ func (*Command_Import) isCommand_Kind() {}
 
 func (*Command_Undo) isCommand_Kind() {}
 
+// KnownDue is the true due time of a touched or local-time timer. It counts only while the timer is at the revision.
+type KnownDue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	DueMs         int64                  `protobuf:"varint,2,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownDue) Reset() {
+	*x = KnownDue{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownDue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownDue) ProtoMessage() {}
+
+func (x *KnownDue) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownDue.ProtoReflect.Descriptor instead.
+func (*KnownDue) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KnownDue) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *KnownDue) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -494,7 +556,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +568,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +581,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Pair) GetKey() string {
@@ -550,7 +612,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +624,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +637,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RetryPolicy) GetLeaseMs() int64 {
@@ -642,15 +704,16 @@ type Schedule struct {
 	Touch *Touch `protobuf:"bytes,18,opt,name=touch,proto3" json:"touch,omitempty"`
 	Apply *Apply `protobuf:"bytes,19,opt,name=apply,proto3" json:"apply,omitempty"`
 	// With them the leader says which revision it has handed out, 0 for none; hold as in Cancel.
-	OutRevision   uint64 `protobuf:"varint,20,opt,name=out_revision,json=outRevision,proto3" json:"out_revision,omitempty"`
-	Hold          uint64 `protobuf:"varint,21,opt,name=hold,proto3" json:"hold,omitempty"`
+	OutRevision   uint64    `protobuf:"varint,20,opt,name=out_revision,json=outRevision,proto3" json:"out_revision,omitempty"`
+	Hold          uint64    `protobuf:"varint,21,opt,name=hold,proto3" json:"hold,omitempty"`
+	Imported      *Imported `protobuf:"bytes,30,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +725,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +738,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Schedule) GetNamespace() string {
@@ -825,6 +888,133 @@ func (x *Schedule) GetHold() uint64 {
 	return 0
 }
 
+func (x *Schedule) GetImported() *Imported {
+	if x != nil {
+		return x.Imported
+	}
+	return nil
+}
+
+// Imported is the state that an exported timer had, beside its settings. See carillon.v1.ImportedState.
+type Imported struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Paused bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Frozen bool                   `protobuf:"varint,2,opt,name=frozen,proto3" json:"frozen,omitempty"`
+	LeftMs int64                  `protobuf:"varint,3,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	// BoundMs is that of Touched; 0 for none.
+	BoundMs int64 `protobuf:"varint,4,opt,name=bound_ms,json=boundMs,proto3" json:"bound_ms,omitempty"`
+	// Placed says that the timer is due at due_ms exactly, whatever its window. A recurring timer is then at tick_ms of its rule.
+	Placed bool  `protobuf:"varint,5,opt,name=placed,proto3" json:"placed,omitempty"`
+	DueMs  int64 `protobuf:"varint,6,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	TickMs int64 `protobuf:"varint,7,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
+	// Fired, dead_runs and skipped are those of Repeat.
+	Fired         int64    `protobuf:"varint,8,opt,name=fired,proto3" json:"fired,omitempty"`
+	DeadRuns      int64    `protobuf:"varint,9,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Skipped       *Skipped `protobuf:"bytes,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Imported) Reset() {
+	*x = Imported{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Imported) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Imported) ProtoMessage() {}
+
+func (x *Imported) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Imported.ProtoReflect.Descriptor instead.
+func (*Imported) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Imported) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Imported) GetFrozen() bool {
+	if x != nil {
+		return x.Frozen
+	}
+	return false
+}
+
+func (x *Imported) GetLeftMs() int64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
+func (x *Imported) GetBoundMs() int64 {
+	if x != nil {
+		return x.BoundMs
+	}
+	return 0
+}
+
+func (x *Imported) GetPlaced() bool {
+	if x != nil {
+		return x.Placed
+	}
+	return false
+}
+
+func (x *Imported) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Imported) GetTickMs() int64 {
+	if x != nil {
+		return x.TickMs
+	}
+	return 0
+}
+
+func (x *Imported) GetFired() int64 {
+	if x != nil {
+		return x.Fired
+	}
+	return 0
+}
+
+func (x *Imported) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
+}
+
+func (x *Imported) GetSkipped() *Skipped {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
 // Touch has the fields of carillon.v1.ScheduleRequest, and the leader's clock.
 type Touch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -838,7 +1028,7 @@ type Touch struct {
 
 func (x *Touch) Reset() {
 	*x = Touch{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +1040,7 @@ func (x *Touch) String() string {
 func (*Touch) ProtoMessage() {}
 
 func (x *Touch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +1053,7 @@ func (x *Touch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Touch.ProtoReflect.Descriptor instead.
 func (*Touch) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Touch) GetMaxWaitMs() int64 {
@@ -910,7 +1100,7 @@ type Touched struct {
 
 func (x *Touched) Reset() {
 	*x = Touched{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1112,7 @@ func (x *Touched) String() string {
 func (*Touched) ProtoMessage() {}
 
 func (x *Touched) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1125,7 @@ func (x *Touched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Touched.ProtoReflect.Descriptor instead.
 func (*Touched) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Touched) GetBoundMs() int64 {
@@ -980,7 +1170,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1182,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1195,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Apply) GetPlan() bool {
@@ -1041,7 +1231,7 @@ type Local struct {
 
 func (x *Local) Reset() {
 	*x = Local{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1243,7 @@ func (x *Local) String() string {
 func (*Local) ProtoMessage() {}
 
 func (x *Local) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1256,7 @@ func (x *Local) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Local.ProtoReflect.Descriptor instead.
 func (*Local) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Local) GetWallMs() int64 {
@@ -1105,7 +1295,7 @@ type Undo struct {
 
 func (x *Undo) Reset() {
 	*x = Undo{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1307,7 @@ func (x *Undo) String() string {
 func (*Undo) ProtoMessage() {}
 
 func (x *Undo) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1320,7 @@ func (x *Undo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undo.ProtoReflect.Descriptor instead.
 func (*Undo) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Undo) GetNamespace() string {
@@ -1183,7 +1373,7 @@ type Before struct {
 
 func (x *Before) Reset() {
 	*x = Before{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1385,7 @@ func (x *Before) String() string {
 func (*Before) ProtoMessage() {}
 
 func (x *Before) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1398,7 @@ func (x *Before) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Before.ProtoReflect.Descriptor instead.
 func (*Before) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Before) GetNextDueMs() int64 {
@@ -1287,7 +1477,7 @@ type Extra struct {
 
 func (x *Extra) Reset() {
 	*x = Extra{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1489,7 @@ func (x *Extra) String() string {
 func (*Extra) ProtoMessage() {}
 
 func (x *Extra) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1502,7 @@ func (x *Extra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extra.ProtoReflect.Descriptor instead.
 func (*Extra) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Extra) GetRepeat() *Repeat {
@@ -1474,7 +1664,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1676,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1689,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Retention) GetMs() int64 {
@@ -1538,7 +1728,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1740,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1753,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Event) GetId() string {
@@ -1610,7 +1800,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1812,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1825,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -1689,7 +1879,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1891,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1904,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Dead) GetId() string {
@@ -1792,14 +1982,16 @@ type Repeat struct {
 	// SinceMs is what a period counts from that an apply brings before the repeat has moved on; 0 until the first does.
 	SinceMs int64 `protobuf:"varint,24,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// DisplacedMs is the earliest due time that applies have taken away since then.
-	DisplacedMs   int64 `protobuf:"varint,25,opt,name=displaced_ms,json=displacedMs,proto3" json:"displaced_ms,omitempty"`
+	DisplacedMs int64 `protobuf:"varint,25,opt,name=displaced_ms,json=displacedMs,proto3" json:"displaced_ms,omitempty"`
+	// DeadRuns counts those of fired that ended as dead letters.
+	DeadRuns      int64 `protobuf:"varint,30,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +2003,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +2016,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -1995,6 +2187,13 @@ func (x *Repeat) GetDisplacedMs() int64 {
 	return 0
 }
 
+func (x *Repeat) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
+}
+
 // Skipped counts due times of a repeat that were not fired, by the reason.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2012,7 +2211,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2223,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2236,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -2093,7 +2292,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2304,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2317,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Next) GetEnded() bool {
@@ -2180,7 +2379,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2391,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2404,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -2268,7 +2467,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2479,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2492,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -2381,7 +2580,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2592,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2605,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -2500,7 +2699,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2512,7 +2711,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2525,7 +2724,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -2649,7 +2848,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2860,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2873,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -2741,7 +2940,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2952,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2965,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -2829,7 +3028,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +3040,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +3053,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -2920,7 +3119,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3131,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3144,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -2997,7 +3196,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3208,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3221,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -3075,7 +3274,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3087,7 +3286,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3100,7 +3299,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -3155,7 +3354,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3167,7 +3366,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3180,7 +3379,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -3209,7 +3408,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3221,7 +3420,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3234,7 +3433,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -3300,7 +3499,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3511,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3524,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -3399,7 +3598,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3610,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3623,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -3486,7 +3685,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3498,7 +3697,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3511,7 +3710,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -3586,14 +3785,16 @@ type Finished struct {
 	// Fired counts the due times of a repeat.
 	Fired int64 `protobuf:"varint,14,opt,name=fired,proto3" json:"fired,omitempty"`
 	// Failures are those of the last due time, oldest first.
-	Failures      []*Failure `protobuf:"bytes,15,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failures []*Failure `protobuf:"bytes,15,rep,name=failures,proto3" json:"failures,omitempty"`
+	// DeadRuns counts those of fired that ended as dead letters.
+	DeadRuns      int64 `protobuf:"varint,16,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +3806,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +3819,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -3726,6 +3927,13 @@ func (x *Finished) GetFailures() []*Failure {
 	return nil
 }
 
+func (x *Finished) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
+}
+
 // EpochStart is an epoch and who led it; a snapshot keeps the last 64.
 type EpochStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3738,7 +3946,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3958,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3971,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -3791,18 +3999,21 @@ func (x *EpochStart) GetBegunMs() int64 {
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Key is a 128-bit hash of the kind, the timer and the request ID.
-	Key           []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	DueMs         int64  `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
-	Answer        uint32 `protobuf:"varint,4,opt,name=answer,proto3" json:"answer,omitempty"`
-	AtMs          int64  `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Key      []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	DueMs    int64  `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	Answer   uint32 `protobuf:"varint,4,opt,name=answer,proto3" json:"answer,omitempty"`
+	AtMs     int64  `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Code and detail are those of Result: a refusal is remembered, too.
+	Code          uint32 `protobuf:"varint,6,opt,name=code,proto3" json:"code,omitempty"`
+	Detail        string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4025,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4038,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Request) GetKey() []byte {
@@ -3865,6 +4076,20 @@ func (x *Request) GetAtMs() int64 {
 	return 0
 }
 
+func (x *Request) GetCode() uint32 {
+	if x != nil {
+		return x.Code
+	}
+	return 0
+}
+
+func (x *Request) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // SnapshotHeader opens a snapshot; counts let the reader size its tables.
 type SnapshotHeader struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -3891,7 +4116,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3903,7 +4128,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3916,7 +4141,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -4030,7 +4255,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4267,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4280,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -4084,7 +4309,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4096,7 +4321,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4109,7 +4334,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -4151,7 +4376,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4388,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4401,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4238,7 +4463,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4475,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4488,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -4292,7 +4517,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4529,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4542,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -4378,7 +4603,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4615,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4628,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -4448,7 +4673,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xdc\x06\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\x99\a\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -4469,8 +4694,12 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06import\x120\n" +
 	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x12\x16\n" +
 	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
-	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMsB\x06\n" +
-	"\x04kind\".\n" +
+	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMs\x12;\n" +
+	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDueB\x06\n" +
+	"\x04kind\"=\n" +
+	"\bKnownDue\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
+	"\x06due_ms\x18\x02 \x01(\x03R\x05dueMs\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xbf\x01\n" +
@@ -4481,7 +4710,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x04 \x01(\x01R\n" +
 	"multiplier\x12!\n" +
-	"\fmax_attempts\x18\x05 \x01(\rR\vmaxAttempts\"\xdc\x05\n" +
+	"\fmax_attempts\x18\x05 \x01(\rR\vmaxAttempts\"\x98\x06\n" +
 	"\bSchedule\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x15\n" +
@@ -4505,7 +4734,20 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05touch\x18\x12 \x01(\v2\x15.carillonlog.v1.TouchB\x04\x88\xb5\x18\x03R\x05touch\x121\n" +
 	"\x05apply\x18\x13 \x01(\v2\x15.carillonlog.v1.ApplyB\x04\x88\xb5\x18\x03R\x05apply\x12'\n" +
 	"\fout_revision\x18\x14 \x01(\x04B\x04\x88\xb5\x18\x03R\voutRevision\x12\x18\n" +
-	"\x04hold\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\x04hold\"v\n" +
+	"\x04hold\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\x04hold\x12:\n" +
+	"\bimported\x18\x1e \x01(\v2\x18.carillonlog.v1.ImportedB\x04\x88\xb5\x18\x04R\bimported\"\x9c\x02\n" +
+	"\bImported\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x16\n" +
+	"\x06frozen\x18\x02 \x01(\bR\x06frozen\x12\x17\n" +
+	"\aleft_ms\x18\x03 \x01(\x03R\x06leftMs\x12\x19\n" +
+	"\bbound_ms\x18\x04 \x01(\x03R\aboundMs\x12\x16\n" +
+	"\x06placed\x18\x05 \x01(\bR\x06placed\x12\x15\n" +
+	"\x06due_ms\x18\x06 \x01(\x03R\x05dueMs\x12\x17\n" +
+	"\atick_ms\x18\a \x01(\x03R\x06tickMs\x12\x14\n" +
+	"\x05fired\x18\b \x01(\x03R\x05fired\x12\x1b\n" +
+	"\tdead_runs\x18\t \x01(\x03R\bdeadRuns\x121\n" +
+	"\askipped\x18\n" +
+	" \x01(\v2\x17.carillonlog.v1.SkippedR\askipped\"v\n" +
 	"\x05Touch\x12\x1e\n" +
 	"\vmax_wait_ms\x18\x01 \x01(\x03R\tmaxWaitMs\x12\x1d\n" +
 	"\n" +
@@ -4582,7 +4824,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\x82\x06\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\xa5\x06\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -4611,7 +4853,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"backlog_ms\x18\x16 \x01(\x03R\tbacklogMs\x127\n" +
 	"\askipped\x18\x17 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\x12\x1f\n" +
 	"\bsince_ms\x18\x18 \x01(\x03B\x04\x88\xb5\x18\x03R\asinceMs\x12'\n" +
-	"\fdisplaced_ms\x18\x19 \x01(\x03B\x04\x88\xb5\x18\x03R\vdisplacedMs\"\x82\x01\n" +
+	"\fdisplaced_ms\x18\x19 \x01(\x03B\x04\x88\xb5\x18\x03R\vdisplacedMs\x12!\n" +
+	"\tdead_runs\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\"\x82\x01\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
@@ -4755,7 +4998,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"\xa3\x03\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"\xc6\x03\n" +
 	"\bFinished\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -4774,18 +5017,21 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\thanded_ms\x18\f \x01(\x03R\bhandedMs\x12\x14\n" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05fired\x18\x0e \x01(\x03R\x05fired\x123\n" +
-	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\"Q\n" +
+	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\x12!\n" +
+	"\tdead_runs\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\"Q\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x19\n" +
-	"\bbegun_ms\x18\x03 \x01(\x03R\abegunMs\"{\n" +
+	"\bbegun_ms\x18\x03 \x01(\x03R\abegunMs\"\xb3\x01\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xee\x03\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\x12\x18\n" +
+	"\x04code\x18\x06 \x01(\rB\x04\x88\xb5\x18\x04R\x04code\x12\x1c\n" +
+	"\x06detail\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x06detail\"\xee\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -4846,114 +5092,119 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
 	(*Command)(nil),                   // 2: carillonlog.v1.Command
-	(*Pair)(nil),                      // 3: carillonlog.v1.Pair
-	(*RetryPolicy)(nil),               // 4: carillonlog.v1.RetryPolicy
-	(*Schedule)(nil),                  // 5: carillonlog.v1.Schedule
-	(*Touch)(nil),                     // 6: carillonlog.v1.Touch
-	(*Touched)(nil),                   // 7: carillonlog.v1.Touched
-	(*Apply)(nil),                     // 8: carillonlog.v1.Apply
-	(*Local)(nil),                     // 9: carillonlog.v1.Local
-	(*Undo)(nil),                      // 10: carillonlog.v1.Undo
-	(*Before)(nil),                    // 11: carillonlog.v1.Before
-	(*Extra)(nil),                     // 12: carillonlog.v1.Extra
-	(*Retention)(nil),                 // 13: carillonlog.v1.Retention
-	(*Event)(nil),                     // 14: carillonlog.v1.Event
-	(*Failure)(nil),                   // 15: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 16: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 17: carillonlog.v1.Repeat
-	(*Skipped)(nil),                   // 18: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 19: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 20: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 21: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 22: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 23: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 24: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 25: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 26: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 27: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 28: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 29: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 30: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 31: carillonlog.v1.Gate
-	(*Import)(nil),                    // 32: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 33: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 34: carillonlog.v1.Record
-	(*Finished)(nil),                  // 35: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 36: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 37: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 38: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 39: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 40: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 41: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 42: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 43: carillonlog.v1.Result
-	(*ResultList)(nil),                // 44: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 45: google.protobuf.FieldOptions
+	(*KnownDue)(nil),                  // 3: carillonlog.v1.KnownDue
+	(*Pair)(nil),                      // 4: carillonlog.v1.Pair
+	(*RetryPolicy)(nil),               // 5: carillonlog.v1.RetryPolicy
+	(*Schedule)(nil),                  // 6: carillonlog.v1.Schedule
+	(*Imported)(nil),                  // 7: carillonlog.v1.Imported
+	(*Touch)(nil),                     // 8: carillonlog.v1.Touch
+	(*Touched)(nil),                   // 9: carillonlog.v1.Touched
+	(*Apply)(nil),                     // 10: carillonlog.v1.Apply
+	(*Local)(nil),                     // 11: carillonlog.v1.Local
+	(*Undo)(nil),                      // 12: carillonlog.v1.Undo
+	(*Before)(nil),                    // 13: carillonlog.v1.Before
+	(*Extra)(nil),                     // 14: carillonlog.v1.Extra
+	(*Retention)(nil),                 // 15: carillonlog.v1.Retention
+	(*Event)(nil),                     // 16: carillonlog.v1.Event
+	(*Failure)(nil),                   // 17: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 18: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 19: carillonlog.v1.Repeat
+	(*Skipped)(nil),                   // 20: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 21: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 22: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 23: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 24: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 25: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 26: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 27: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 28: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 29: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 30: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 31: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 32: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 33: carillonlog.v1.Gate
+	(*Import)(nil),                    // 34: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 35: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 36: carillonlog.v1.Record
+	(*Finished)(nil),                  // 37: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 38: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 39: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 40: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 41: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 42: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 43: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 44: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 45: carillonlog.v1.Result
+	(*ResultList)(nil),                // 46: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 47: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
-	5,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	20, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	21, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	22, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	23, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	24, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	25, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	26, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	27, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	28, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	29, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	30, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	31, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	32, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
-	10, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
-	3,  // 17: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	3,  // 18: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	4,  // 19: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	12, // 20: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	6,  // 21: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
-	8,  // 22: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
-	17, // 23: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	13, // 24: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	15, // 25: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	16, // 26: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	14, // 27: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	35, // 28: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	9,  // 29: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
-	7,  // 30: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
-	11, // 31: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	18, // 32: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	18, // 33: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	19, // 34: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	19, // 35: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	19, // 36: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	19, // 37: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 38: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	3,  // 39: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	34, // 40: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	35, // 41: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	37, // 42: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	5,  // 43: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	15, // 44: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	36, // 45: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	33, // 46: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	41, // 47: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	34, // 48: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 49: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	43, // 50: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	43, // 51: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	45, // 52: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	52, // [52:53] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	6,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
+	22, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	23, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	24, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	25, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	26, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	27, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	28, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	29, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	30, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	31, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	32, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	33, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	34, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
+	3,  // 17: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
+	4,  // 18: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	4,  // 19: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	5,  // 20: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	14, // 21: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	8,  // 22: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	10, // 23: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	7,  // 24: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
+	20, // 25: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	19, // 26: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	15, // 27: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	17, // 28: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	18, // 29: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	16, // 30: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	37, // 31: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	11, // 32: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	9,  // 33: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	13, // 34: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	20, // 35: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	20, // 36: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	21, // 37: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	21, // 38: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	21, // 39: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	21, // 40: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	2,  // 41: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	4,  // 42: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	36, // 43: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	37, // 44: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	39, // 45: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	6,  // 46: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	17, // 47: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	38, // 48: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	35, // 49: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	43, // 50: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	36, // 51: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 52: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	45, // 53: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	45, // 54: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	47, // 55: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	55, // [55:56] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -4984,7 +5235,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

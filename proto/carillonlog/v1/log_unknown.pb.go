@@ -76,6 +76,17 @@ func (m *Command) HasUnknown() bool {
 	if m.GetUndo().HasUnknown() {
 		return true
 	}
+	if m.GetKnownDue().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *KnownDue) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -120,6 +131,20 @@ func (m *Schedule) HasUnknown() bool {
 		return true
 	}
 	if m.GetApply().HasUnknown() {
+		return true
+	}
+	if m.GetImported().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Imported) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetSkipped().HasUnknown() {
 		return true
 	}
 	return len(m.unknownFields) > 0
