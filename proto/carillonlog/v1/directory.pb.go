@@ -719,11 +719,13 @@ type Tenancy struct {
 	// Delivery_key signs the tokens of deliveries. It comes with the first token.
 	DeliveryKey []byte `protobuf:"bytes,3,opt,name=delivery_key,json=deliveryKey,proto3" json:"delivery_key,omitempty"`
 	// These are there from feature level 3 on.
-	Queues        []*Queue    `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"`
-	Calendars     []*Calendar `protobuf:"bytes,5,rep,name=calendars,proto3" json:"calendars,omitempty"`
-	Jobs          []*Job      `protobuf:"bytes,6,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Queues    []*Queue    `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"`
+	Calendars []*Calendar `protobuf:"bytes,5,rep,name=calendars,proto3" json:"calendars,omitempty"`
+	Jobs      []*Job      `protobuf:"bytes,6,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// Deleted_namespaces were deleted and not created again, the oldest first. From feature level 4 on.
+	DeletedNamespaces []string `protobuf:"bytes,12,rep,name=deleted_namespaces,json=deletedNamespaces,proto3" json:"deleted_namespaces,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Tenancy) Reset() {
@@ -794,6 +796,13 @@ func (x *Tenancy) GetCalendars() []*Calendar {
 func (x *Tenancy) GetJobs() []*Job {
 	if x != nil {
 		return x.Jobs
+	}
+	return nil
+}
+
+func (x *Tenancy) GetDeletedNamespaces() []string {
+	if x != nil {
+		return x.DeletedNamespaces
 	}
 	return nil
 }
@@ -1520,7 +1529,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"NodeNumber\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\xa6\x02\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xd5\x02\n" +
 	"\aTenancy\x12-\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x15.carillonlog.v1.TokenR\x06tokens\x129\n" +
 	"\n" +
@@ -1529,7 +1538,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\fdelivery_key\x18\x03 \x01(\fR\vdeliveryKey\x12-\n" +
 	"\x06queues\x18\x04 \x03(\v2\x15.carillonlog.v1.QueueR\x06queues\x126\n" +
 	"\tcalendars\x18\x05 \x03(\v2\x18.carillonlog.v1.CalendarR\tcalendars\x12'\n" +
-	"\x04jobs\x18\x06 \x03(\v2\x13.carillonlog.v1.JobR\x04jobs\"\xf4\x01\n" +
+	"\x04jobs\x18\x06 \x03(\v2\x13.carillonlog.v1.JobR\x04jobs\x12-\n" +
+	"\x12deleted_namespaces\x18\f \x03(\tR\x11deletedNamespaces\"\xf4\x01\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +

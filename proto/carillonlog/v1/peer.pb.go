@@ -1256,17 +1256,83 @@ func (x *NodeReport) GetMapFloor() uint64 {
 	return 0
 }
 
+// UsageQuery asks a node for a NodeUsage. Nodes below feature level 4 know the namespace alone.
+type UsageQuery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Namespace is empty for all of them.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Reserved_only leaves out the shards.
+	ReservedOnly bool `protobuf:"varint,3,opt,name=reserved_only,json=reservedOnly,proto3" json:"reserved_only,omitempty"`
+	// Ids are timers of the namespace to look up.
+	Ids           []string `protobuf:"bytes,4,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageQuery) Reset() {
+	*x = UsageQuery{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageQuery) ProtoMessage() {}
+
+func (x *UsageQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
+func (*UsageQuery) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *UsageQuery) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *UsageQuery) GetReservedOnly() bool {
+	if x != nil {
+		return x.ReservedOnly
+	}
+	return false
+}
+
+func (x *UsageQuery) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
 // NodeUsage is what the replicas of a node keep, each as of an entry.
 type NodeUsage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shards        []*ShardUsage          `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Shards []*ShardUsage          `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	// Reserved is the part of the namespace's quota that the node has set aside for schedules that are not committed yet.
+	Reserved      *NamespaceUsage `protobuf:"bytes,2,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1344,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1357,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeUsage) GetShards() []*ShardUsage {
@@ -1301,18 +1367,27 @@ func (x *NodeUsage) GetShards() []*ShardUsage {
 	return nil
 }
 
+func (x *NodeUsage) GetReserved() *NamespaceUsage {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
 type ShardUsage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	Namespaces    []*NamespaceUsage      `protobuf:"bytes,3,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Shard      uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Index      uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Namespaces []*NamespaceUsage      `protobuf:"bytes,3,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Payload_bytes has those of the query's timers that the shard keeps, by ID.
+	PayloadBytes  map[string]int64 `protobuf:"bytes,4,rep,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardUsage) Reset() {
 	*x = ShardUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1399,7 @@ func (x *ShardUsage) String() string {
 func (*ShardUsage) ProtoMessage() {}
 
 func (x *ShardUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1412,7 @@ func (x *ShardUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
 func (*ShardUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShardUsage) GetShard() uint32 {
@@ -1361,6 +1436,13 @@ func (x *ShardUsage) GetNamespaces() []*NamespaceUsage {
 	return nil
 }
 
+func (x *ShardUsage) GetPayloadBytes() map[string]int64 {
+	if x != nil {
+		return x.PayloadBytes
+	}
+	return nil
+}
+
 type NamespaceUsage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1372,7 +1454,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1466,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1479,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NamespaceUsage) GetName() string {
@@ -1432,7 +1514,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1526,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1539,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Demand) GetSchedules() []string {
@@ -1484,7 +1566,7 @@ type QueueDepths struct {
 
 func (x *QueueDepths) Reset() {
 	*x = QueueDepths{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1578,7 @@ func (x *QueueDepths) String() string {
 func (*QueueDepths) ProtoMessage() {}
 
 func (x *QueueDepths) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1591,7 @@ func (x *QueueDepths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepths.ProtoReflect.Descriptor instead.
 func (*QueueDepths) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueueDepths) GetQueues() []*QueueDepth {
@@ -1534,7 +1616,7 @@ type QueueDepth struct {
 
 func (x *QueueDepth) Reset() {
 	*x = QueueDepth{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1628,7 @@ func (x *QueueDepth) String() string {
 func (*QueueDepth) ProtoMessage() {}
 
 func (x *QueueDepth) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1641,7 @@ func (x *QueueDepth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepth.ProtoReflect.Descriptor instead.
 func (*QueueDepth) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *QueueDepth) GetName() string {
@@ -1621,7 +1703,7 @@ type Claims struct {
 
 func (x *Claims) Reset() {
 	*x = Claims{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1715,7 @@ func (x *Claims) String() string {
 func (*Claims) ProtoMessage() {}
 
 func (x *Claims) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1728,7 @@ func (x *Claims) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claims.ProtoReflect.Descriptor instead.
 func (*Claims) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Claims) GetClaims() []*Claim {
@@ -1669,7 +1751,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1763,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1776,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Claim) GetNamespace() string {
@@ -1764,7 +1846,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1858,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1871,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -1918,7 +2000,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2012,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2025,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -1985,7 +2067,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2079,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2092,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -2032,7 +2114,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2126,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2139,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -2094,7 +2176,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2188,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2201,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -2162,7 +2244,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2256,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2269,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BackupStep) GetId() string {
@@ -2323,16 +2405,26 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\tmap_floor\x18\x15 \x01(\x04R\bmapFloor\x1a7\n" +
 	"\tSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"a\n" +
+	"\n" +
+	"UsageQuery\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12#\n" +
+	"\rreserved_only\x18\x03 \x01(\bR\freservedOnly\x12\x10\n" +
+	"\x03ids\x18\x04 \x03(\tR\x03ids\"{\n" +
 	"\tNodeUsage\x122\n" +
-	"\x06shards\x18\x01 \x03(\v2\x1a.carillonlog.v1.ShardUsageR\x06shards\"x\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1a.carillonlog.v1.ShardUsageR\x06shards\x12:\n" +
+	"\breserved\x18\x02 \x01(\v2\x1e.carillonlog.v1.NamespaceUsageR\breserved\"\x8c\x02\n" +
 	"\n" +
 	"ShardUsage\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12>\n" +
 	"\n" +
 	"namespaces\x18\x03 \x03(\v2\x1e.carillonlog.v1.NamespaceUsageR\n" +
-	"namespaces\"R\n" +
+	"namespaces\x12Q\n" +
+	"\rpayload_bytes\x18\x04 \x03(\v2,.carillonlog.v1.ShardUsage.PayloadBytesEntryR\fpayloadBytes\x1a?\n" +
+	"\x11PayloadBytesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"R\n" +
 	"\x0eNamespaceUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x14\n" +
@@ -2421,7 +2513,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -2438,47 +2530,51 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*ForecastCounts)(nil),  // 12: carillonlog.v1.ForecastCounts
 	(*ForecastRow)(nil),     // 13: carillonlog.v1.ForecastRow
 	(*NodeReport)(nil),      // 14: carillonlog.v1.NodeReport
-	(*NodeUsage)(nil),       // 15: carillonlog.v1.NodeUsage
-	(*ShardUsage)(nil),      // 16: carillonlog.v1.ShardUsage
-	(*NamespaceUsage)(nil),  // 17: carillonlog.v1.NamespaceUsage
-	(*Demand)(nil),          // 18: carillonlog.v1.Demand
-	(*QueueDepths)(nil),     // 19: carillonlog.v1.QueueDepths
-	(*QueueDepth)(nil),      // 20: carillonlog.v1.QueueDepth
-	(*Claims)(nil),          // 21: carillonlog.v1.Claims
-	(*Claim)(nil),           // 22: carillonlog.v1.Claim
-	(*ReplicaReport)(nil),   // 23: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 24: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 25: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 26: carillonlog.v1.Servers
-	(*Step)(nil),            // 27: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 28: carillonlog.v1.BackupStep
-	nil,                     // 29: carillonlog.v1.NodeReport.SeenEntry
-	(*DirectoryMember)(nil), // 30: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 31: carillonlog.v1.Record
-	(*EpochStart)(nil),      // 32: carillonlog.v1.EpochStart
-	(*Filter)(nil),          // 33: carillonlog.v1.Filter
+	(*UsageQuery)(nil),      // 15: carillonlog.v1.UsageQuery
+	(*NodeUsage)(nil),       // 16: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 17: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 18: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 19: carillonlog.v1.Demand
+	(*QueueDepths)(nil),     // 20: carillonlog.v1.QueueDepths
+	(*QueueDepth)(nil),      // 21: carillonlog.v1.QueueDepth
+	(*Claims)(nil),          // 22: carillonlog.v1.Claims
+	(*Claim)(nil),           // 23: carillonlog.v1.Claim
+	(*ReplicaReport)(nil),   // 24: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 25: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 26: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 27: carillonlog.v1.Servers
+	(*Step)(nil),            // 28: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 29: carillonlog.v1.BackupStep
+	nil,                     // 30: carillonlog.v1.NodeReport.SeenEntry
+	nil,                     // 31: carillonlog.v1.ShardUsage.PayloadBytesEntry
+	(*DirectoryMember)(nil), // 32: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 33: carillonlog.v1.Record
+	(*EpochStart)(nil),      // 34: carillonlog.v1.EpochStart
+	(*Filter)(nil),          // 35: carillonlog.v1.Filter
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	30, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	31, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	32, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
+	32, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	33, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	34, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
-	33, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
+	35, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
 	4,  // 5: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
 	13, // 6: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	23, // 7: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	29, // 8: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	23, // 9: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	16, // 10: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
-	17, // 11: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
-	20, // 12: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
-	22, // 13: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
-	26, // 14: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	24, // 7: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	30, // 8: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	24, // 9: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	17, // 10: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	18, // 11: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
+	18, // 12: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	31, // 13: carillonlog.v1.ShardUsage.payload_bytes:type_name -> carillonlog.v1.ShardUsage.PayloadBytesEntry
+	21, // 14: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
+	23, // 15: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
+	27, // 16: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2494,7 +2590,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
