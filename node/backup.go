@@ -102,7 +102,7 @@ func (k *backup) cut(ctx context.Context) error {
 	k.header = &logv1.BackupHeader{ClusterId: state.ClusterID, TakenMs: n.now().UnixMilli()}
 	if kept := state.Tenancy.kept; state.Level >= ownedLevel {
 		k.header.Level = state.Level
-		namespaces := slices.DeleteFunc(slices.Clone(kept.GetNamespaces()), (*logv1.Namespace).GetDeleting)
+		namespaces := kept.GetNamespaces()                                                                                                 // also those that are being deleted: a restore must know whose timers to leave out
 		k.header.Owned, _ = (&logv1.Tenancy{Namespaces: namespaces, Queues: kept.GetQueues(), Calendars: kept.GetCalendars()}).MarshalVT() // it never fails
 	}
 	for _, f := range held {
@@ -112,7 +112,7 @@ func (k *backup) cut(ctx context.Context) error {
 		return err
 	}
 	after, err := n.askDirectory(ctx, &logv1.DirectoryState{})
-	if err == nil && (after.idle() != nil || !maps.Equal(after.FirstTerms, state.FirstTerms)) {
+	if err == nil && (after.idle() != nil || !maps.Equal(after.FirstTerms, state.FirstTerms) || !sameDeletions(after, state)) {
 		err = fmt.Errorf("%w: %w", shard.ErrUnavailable, errChanged)
 	}
 	return err

@@ -175,8 +175,8 @@ func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespa
 			all.Namespaces = append(all.Namespaces, ns)
 		}
 		ns.Deleting = true
-		all.Queues, all.Calendars, all.Jobs = dropOwned(all.Queues, r.Name, ""), dropOwned(all.Calendars, r.Name, ""), dropOwned(all.Jobs, r.Name, "")
-		for _, t := range all.Tokens { // else its tenant would go on, without quotas
+		all.Jobs = dropOwned(all.Jobs, r.Name, "") // pauses, limits and calendars stay for as long as the timers do
+		for _, t := range all.Tokens {             // else its tenant would go on, without quotas
 			if others := except(t.Namespaces, []string{r.Name}); len(others) > 0 {
 				t.Namespaces = others
 			} else {
@@ -214,7 +214,7 @@ func (n *Node) sweep(ctx context.Context) error {
 			found, err := n.empty(ctx, name)
 			if empty[name] = err == nil && !found; empty[name] && before[name] {
 				_, err = n.amendTenancy(ctx, func(all *logv1.Tenancy) error {
-					all.Namespaces = slices.DeleteFunc(all.Namespaces, func(ns *logv1.Namespace) bool { return ns.Name == name && ns.Deleting })
+					finishDeletion(all, name)
 					return nil
 				})
 			}

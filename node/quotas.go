@@ -32,6 +32,8 @@ type quotas struct {
 	// refused counts schedules, by the quota; held how often deliveries had to wait.
 	refused struct{ timers, bytes, rate atomic.Int64 }
 	held    atomic.Int64
+	// informed is set once the node has waited for the latest metadata, after its start.
+	informed atomic.Bool
 
 	mu       sync.Mutex
 	accounts map[string]*account // guarded by mu, as all that is in them
@@ -205,8 +207,14 @@ func (c *admission) end() {
 
 // Allow implements executor.Limiter.
 func (q *quotas) Allow(namespace string) (int, bool) {
+	if !q.informed.Load() {
+		return 0, true
+	}
 	state := q.n.state()
 	ns := state.Tenancy.namespaces[namespace]
+	if ns.GetDeleting() {
+		return 0, true
+	}
 	if ns.GetDeliveryRate() == 0 {
 		return 0, false
 	}
@@ -226,9 +234,13 @@ func (q *quotas) Spend(namespace string, deliveries int) {
 	q.account(namespace).deliveries.tokens -= float64(deliveries)
 }
 
-// waits says that the deliveries of a namespace wait for its rate; empty if they do not.
+// waits says that the deliveries of a namespace wait, and why; empty if they do not.
 func (q *quotas) waits(namespace string) string {
-	rate := q.n.state().Tenancy.namespaces[namespace].GetDeliveryRate()
+	ns := q.n.state().Tenancy.namespaces[namespace]
+	if ns.GetDeleting() {
+		return fmt.Sprintf("namespace %s is being deleted", namespace)
+	}
+	rate := ns.GetDeliveryRate()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if a := q.accounts[namespace]; rate == 0 || a == nil || a.deliveries.tokens >= 1 || q.n.mono().Sub(a.deliveries.at) > demandLasts {
@@ -239,6 +251,8 @@ func (q *quotas) waits(namespace string) string {
 
 // run tells the other nodes which rates this one uses.
 func (q *quotas) run(ctx context.Context) error {
+	q.n.awaitLatestState(ctx)
+	q.informed.Store(true)
 	for ; ctx.Err() == nil; sleep(ctx, demandEvery) {
 		if demand := q.demand(); demand.SizeVT() > 0 {
 			ctx, cancel := context.WithTimeout(ctx, demandEvery)

@@ -93,6 +93,7 @@ func (b *backend) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 	if err := cmp.Or(n.hasLevel(file.header.Level), l.owned.UnmarshalVT(file.header.Owned)); err != nil {
 		return nil, err
 	}
+	l.deleted = takeOutDeleting(&l.owned)
 	state, err := n.amend(ctx, func(s *clusterState) error { return l.begin(ctx, s) })
 	if err != nil {
 		return nil, err
@@ -110,8 +111,10 @@ func (b *backend) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 	if err = cmp.Or(err, endErr); err != nil {
 		return nil, err
 	}
-	n.log.Info("a backup was restored", "of", file.header.ClusterId, "timers", file.header.Timers, "paused", l.paused, "held", hold)
-	return &carillonv1.RestoreResponse{MapVersion: int64(state.Version), Timers: int64(file.header.Timers), Paused: l.paused}, nil
+	timers := int64(file.header.Timers) - l.leftOut
+	n.log.Info("a backup was restored", "of", file.header.ClusterId, "timers", timers, "paused", l.paused, "held", hold,
+		"of_deleted_namespaces", l.leftOut)
+	return &carillonv1.RestoreResponse{MapVersion: int64(state.Version), Timers: timers, Paused: l.paused}, nil
 }
 
 // loader brings the timers of a backup to their shards.
@@ -122,6 +125,9 @@ type loader struct {
 	shards     []loaded
 	paused     int64
 	owned      logv1.Tenancy
+	// deleted are the namespaces that were being deleted when the backup was taken; leftOut counts their timers.
+	deleted []string
+	leftOut int64
 }
 
 type loaded struct {
@@ -185,11 +191,15 @@ func (l *loader) load(ctx context.Context, state *clusterState) error {
 	}
 	now := l.n.now().Add(2 * l.n.config.ClockGuard).UnixMilli()
 	err = l.file.each(func(r *logv1.Record) error {
+		namespace, id := raftfsm.TimerOf(r)
+		if slices.Contains(l.deleted, namespace) {
+			l.leftOut++
+			return nil
+		}
 		if x := r.Timer.Extra; x.GetAtMostOnce() && !x.Paused && x.Dead == nil && r.NextDueMs <= now { // it may have fired since
 			x.Paused, x.PausedMs = true, l.file.header.TakenMs
 			l.paused++
 		}
-		namespace, id := raftfsm.TimerOf(r)
 		to := &l.shards[carillonv1.ShardOf(namespace, id, len(l.shards))]
 		if to.waiting, to.bytes = append(to.waiting, r), to.bytes+r.SizeVT(); to.bytes < raftfsm.ImportBytes {
 			return nil

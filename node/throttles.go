@@ -55,7 +55,7 @@ func newThrottles(n *Node) *throttles {
 // rememberRules notes on the disk whether the next start has any to wait for.
 func (n *Node) rememberRules(state *clusterState) error {
 	version, kept := state.Version, n.identity.get().RulesVersion
-	if len(state.Tenancy.queues)+len(state.Tenancy.calendars) == 0 {
+	if len(state.Tenancy.queues)+len(state.Tenancy.calendars) == 0 && !state.Tenancy.deletesAny() {
 		version = 0
 	}
 	if version == kept || state.Version < kept {

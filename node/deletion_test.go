@@ -1,0 +1,98 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard/executor"
+)
+
+// Deleting a namespace dropped its pauses before its timers, so the whole backlog was delivered.
+func TestDeletedNamespaceDeliversNothing(t *testing.T) {
+	t.Parallel()
+	c, ctx := newTestCluster(t, 4), t.Context()
+	config := c.config("n1", 1)
+	config.Webhooks.Allow = []string{"127.0.0.1"}
+	n := c.start(config)
+	c.waitReady()
+	var posted atomic.Int64
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { posted.Add(1) }))
+	defer hook.Close()
+
+	shop := c.tenant("shop", client.NamespaceSettings{})
+	sure(shop.PauseQueue(ctx, "q", 0))
+	sure(shop.PauseQueue(ctx, hook.URL, 0))
+	timers := timersIn(time.Millisecond, 1000)
+	for i := range 100 {
+		timers[i].Queue, timers[i].Webhook = "", hook.URL
+		timers[100+i].AtMostOnce = true
+	}
+	for _, result := range sure(shop.ScheduleBatch(ctx, timers)) {
+		sure(0, result.Err)
+	}
+	worker := work(t, shop, "q")
+
+	sure(shop.DeleteNamespace(ctx, "shop"))
+	if allowed, limited := n.quotas.Allow("shop"); n.sweeps("shop") && (allowed > 0 || !limited) {
+		t.Error("queues that are not paused deliver during the deletion")
+	}
+	eventually(t, func() error {
+		if left := n.state().Tenancy; len(left.namespaces)+len(left.queues) > 0 {
+			return fmt.Errorf("left: %v", left.kept)
+		}
+		return nil
+	})
+	worker.mu.Lock()
+	defer worker.mu.Unlock()
+	if len(worker.got) > 0 || posted.Load() > 0 {
+		t.Errorf("%d timers reached the worker, and %d the webhook", len(worker.got), posted.Load())
+	}
+}
+
+// In the middle of a deletion, neither a restart nor a backup may bring the namespace's timers back to life.
+func TestDeletionSurvivesRestartAndRestore(t *testing.T) {
+	t.Parallel()
+	from, to, ctx := newTestCluster(t, 1), newTestCluster(t, 1), t.Context()
+	from.start(from.config("n1", 1))
+	to.startAll(1)
+	from.waitReady()
+	sure(from.tenant("shop", client.NamespaceSettings{}).ScheduleBatch(ctx, timersIn(time.Hour, 5)))
+	sure(from.client().ScheduleBatch(ctx, timersIn(time.Hour, 3)))
+
+	n := from.nodes["n1"].Node
+	sure(n.amendTenancy(ctx, func(all *logv1.Tenancy) error {
+		byName(all.Namespaces, "shop").Deleting = true
+		return nil
+	}))
+	marked := n.state()
+	var file bytes.Buffer
+	sure(0, (&backend{router: n.router, n: n}).Backup(ctx, func(c *carillonv1.BackupChunk) error {
+		_, err := file.Write(c.Data)
+		return err
+	}))
+	from.stopAll()
+
+	target := to.nodes["n1"].Node
+	restored := sure((&backend{router: target.router, n: target}).Restore(ctx, &file, false))
+	if left := target.state().Tenancy.namespaces; restored.Timers != 3 || len(left) > 0 {
+		t.Errorf("restored %d timers and the namespaces %v, want 3 and none", restored.Timers, left)
+	}
+
+	sure(0, n.rememberRules(marked))
+	starting := sure(New(n.config, Deps{Logger: quiet}))
+	starting.identity = n.identity
+	if newThrottles(starting).Throttle(executor.Queue{Namespace: "shop"}) == nil {
+		t.Error("a node that starts has forgotten the deletion")
+	}
+	if allowed, limited := starting.quotas.Allow("shop"); allowed > 0 || !limited {
+		t.Error("a node that starts delivers before it has asked for the latest metadata")
+	}
+}
