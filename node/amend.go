@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -15,8 +17,34 @@ import (
 
 // What operators ask for is an amendment of the directory's state: any node reads the latest, changes it, and has it committed unless another came in between.
 
+// Each amendment carries the whole state, so one that loses the race must not reach the log. The callers of one node
+// take turns, and the leader compares versions before it proposes.
+
+// turnLock is a mutex whose callers are served in order, and give up when their context ends.
+type turnLock chan struct{}
+
+func newTurnLock() turnLock { return make(turnLock, 1) }
+
+func (l turnLock) lock(ctx context.Context) error {
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l turnLock) unlock() { <-l }
+
 // amend commits a state that was made of the one before by change.
 func (d *directory) amend(ctx context.Context, next *clusterState) error {
+	if err := d.amending.lock(ctx); err != nil {
+		return err
+	}
+	defer d.amending.unlock()
+	if state, _ := d.fsm.look(); state.Version >= next.Version {
+		return errChanged
+	}
 	return d.propose(ctx, &logv1.DirectoryEntry{Kind: &logv1.DirectoryEntry_Amend{Amend: next.proto()}})
 }
 
@@ -87,16 +115,32 @@ func (n *Node) amend(ctx context.Context, change func(next *clusterState) error)
 		return nil, err
 	}
 	err = n.persist(ctx, func() error {
-		if state, err = n.askDirectory(ctx, &logv1.DirectoryState{}); err != nil {
-			return err
-		}
-		next := state.change()
-		if err = change(next); err == nil {
-			state, err = n.askDirectory(ctx, next.proto())
-		}
+		state, err = n.amendOnce(ctx, change)
 		return err
 	})
 	return state, err
+}
+
+// amendOnce is one attempt of amend. A change that changes nothing writes nothing.
+func (n *Node) amendOnce(ctx context.Context, change func(next *clusterState) error) (*clusterState, error) {
+	if err := n.directory.amending.lock(ctx); err != nil {
+		return nil, err
+	}
+	defer n.directory.amending.unlock()
+	state, err := n.askDirectory(ctx, &logv1.DirectoryState{})
+	if err != nil {
+		return nil, err
+	}
+	before, next := proto.CloneOf(state.proto()), state.change()
+	if err := change(next); err != nil {
+		return state, err
+	}
+	before.Version = next.Version
+	after := next.proto()
+	if proto.Equal(before, after) {
+		return state, nil
+	}
+	return n.askDirectory(ctx, after)
 }
 
 // hasLevel refuses what the cluster lacks the feature level for.

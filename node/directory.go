@@ -27,6 +27,8 @@ const (
 type directory struct {
 	*group.Group[*logv1.DirectoryEntry, error]
 	fsm *directoryFSM
+	// amending is held while an amendment is checked and committed.
+	amending turnLock
 }
 
 // propose commits one entry; an error of package node's small set is the entry's refusal.
@@ -51,11 +53,18 @@ func (n *Node) joinDirectory(nodes []string) error {
 type directoryReplica struct {
 	supervised
 	nodes chan []string // from joinDirectory to keepDirectory
+	// amending is held by the caller on this node that reads, changes and writes the state.
+	amending turnLock
 }
 
 func newDirectoryReplica(n *Node) *directoryReplica {
 	return &directoryReplica{
-		supervised{n: n, id: directoryGroup, name: "directory", log: n.log.With("group", "directory"), holders: func() []string { return n.state().memberIDs() }}, make(chan []string, 1),
+		supervised: supervised{
+			n: n, id: directoryGroup, name: "directory", log: n.log.With("group", "directory"),
+			holders: func() []string { return n.state().memberIDs() },
+		},
+		nodes:    make(chan []string, 1),
+		amending: newTurnLock(),
 	}
 }
 
@@ -98,5 +107,5 @@ func openDirectory(c group.Config, deps group.Deps, fsm *directoryFSM) (*directo
 		return nil, err
 	}
 	fsm.begin(g)
-	return &directory{g, fsm}, nil
+	return &directory{Group: g, fsm: fsm, amending: newTurnLock()}, nil
 }

@@ -1,0 +1,49 @@
+package node
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// Concurrent changes of the metadata each proposed the whole state again and again: 32 of them took up to 200 entries.
+func TestOneEntryForEachChange(t *testing.T) {
+	t.Parallel()
+	const changes = 33
+	c := newTestCluster(t, 1)
+	c.timeouts = 2
+	c.startAll(3)
+	entries := func() (applied, version uint64) {
+		for _, n := range c.nodes {
+			applied = max(applied, n.dir.Load().Status().Applied)
+			version = max(version, n.state().Version)
+		}
+		return applied, version
+	}
+	setAll := func() {
+		var calls sync.WaitGroup
+		for i := range changes {
+			calls.Go(func() {
+				queue := &logv1.Queue{Namespace: "default", Name: fmt.Sprint("q", i), Concurrency: 1}
+				err := c.nodes[fmt.Sprint("n", 1+i%3)].amendOwned(t.Context(), "default", func(all *logv1.Tenancy) error {
+					return putMissing(&all.Queues, []*logv1.Queue{queue}, "queue")
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		calls.Wait()
+	}
+	appliedBefore, versionBefore := entries()
+	setAll()
+	setAll() // changes nothing
+	applied, version := entries()
+
+	const others = 6 // what a cluster that has just formed may still write of its members and leaders
+	if applied-appliedBefore > changes+others || version-versionBefore < changes {
+		t.Errorf("%d changes took %d entries and %d versions", changes, applied-appliedBefore, version-versionBefore)
+	}
+}
