@@ -87,14 +87,36 @@ class PageTest(unittest.TestCase):
         self.b.sees(" in ", ".story")
         ActionChains(self.b.driver).send_keys(Keys.TAB, MARKUP, Keys.TAB, Keys.TAB, "1s", Keys.ENTER).perform()
         self.b.sees("Hear it ring")
-        self.b.find("button.primary").send_keys(Keys.ENTER)
+        self.b.find(".card:has([role=log]) button").send_keys(Keys.ENTER)
+        self.b.find("dialog button.danger").send_keys(Keys.ENTER)
         self.b.sees(MARKUP, "[role=log]")
         self.b.sees("acked", ".story")
+
+    def test_nothing_is_acked_without_a_confirmation(self) -> None:
+        """One click on the main button of a timer's page acked all that waited in its queue."""
+        for id, after in {"a": "0s", "b": "0s", "later": "1h"}.items():
+            self.c.schedule(id, after=after, queue="q")
+        self.b.open("queue?name=q")
+        self.b.sees("Ready\n2")
+        self.b.open("timer?id=later")
+        self.b.sees("Receive here")
+        self.assertEqual(self.b.texts("button.primary"), [])
+        self.b.press("Receive here")
+        self.b.sees("2 due now, of 3 in all", "dialog")
+        self.b.press("Back")
+        self.b.open("api")
+        self.b.find("#deliveriesReceive summary").click()
+        self.b.find("#deliveriesReceive button").click()
+        self.b.sees("/v1/deliveries/receive is made for real", "dialog")
+        self.b.press("Back")
+        self.assertEqual([t.id for t in self.c.list(states=["pending"])], ["a", "b", "later"])
 
     def test_a_view_that_was_left_takes_nothing(self) -> None:
         self.c.schedule("tea", after="1h", queue="q")
         self.b.open("timer?id=tea")
         self.b.press("Receive here")
+        self.b.press("Receive and ack")
+        self.b.sees("Stop receiving")
         self.b.press("q")
         self.b.sees("A queue of")
         self.c.call("timers/fireNow", namespace=self.c.namespace, id="tea")
@@ -146,6 +168,8 @@ class PageTest(unittest.TestCase):
             self.assertEqual(self.b.texts(".error"), [MARKUP])
             for action in actions:
                 self.b.press(action)
+                if action == "Purge all":
+                    self.b.sees("(1 now)", "dialog")
             self.b.sees("No dead letters")
             self.assertEqual([t.id for t in self.c.list()], [id] if id == "back" else [])
             self.c.cancel("back")

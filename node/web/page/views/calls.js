@@ -7,7 +7,8 @@ import { badge, card, field, form, heading, sure, table, valuesOf } from "../par
 /** @typedef {import("../api.js").Json} Json */
 
 const FIRST = ["Short routes", "Deliveries", "Timers"];
-const GRAVE = /split|remove|drain|setCopies|purge|delete|revoke|endRestore|start|undo/;
+/** The calls that read or schedule. All others ask first, so that a new call cannot destroy anything unasked. */
+const HARMLESS = /^\/v1\/\w+\/(get|explain|list\w*|count|preview|plan|forecast|status|members|shards|vitals|schedule\w*)$/;
 /** @type {Record<string, string>} */
 const TONES = { GET: "good", PUT: "warn", POST: "info", DELETE: "bad" };
 
@@ -34,7 +35,8 @@ function operation(op, schemas) {
 
   /** @param {Record<string, string>} values */
   async function attempt({ path, body }) {
-    if (GRAVE.test(op.path) && !await sure(`${op.summary} is made for real, and may not be undone.`, "Send it")) return;
+    const harmless = op.method === "POST" ? HARMLESS.test(path) : op.method !== "DELETE";
+    if (!harmless && !await sure(`${op.method} ${path} is made for real, and may not be undone.`, "Send it")) return;
     update(answer, h("small", {}, "Waiting for the answer …"));
     const response = await send(op.method, path, body);
     update(answer, [h("p", {}, badge(String(response.status), response.ok ? "good" : "bad")), h("pre", {}, JSON.stringify(await response.json(), null, 2))]);

@@ -36,11 +36,18 @@ export default function dead(params) {
     await list.refresh();
   }
 
-  const all = `all dead letters of the ${queue ? `queue ${queue}` : `namespace ${session.namespace}`}`;
+  /** What "all" means now, with its number. */
+  async function all() {
+    /** @type {Json[]} */
+    const queues = (await ask("queues/list")).queues ?? [];
+    const letters = queues.filter((q) => !queue || q.name === queue).reduce((sum, q) => sum + Number(q.dead ?? 0), 0);
+    return `all dead letters of the ${queue ? `queue ${queue}` : `namespace ${session.namespace}`} (${count(letters)} now)`;
+  }
+
   return [
     heading("Dead letters", "Timers whose last attempt failed, or that a consumer refused.",
-      button("Redrive all", async () => await sure(`Deliver ${all} again?`, "Redrive them") && act("redrive", { queue })),
-      button("Purge all", async () => await sure(`Throw ${all} away for good?`, "Purge them") && act("purge", { queue }), "danger")),
+      button("Redrive all", async () => await sure(`Deliver ${await all()} again?`, "Redrive them") && act("redrive", { queue })),
+      button("Purge all", async () => await sure(`Throw ${await all()} away for good?`, "Purge them") && act("purge", { queue }), "danger")),
     form("filters", (values) => (values.queue === queue ? list.refresh() : location.assign(to("dead", values))),
       field("Queue", "queue", { value: queue, placeholder: "any" }), h("button", {}, "Show")),
     list,

@@ -1,8 +1,8 @@
-// One timer with its story, and a consumer in the browser to hear it ring.
+// One timer with its story, and a consumer in the browser for trying things out.
 
 import { ask, call, session } from "../api.js";
 import { h, live, update } from "../dom.js";
-import { local, span, word } from "../format.js";
+import { count, local, span, word } from "../format.js";
 import { badge, button, card, facts, heading, stateBadge, sure, table, tags, tell, time, to } from "../parts.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -81,13 +81,29 @@ async function receiveWhileShown(queue, element) {
   return answer.deliveries;
 }
 
+/**
+ * Receiving here acks timers that were meant for real workers, so it asks first and says how many are at stake.
+ * @param {string} queue @returns {Promise<boolean>}
+ */
+async function confirmReceiving(queue) {
+  const { queues = [] } = await ask("queues/list");
+  const depth = queues.find((/** @type {Json} */ q) => q.name === queue);
+  const stake = depth ? `It has ${count(depth.ready)} due now, of ${count(depth.timers)} in all.` : "How many it has is not known.";
+  const question = `Receive and ack every timer that falls due on the queue ${queue}, not only this one? ${stake}`;
+  return sure(`${question} No worker will get them, and this cannot be undone.`, "Receive and ack");
+}
+
 /** @param {string} queue */
 function consumer(queue) {
   /** @type {Json[]} */
   const came = [];
-  const [list, toggle] = [h("div", { role: "log" }), button("Receive here", () => listen(!turn), "primary")];
+  const [list, toggle] = [h("div", { role: "log" }), button("Receive here", switchOver)];
   /** @type {object | false} */
   let turn = false;
+  async function switchOver() {
+    if (turn) listen(false);
+    else if (await confirmReceiving(queue)) listen(true);
+  }
   /** @param {boolean} on */
   function listen(on) {
     turn = on && {};
