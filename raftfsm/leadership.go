@@ -163,6 +163,24 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 	if f.lead.led == 0 || n < 2 || f.s.epochs[n-1].Epoch != f.lead.led || f.s.epochs[n-2].Epoch != from {
 		return false
 	}
+	f.noteInFlight(tokens)
+	return true
+}
+
+// TakeOverFromParent is TakeOver for the new shard of a split that has just opened: the tokens are those of the shard that was
+// split. It says no if this replica does not lead.
+func (f *FSM) TakeOverFromParent(tokens []Token) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.lead.led == 0 {
+		return false
+	}
+	f.noteInFlight(tokens)
+	return true
+}
+
+// noteInFlight notes the deliveries of an earlier leader as handed out, unless they are settled. Called with mu held.
+func (f *FSM) noteInFlight(tokens []Token) {
 	for i := range tokens {
 		k := &tokens[i]
 		t := f.s.find(space(k.Namespace), k.ID)
@@ -171,7 +189,6 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 			f.lead.notes.handedAt(t.slot, k.HandedOut)
 		}
 	}
-	return true
 }
 
 // Follow ends handing out. What was handed out counts as due again and is armed; what a command on its way holds stays

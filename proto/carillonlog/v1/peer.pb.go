@@ -775,7 +775,11 @@ type HandedOver struct {
 	Epoch  uint64   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Tokens [][]byte `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// LeftMs has a place for each token: how long its lease still lasts.
-	LeftMs        []int64 `protobuf:"varint,3,rep,packed,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	LeftMs []int64 `protobuf:"varint,3,rep,packed,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	// Permits are the unanswered deliveries that count against the limits of their queues.
+	Permits []*HeldPermit `protobuf:"bytes,4,rep,name=permits,proto3" json:"permits,omitempty"`
+	// FromParent says that the sender leads the shard that is being split, and the receiver has the new shard.
+	FromParent    bool `protobuf:"varint,5,opt,name=from_parent,json=fromParent,proto3" json:"from_parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -831,6 +835,159 @@ func (x *HandedOver) GetLeftMs() []int64 {
 	return nil
 }
 
+func (x *HandedOver) GetPermits() []*HeldPermit {
+	if x != nil {
+		return x.Permits
+	}
+	return nil
+}
+
+func (x *HandedOver) GetFromParent() bool {
+	if x != nil {
+		return x.FromParent
+	}
+	return false
+}
+
+// HeldPermit is executor.HeldPermit.
+type HeldPermit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Queue         string                 `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
+	Key           uint64                 `protobuf:"fixed64,5,opt,name=key,proto3" json:"key,omitempty"`
+	LeftMs        int64                  `protobuf:"varint,6,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldPermit) Reset() {
+	*x = HeldPermit{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldPermit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldPermit) ProtoMessage() {}
+
+func (x *HeldPermit) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldPermit.ProtoReflect.Descriptor instead.
+func (*HeldPermit) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *HeldPermit) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *HeldPermit) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *HeldPermit) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *HeldPermit) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *HeldPermit) GetKey() uint64 {
+	if x != nil {
+		return x.Key
+	}
+	return 0
+}
+
+func (x *HeldPermit) GetLeftMs() int64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
+// UnsentTimers are at-most-once timers that are completed and have reached no consumer. A node that stops gives them to another.
+type UnsentTimers struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Tokens has a place for each record.
+	Tokens        [][]byte `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsentTimers) Reset() {
+	*x = UnsentTimers{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsentTimers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsentTimers) ProtoMessage() {}
+
+func (x *UnsentTimers) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsentTimers.ProtoReflect.Descriptor instead.
+func (*UnsentTimers) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UnsentTimers) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *UnsentTimers) GetTokens() [][]byte {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
 // ForecastRead asks for the counts of one shard.
 type ForecastRead struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -850,7 +1007,7 @@ type ForecastRead struct {
 
 func (x *ForecastRead) Reset() {
 	*x = ForecastRead{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1019,7 @@ func (x *ForecastRead) String() string {
 func (*ForecastRead) ProtoMessage() {}
 
 func (x *ForecastRead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1032,7 @@ func (x *ForecastRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRead.ProtoReflect.Descriptor instead.
 func (*ForecastRead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ForecastRead) GetNamespace() string {
@@ -936,7 +1093,7 @@ type ForecastCounts struct {
 
 func (x *ForecastCounts) Reset() {
 	*x = ForecastCounts{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1105,7 @@ func (x *ForecastCounts) String() string {
 func (*ForecastCounts) ProtoMessage() {}
 
 func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1118,7 @@ func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastCounts.ProtoReflect.Descriptor instead.
 func (*ForecastCounts) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ForecastCounts) GetRows() []*ForecastRow {
@@ -985,7 +1142,7 @@ type ForecastRow struct {
 
 func (x *ForecastRow) Reset() {
 	*x = ForecastRow{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1154,7 @@ func (x *ForecastRow) String() string {
 func (*ForecastRow) ProtoMessage() {}
 
 func (x *ForecastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1167,7 @@ func (x *ForecastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRow.ProtoReflect.Descriptor instead.
 func (*ForecastRow) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ForecastRow) GetNamespace() string {
@@ -1095,7 +1252,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1264,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1277,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeReport) GetNodeId() string {
@@ -1271,7 +1428,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1440,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1453,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UsageQuery) GetNamespace() string {
@@ -1332,7 +1489,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1501,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1514,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeUsage) GetShards() []*ShardUsage {
@@ -1387,7 +1544,7 @@ type ShardUsage struct {
 
 func (x *ShardUsage) Reset() {
 	*x = ShardUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1556,7 @@ func (x *ShardUsage) String() string {
 func (*ShardUsage) ProtoMessage() {}
 
 func (x *ShardUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1569,7 @@ func (x *ShardUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
 func (*ShardUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ShardUsage) GetShard() uint32 {
@@ -1454,7 +1611,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1623,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1636,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NamespaceUsage) GetName() string {
@@ -1514,7 +1671,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1683,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1696,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Demand) GetSchedules() []string {
@@ -1566,7 +1723,7 @@ type QueueDepths struct {
 
 func (x *QueueDepths) Reset() {
 	*x = QueueDepths{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1735,7 @@ func (x *QueueDepths) String() string {
 func (*QueueDepths) ProtoMessage() {}
 
 func (x *QueueDepths) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1748,7 @@ func (x *QueueDepths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepths.ProtoReflect.Descriptor instead.
 func (*QueueDepths) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueueDepths) GetQueues() []*QueueDepth {
@@ -1616,7 +1773,7 @@ type QueueDepth struct {
 
 func (x *QueueDepth) Reset() {
 	*x = QueueDepth{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1785,7 @@ func (x *QueueDepth) String() string {
 func (*QueueDepth) ProtoMessage() {}
 
 func (x *QueueDepth) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1798,7 @@ func (x *QueueDepth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepth.ProtoReflect.Descriptor instead.
 func (*QueueDepth) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *QueueDepth) GetName() string {
@@ -1703,7 +1860,7 @@ type Claims struct {
 
 func (x *Claims) Reset() {
 	*x = Claims{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1872,7 @@ func (x *Claims) String() string {
 func (*Claims) ProtoMessage() {}
 
 func (x *Claims) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1885,7 @@ func (x *Claims) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claims.ProtoReflect.Descriptor instead.
 func (*Claims) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Claims) GetClaims() []*Claim {
@@ -1751,7 +1908,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1920,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1933,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Claim) GetNamespace() string {
@@ -1846,7 +2003,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2015,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2028,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -2000,7 +2157,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2169,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2182,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -2067,7 +2224,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2236,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2249,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -2114,7 +2271,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2283,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2296,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -2176,7 +2333,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2188,7 +2345,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2201,7 +2358,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -2244,7 +2401,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2413,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2426,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BackupStep) GetId() string {
@@ -2357,12 +2514,26 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\fR\x06tokens\x12\x19\n" +
 	"\blease_ms\x18\x02 \x03(\x03R\aleaseMs\"&\n" +
 	"\rLeaseExtended\x12\x15\n" +
-	"\x06end_ms\x18\x01 \x03(\x03R\x05endMs\"S\n" +
+	"\x06end_ms\x18\x01 \x03(\x03R\x05endMs\"\xaa\x01\n" +
 	"\n" +
 	"HandedOver\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06tokens\x18\x02 \x03(\fR\x06tokens\x12\x17\n" +
-	"\aleft_ms\x18\x03 \x03(\x03R\x06leftMs\"\xb6\x01\n" +
+	"\aleft_ms\x18\x03 \x03(\x03R\x06leftMs\x124\n" +
+	"\apermits\x18\x04 \x03(\v2\x1a.carillonlog.v1.HeldPermitR\apermits\x12\x1f\n" +
+	"\vfrom_parent\x18\x05 \x01(\bR\n" +
+	"fromParent\"\x97\x01\n" +
+	"\n" +
+	"HeldPermit\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\x06R\x03key\x12\x17\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs\"X\n" +
+	"\fUnsentTimers\x120\n" +
+	"\arecords\x18\x01 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x12\x16\n" +
+	"\x06tokens\x18\x02 \x03(\fR\x06tokens\"\xb6\x01\n" +
 	"\fForecastRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
@@ -2513,7 +2684,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -2526,55 +2697,59 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*ExtendLease)(nil),     // 8: carillonlog.v1.ExtendLease
 	(*LeaseExtended)(nil),   // 9: carillonlog.v1.LeaseExtended
 	(*HandedOver)(nil),      // 10: carillonlog.v1.HandedOver
-	(*ForecastRead)(nil),    // 11: carillonlog.v1.ForecastRead
-	(*ForecastCounts)(nil),  // 12: carillonlog.v1.ForecastCounts
-	(*ForecastRow)(nil),     // 13: carillonlog.v1.ForecastRow
-	(*NodeReport)(nil),      // 14: carillonlog.v1.NodeReport
-	(*UsageQuery)(nil),      // 15: carillonlog.v1.UsageQuery
-	(*NodeUsage)(nil),       // 16: carillonlog.v1.NodeUsage
-	(*ShardUsage)(nil),      // 17: carillonlog.v1.ShardUsage
-	(*NamespaceUsage)(nil),  // 18: carillonlog.v1.NamespaceUsage
-	(*Demand)(nil),          // 19: carillonlog.v1.Demand
-	(*QueueDepths)(nil),     // 20: carillonlog.v1.QueueDepths
-	(*QueueDepth)(nil),      // 21: carillonlog.v1.QueueDepth
-	(*Claims)(nil),          // 22: carillonlog.v1.Claims
-	(*Claim)(nil),           // 23: carillonlog.v1.Claim
-	(*ReplicaReport)(nil),   // 24: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 25: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 26: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 27: carillonlog.v1.Servers
-	(*Step)(nil),            // 28: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 29: carillonlog.v1.BackupStep
-	nil,                     // 30: carillonlog.v1.NodeReport.SeenEntry
-	nil,                     // 31: carillonlog.v1.ShardUsage.PayloadBytesEntry
-	(*DirectoryMember)(nil), // 32: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 33: carillonlog.v1.Record
-	(*EpochStart)(nil),      // 34: carillonlog.v1.EpochStart
-	(*Filter)(nil),          // 35: carillonlog.v1.Filter
+	(*HeldPermit)(nil),      // 11: carillonlog.v1.HeldPermit
+	(*UnsentTimers)(nil),    // 12: carillonlog.v1.UnsentTimers
+	(*ForecastRead)(nil),    // 13: carillonlog.v1.ForecastRead
+	(*ForecastCounts)(nil),  // 14: carillonlog.v1.ForecastCounts
+	(*ForecastRow)(nil),     // 15: carillonlog.v1.ForecastRow
+	(*NodeReport)(nil),      // 16: carillonlog.v1.NodeReport
+	(*UsageQuery)(nil),      // 17: carillonlog.v1.UsageQuery
+	(*NodeUsage)(nil),       // 18: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 19: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 20: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 21: carillonlog.v1.Demand
+	(*QueueDepths)(nil),     // 22: carillonlog.v1.QueueDepths
+	(*QueueDepth)(nil),      // 23: carillonlog.v1.QueueDepth
+	(*Claims)(nil),          // 24: carillonlog.v1.Claims
+	(*Claim)(nil),           // 25: carillonlog.v1.Claim
+	(*ReplicaReport)(nil),   // 26: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 27: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 28: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 29: carillonlog.v1.Servers
+	(*Step)(nil),            // 30: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 31: carillonlog.v1.BackupStep
+	nil,                     // 32: carillonlog.v1.NodeReport.SeenEntry
+	nil,                     // 33: carillonlog.v1.ShardUsage.PayloadBytesEntry
+	(*DirectoryMember)(nil), // 34: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 35: carillonlog.v1.Record
+	(*EpochStart)(nil),      // 36: carillonlog.v1.EpochStart
+	(*Filter)(nil),          // 37: carillonlog.v1.Filter
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	32, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	33, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	34, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
+	34, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	35, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	36, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
-	35, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
+	37, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
 	4,  // 5: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
-	13, // 6: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	24, // 7: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	30, // 8: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	24, // 9: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	17, // 10: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
-	18, // 11: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
-	18, // 12: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
-	31, // 13: carillonlog.v1.ShardUsage.payload_bytes:type_name -> carillonlog.v1.ShardUsage.PayloadBytesEntry
-	21, // 14: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
-	23, // 15: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
-	27, // 16: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	11, // 6: carillonlog.v1.HandedOver.permits:type_name -> carillonlog.v1.HeldPermit
+	35, // 7: carillonlog.v1.UnsentTimers.records:type_name -> carillonlog.v1.Record
+	15, // 8: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
+	26, // 9: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	32, // 10: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	26, // 11: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	19, // 12: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	20, // 13: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
+	20, // 14: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	33, // 15: carillonlog.v1.ShardUsage.payload_bytes:type_name -> carillonlog.v1.ShardUsage.PayloadBytesEntry
+	23, // 16: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
+	25, // 17: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
+	29, // 18: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2590,7 +2765,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
