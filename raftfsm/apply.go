@@ -93,6 +93,8 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 		*result = f.eachLetter(c, m, f.redriveOne)
 	case *logv1.Purge:
 		*result = f.purge(c, m)
+	case *logv1.KeyUse:
+		*result = f.recordKeyUse(m)
 	case *logv1.Gate:
 		*result = f.gate(m)
 	case *logv1.Import:

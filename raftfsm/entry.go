@@ -101,6 +101,8 @@ func (c *command) of(m *logv1.Command) {
 		c.message = k.Gate
 	case *logv1.Command_Import:
 		c.message = k.Import
+	case *logv1.Command_KeyUse:
+		c.message = k.KeyUse
 	case *logv1.Command_Undo:
 		c.message = k.Undo
 	case *logv1.Command_Atomic:

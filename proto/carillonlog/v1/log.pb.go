@@ -195,6 +195,7 @@ type Command struct {
 	//	*Command_Gate
 	//	*Command_Import
 	//	*Command_Undo
+	//	*Command_KeyUse
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Job names the one for which a copy of the timer is kept as it was before.
 	Job string `protobuf:"bytes,30,opt,name=job,proto3" json:"job,omitempty"`
@@ -378,6 +379,15 @@ func (x *Command) GetUndo() *Undo {
 	return nil
 }
 
+func (x *Command) GetKeyUse() *KeyUse {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_KeyUse); ok {
+			return x.KeyUse
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetJob() string {
 	if x != nil {
 		return x.Job
@@ -463,6 +473,10 @@ type Command_Undo struct {
 	Undo *Undo `protobuf:"bytes,18,opt,name=undo,proto3,oneof"`
 }
 
+type Command_KeyUse struct {
+	KeyUse *KeyUse `protobuf:"bytes,22,opt,name=key_use,json=keyUse,proto3,oneof"`
+}
+
 func (*Command_Schedule) isCommand_Kind() {}
 
 func (*Command_Cancel) isCommand_Kind() {}
@@ -492,6 +506,8 @@ func (*Command_Gate) isCommand_Kind() {}
 func (*Command_Import) isCommand_Kind() {}
 
 func (*Command_Undo) isCommand_Kind() {}
+
+func (*Command_KeyUse) isCommand_Kind() {}
 
 // KnownDue is the true due time of a touched or local-time timer. It counts only while the timer is at the revision.
 type KnownDue struct {
@@ -1436,6 +1452,84 @@ func (x *Before) GetRevision() uint64 {
 	return 0
 }
 
+// KeyUse records when a delivery of a key began, so that later leaders keep the per-key rate of the queue.
+type KeyUse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue     string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Key       string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	AtMs      int64                  `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// UntilMs is when the record is no longer needed.
+	UntilMs       int64 `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyUse) Reset() {
+	*x = KeyUse{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyUse) ProtoMessage() {}
+
+func (x *KeyUse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyUse.ProtoReflect.Descriptor instead.
+func (*KeyUse) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *KeyUse) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *KeyUse) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *KeyUse) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *KeyUse) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *KeyUse) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 // Extra is kept beside a timer as it is here. Its first part is the client's, the second is what has become of it.
 type Extra struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1471,13 +1565,15 @@ type Extra struct {
 	// TokenRevision stands in tokens for the record's: an apply has changed the timer when it was due.
 	TokenRevision uint64  `protobuf:"varint,21,opt,name=token_revision,json=tokenRevision,proto3" json:"token_revision,omitempty"`
 	Before        *Before `protobuf:"bytes,22,opt,name=before,proto3" json:"before,omitempty"`
+	// KeyUsedMs is all that is set in the record of a KeyUse: its at_ms.
+	KeyUsedMs     int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Extra) Reset() {
 	*x = Extra{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1585,7 @@ func (x *Extra) String() string {
 func (*Extra) ProtoMessage() {}
 
 func (x *Extra) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1598,7 @@ func (x *Extra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extra.ProtoReflect.Descriptor instead.
 func (*Extra) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Extra) GetRepeat() *Repeat {
@@ -1652,6 +1748,13 @@ func (x *Extra) GetBefore() *Before {
 	return nil
 }
 
+func (x *Extra) GetKeyUsedMs() int64 {
+	if x != nil {
+		return x.KeyUsedMs
+	}
+	return 0
+}
+
 // Retention says for how long the receipt of a timer is kept, and how many of its namespace, of how many bytes, one shard keeps.
 type Retention struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1664,7 +1767,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1779,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1792,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Retention) GetMs() int64 {
@@ -1728,7 +1831,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1843,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1856,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Event) GetId() string {
@@ -1800,7 +1903,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +1915,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +1928,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -1879,7 +1982,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +1994,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +2007,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Dead) GetId() string {
@@ -1991,7 +2094,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2106,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2119,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -2211,7 +2314,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2326,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2339,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -2292,7 +2395,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2407,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2420,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Next) GetEnded() bool {
@@ -2379,7 +2482,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2494,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2507,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -2467,7 +2570,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2582,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2595,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -2580,7 +2683,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2695,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2708,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -2699,7 +2802,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2814,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2827,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -2848,7 +2951,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +2963,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +2976,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -2940,7 +3043,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3055,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3068,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -3028,7 +3131,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3040,7 +3143,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3053,7 +3156,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -3119,7 +3222,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3234,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3247,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -3196,7 +3299,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3311,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3324,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -3274,7 +3377,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3389,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3402,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -3354,7 +3457,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3469,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3482,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -3408,7 +3511,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3420,7 +3523,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3433,7 +3536,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -3499,7 +3602,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3614,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3627,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -3598,7 +3701,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3713,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3726,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -3685,7 +3788,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3800,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3813,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -3794,7 +3897,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +3909,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +3922,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -3946,7 +4049,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4061,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4074,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -4013,7 +4116,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4128,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4141,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Request) GetKey() []byte {
@@ -4116,7 +4219,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4128,7 +4231,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4141,7 +4244,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -4255,7 +4358,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4267,7 +4370,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4280,7 +4383,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -4309,7 +4412,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +4424,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +4437,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -4376,7 +4479,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4491,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4504,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4463,7 +4566,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4475,7 +4578,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4488,7 +4591,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -4517,7 +4620,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4529,7 +4632,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4542,7 +4645,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -4603,7 +4706,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4615,7 +4718,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4628,7 +4731,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -4673,7 +4776,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\x99\a\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xd2\a\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -4692,7 +4795,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06atomic\x18\f \x01(\v2\x16.carillonlog.v1.AtomicH\x00R\x06atomic\x120\n" +
 	"\x04gate\x18\x10 \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
 	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06import\x120\n" +
-	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x12\x16\n" +
+	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x127\n" +
+	"\akey_use\x18\x16 \x01(\v2\x16.carillonlog.v1.KeyUseB\x04\x88\xb5\x18\x04H\x00R\x06keyUse\x12\x16\n" +
 	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
 	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMs\x12;\n" +
 	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDueB\x06\n" +
@@ -4778,7 +4882,13 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
 	"\tcancelled\x18\x03 \x01(\bR\tcancelled\x12\x18\n" +
 	"\aresumed\x18\x04 \x01(\bR\aresumed\x12\x1a\n" +
-	"\brevision\x18\x05 \x01(\x04R\brevision\"\xca\x06\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\"~\n" +
+	"\x06KeyUse\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xf0\x06\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -4802,7 +4912,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05local\x18\x13 \x01(\v2\x15.carillonlog.v1.LocalB\x04\x88\xb5\x18\x03R\x05local\x127\n" +
 	"\atouched\x18\x14 \x01(\v2\x17.carillonlog.v1.TouchedB\x04\x88\xb5\x18\x03R\atouched\x12+\n" +
 	"\x0etoken_revision\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\rtokenRevision\x124\n" +
-	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\"G\n" +
+	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\x12$\n" +
+	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"G\n" +
 	"\tRetention\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
@@ -5092,7 +5203,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -5108,103 +5219,105 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Local)(nil),                     // 11: carillonlog.v1.Local
 	(*Undo)(nil),                      // 12: carillonlog.v1.Undo
 	(*Before)(nil),                    // 13: carillonlog.v1.Before
-	(*Extra)(nil),                     // 14: carillonlog.v1.Extra
-	(*Retention)(nil),                 // 15: carillonlog.v1.Retention
-	(*Event)(nil),                     // 16: carillonlog.v1.Event
-	(*Failure)(nil),                   // 17: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 18: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 19: carillonlog.v1.Repeat
-	(*Skipped)(nil),                   // 20: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 21: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 22: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 23: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 24: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 25: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 26: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 27: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 28: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 29: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 30: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 31: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 32: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 33: carillonlog.v1.Gate
-	(*Import)(nil),                    // 34: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 35: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 36: carillonlog.v1.Record
-	(*Finished)(nil),                  // 37: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 38: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 39: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 40: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 41: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 42: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 43: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 44: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 45: carillonlog.v1.Result
-	(*ResultList)(nil),                // 46: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 47: google.protobuf.FieldOptions
+	(*KeyUse)(nil),                    // 14: carillonlog.v1.KeyUse
+	(*Extra)(nil),                     // 15: carillonlog.v1.Extra
+	(*Retention)(nil),                 // 16: carillonlog.v1.Retention
+	(*Event)(nil),                     // 17: carillonlog.v1.Event
+	(*Failure)(nil),                   // 18: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 19: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 20: carillonlog.v1.Repeat
+	(*Skipped)(nil),                   // 21: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 22: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 23: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 24: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 25: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 26: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 27: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 28: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 29: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 30: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 31: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 32: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 33: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 34: carillonlog.v1.Gate
+	(*Import)(nil),                    // 35: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 36: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 37: carillonlog.v1.Record
+	(*Finished)(nil),                  // 38: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 39: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 40: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 41: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 42: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 43: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 44: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 45: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 46: carillonlog.v1.Result
+	(*ResultList)(nil),                // 47: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 48: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
 	6,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	22, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	23, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	24, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	25, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	26, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	27, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	28, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	29, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	30, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	31, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	32, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	33, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	34, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	23, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	24, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	25, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	26, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	27, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	28, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	29, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	30, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	31, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	32, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	33, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	34, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	35, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
 	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
-	3,  // 17: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
-	4,  // 18: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	4,  // 19: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	5,  // 20: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	14, // 21: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	8,  // 22: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
-	10, // 23: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
-	7,  // 24: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
-	20, // 25: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
-	19, // 26: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	15, // 27: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	17, // 28: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	18, // 29: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	16, // 30: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	37, // 31: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	11, // 32: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
-	9,  // 33: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
-	13, // 34: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	20, // 35: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	20, // 36: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	21, // 37: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	21, // 38: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	21, // 39: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	21, // 40: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 41: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	4,  // 42: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	36, // 43: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	37, // 44: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	39, // 45: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	6,  // 46: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	17, // 47: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	38, // 48: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	35, // 49: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	43, // 50: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	36, // 51: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 52: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	45, // 53: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	45, // 54: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	47, // 55: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	55, // [55:56] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	14, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
+	3,  // 18: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
+	4,  // 19: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	4,  // 20: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	5,  // 21: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	15, // 22: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	8,  // 23: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	10, // 24: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	7,  // 25: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
+	21, // 26: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	20, // 27: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	16, // 28: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	18, // 29: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	19, // 30: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	17, // 31: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	38, // 32: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	11, // 33: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	9,  // 34: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	13, // 35: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	21, // 36: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	21, // 37: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	22, // 38: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	22, // 39: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	22, // 40: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	22, // 41: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	2,  // 42: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	4,  // 43: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	37, // 44: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	38, // 45: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	40, // 46: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	6,  // 47: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	18, // 48: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	39, // 49: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	36, // 50: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	44, // 51: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	37, // 52: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 53: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	46, // 54: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	46, // 55: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	48, // 56: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	56, // [56:57] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -5228,6 +5341,7 @@ func file_carillonlog_v1_log_proto_init() {
 		(*Command_Gate)(nil),
 		(*Command_Import)(nil),
 		(*Command_Undo)(nil),
+		(*Command_KeyUse)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5235,7 +5349,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -76,6 +76,9 @@ func (m *Command) HasUnknown() bool {
 	if m.GetUndo().HasUnknown() {
 		return true
 	}
+	if m.GetKeyUse().HasUnknown() {
+		return true
+	}
 	if m.GetKnownDue().HasUnknown() {
 		return true
 	}
@@ -192,6 +195,14 @@ func (m *Undo) HasUnknown() bool {
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *Before) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *KeyUse) HasUnknown() bool {
 	if m == nil {
 		return false
 	}

@@ -1,0 +1,71 @@
+package raftfsm
+
+import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+
+// A leader keeps the per-key rate of a queue in memory. With a rate such as 1/10m that is not enough: each new leader would let
+// another delivery through. So the leader also writes a KeyUse into the log for each such delivery.
+//
+// The last use of a key is a parked record among the receipts, with the key as its ID. It therefore expires as a receipt does,
+// is part of snapshots and of the state hash, and in a split goes to the same shard as the timers whose hash tag is the key.
+
+// keyUseLevel is the feature level of KeyUse.
+const keyUseLevel = 4
+
+// keyUseNamespace is where the uses of a queue's keys are stored. No job has a name that begins with a slash.
+func keyUseNamespace(namespace, queue string) string { return JobNamespace(namespace, "/"+queue) }
+
+// KeyUse makes the command that records a delivery of the timer's key at an instant, for a rate with the given gap between
+// deliveries; both are milliseconds. It returns nil while the shard's feature level has no such command.
+func (f *FSM) KeyUse(r *Record, at, gap int64) *Command {
+	if f.Level() < keyUseLevel {
+		return nil
+	}
+	return &Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{
+		Namespace: r.Namespace,
+		Queue:     r.Queue,
+		Key:       r.Extra.GetKey(),
+		AtMs:      at,
+		UntilMs:   at + gap + f.o.ClocksApart,
+	}}}
+}
+
+// KeyUsedAt is when a delivery last began for the key of the timer in a slot, in Unix milliseconds; 0 if none is recorded.
+func (f *FSM) KeyUsedAt(slot uint32) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	table := &f.s.table
+	timer := table.at(slot)
+	if timer.where == 0 {
+		return 0
+	}
+	p, timerBody := &table.profiles[timer.profile], table.body(&timer)
+	use := f.s.find(keyUseNamespace(p.namespace, p.queue), timerBody.more().GetKey())
+	if !use.pending {
+		return 0
+	}
+	useBody := table.body(&use.record)
+	return useBody.more().GetKeyUsedMs()
+}
+
+// recordKeyUse replaces the last use of a key. Called with mu held.
+func (f *FSM) recordKeyUse(m *logv1.KeyUse) Result {
+	s := f.s
+	if r := validKey(m.Namespace, m.Key); r != nil {
+		return *r
+	}
+	if m.AtMs <= 0 || len(m.Queue) > MaxQueueBytes {
+		return *invalid("key_use", "at %d in a queue of %d bytes; expected an instant and a queue name", m.AtMs, len(m.Queue))
+	}
+	namespace := keyUseNamespace(space(m.Namespace), m.Queue)
+	if earlier := s.find(namespace, m.Key); earlier.pending {
+		s.remove(&earlier)
+	}
+	extra := &logv1.Extra{KeyUsedMs: m.AtMs}
+	p := profile{namespace: namespace, queue: "-", retry: policyOf(nil)}
+	p.mark(extra)
+	s.accepted++
+	r := record{nextDue: m.UntilMs, accepted: s.accepted, revision: s.revise(), profile: s.table.intern(s.seed, &p)}
+	t := s.find(namespace, m.Key)
+	s.insert(&t, &r, &body{id: m.Key, due: m.UntilMs, created: m.AtMs, extra: encodeExtra(extra)})
+	return Result{Revision: s.revision}
+}
