@@ -57,6 +57,9 @@ type Config struct {
 	// dial was answered with "connection refused", or another boot has answered in its place. Else nothing is proven.
 	// It is called from a goroutine of its own and may wait. Nil means nobody asks.
 	OnPeerLost func(node string, bootID string, refused bool)
+	// OnExpected is called when a member of a cluster that this node does not belong to dials it under its own ID: that
+	// cluster takes this node for one of its members. It must not wait. Nil means nobody asks.
+	OnExpected func(caller, cluster string)
 	// MayStand says whether this node's replica of a group may stand for election when it misses a leader; it must not
 	// wait. Nil means always.
 	MayStand func(group uint32) bool

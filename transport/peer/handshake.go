@@ -30,6 +30,7 @@ const (
 	kindSnapshot connKind = 2 // one InstallSnapshot
 	kindOnce     connKind = 3 // one CallAddr
 	kindTunnel   connKind = 4 // one Tunnel
+	kindBridge   connKind = 5 // carries a connection to a third node
 )
 
 // identity is who a node says it is.
@@ -106,7 +107,7 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	d := &decoder{b: b[len(helloMagic):]}
 	h := hello{min: d.uint16(), max: d.uint16(), kind: connKind(d.byte()), self: d.identity(), expect: d.name(maxNameBytes)}
-	if d.err == nil && (h.kind < kindPeer || h.kind > kindTunnel) {
+	if d.err == nil && (h.kind < kindPeer || h.kind > kindBridge) {
 		d.fail("unknown kind of connection")
 	}
 	h.self.disk, h.oldest = d.disk(), d.disk()
@@ -241,7 +242,13 @@ func (m *Mux) receive(nc net.Conn) (*bufio.Reader, hello, error) {
 	}
 	own := m.identity()
 	w := welcome{protocol: min(protocolMax, h.max), self: own}
+	if h.expect == own.node && h.self.cluster != "" && h.self.cluster != own.cluster && m.c.OnExpected != nil {
+		m.c.OnExpected(h.self.node, h.self.cluster)
+	}
 	refusal := judge(own, h)
+	if refusal == nil {
+		refusal = m.checkTwin(h)
+	}
 	if refusal == nil {
 		if refusal = m.checkDisk(h.self); refusal != nil {
 			refusal.Code = RefusedDisk // to the other end it is this node

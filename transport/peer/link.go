@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -18,6 +19,8 @@ var redials = [...]time.Duration{0, 2 * time.Millisecond, 10 * time.Millisecond,
 type link struct {
 	m    *Mux
 	node string
+	// unreachable says that the last direct dial got no answer.
+	unreachable atomic.Bool
 
 	mu       sync.Mutex
 	active   *conn         // guarded by mu; new requests go here
@@ -29,6 +32,7 @@ type link struct {
 	lastErr  error         // guarded by mu; of the last dial
 	boot     string        // guarded by mu; the newest boot seen
 	gone     string        // guarded by mu; the last boot reported as gone
+	via      string        // guarded by mu; the node that carries new connections, empty for none
 }
 
 func newLink(m *Mux, node string) *link {

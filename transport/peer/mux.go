@@ -164,6 +164,8 @@ func (m *Mux) welcome(ctx context.Context, nc net.Conn) {
 		m.receiveSnapshot(ctx, nc, br, h)
 	case kindTunnel:
 		err = m.receiveTunnel(nc, br, own, h.self)
+	case kindBridge:
+		err = m.serveBridge(ctx, nc, br, own, h.self)
 	case kindOnce:
 		_, err = m.open(nc, br, nil, own, h.self, false)
 	default:
@@ -175,11 +177,23 @@ func (m *Mux) welcome(ctx context.Context, nc net.Conn) {
 }
 
 // dial connects and introduces this node. Either node is set, and resolved, or addr.
-func (m *Mux) dial(ctx context.Context, kind connKind, node, addr string) (
+func (m *Mux) dial(ctx context.Context, kind connKind, node, addr string) (net.Conn, *bufio.Reader, identity, error) {
+	via := ""
+	if node != "" {
+		via = m.linkTo(node).detour()
+	}
+	return m.dialVia(ctx, kind, node, addr, via)
+}
+
+// dialVia is dial through the node via, or directly if that is empty.
+func (m *Mux) dialVia(ctx context.Context, kind connKind, node, addr, via string) (
 	nc net.Conn, br *bufio.Reader, remote identity, err error,
 ) {
 	m.stats.dials.Add(1)
 	defer func() {
+		if node != "" && via == "" {
+			m.linkTo(node).noteDirectDial(err)
+		}
 		if err != nil {
 			m.stats.dialErrors.Add(1)
 			if ctx.Err() != nil && m.context().Err() != nil {
@@ -193,7 +207,11 @@ func (m *Mux) dial(ctx context.Context, kind connKind, node, addr string) (
 			return nil, nil, identity{}, ErrUnknownNode
 		}
 	}
-	nc, err = m.c.Dial(ctx, addr)
+	if via == "" {
+		nc, err = m.c.Dial(ctx, addr)
+	} else {
+		nc, err = m.dialBridge(ctx, via, node)
+	}
 	if err != nil {
 		return nil, nil, identity{}, fmt.Errorf("dial %s: %w", addr, err)
 	}
