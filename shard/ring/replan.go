@@ -14,6 +14,12 @@ import (
 //
 // The result names where the shards should be; reaching it one change at a time is the caller's work.
 func Replan(current [][]string, nodes []string, replicas int) [][]string {
+	return ReplanAvoiding(current, nodes, nil, replicas)
+}
+
+// ReplanAvoiding is Replan while some of the nodes are down. A copy to such a node would wait until it is back, so it
+// gets a new replica only if every running node has one of that shard. It loses none just for being down.
+func ReplanAvoiding(current [][]string, nodes, down []string, replicas int) [][]string {
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	if len(nodes) == 0 || replicas < 1 {
 		next := make([][]string, len(current))
@@ -23,6 +29,9 @@ func Replan(current [][]string, nodes []string, replicas int) [][]string {
 		return next
 	}
 	p := newPlan(current, nodes)
+	for _, node := range down {
+		p.down[node] = true
+	}
 	want := min(replicas, len(nodes))
 	p.shrink(want)
 	p.fill(want)
@@ -38,11 +47,15 @@ type plan struct {
 	record, shards [][]string
 	// count is the number of replicas of each node, leads that of the shards that it should lead.
 	count, leads map[string]int
+	down         map[string]bool
 }
 
 // newPlan keeps what is alive of the recorded map, in its order.
 func newPlan(current [][]string, nodes []string) *plan {
-	p := &plan{nodes: nodes, record: current, shards: make([][]string, len(current)), count: map[string]int{}, leads: map[string]int{}}
+	p := &plan{
+		nodes: nodes, record: current, shards: make([][]string, len(current)),
+		count: map[string]int{}, leads: map[string]int{}, down: map[string]bool{},
+	}
 	for shard, replicas := range current {
 		p.shards[shard] = make([]string, 0, len(replicas)+1)
 		for _, node := range replicas {
@@ -55,11 +68,16 @@ func newPlan(current [][]string, nodes []string) *plan {
 	return p
 }
 
-// shrink drops the replicas above want from the nodes that have most; the preferred leader stays.
+// shrink drops the replicas above want from the nodes that are down, then from those that have most. A preferred
+// leader that runs stays.
 func (p *plan) shrink(want int) {
 	for shard, replicas := range p.shards {
 		for len(replicas) > want {
-			drop := slices.MaxFunc(replicas[1:], func(a, b string) int { return p.compare(shard, a, b) })
+			spare := replicas[1:]
+			if p.down[replicas[0]] {
+				spare = replicas
+			}
+			drop := slices.MaxFunc(spare, func(a, b string) int { return p.compare(shard, a, b) })
 			p.count[drop]--
 			replicas = slices.DeleteFunc(replicas, func(n string) bool { return n == drop })
 		}
@@ -89,7 +107,14 @@ func (p *plan) fill(want int) {
 	}
 }
 
+// compare puts the node first that should rather have a replica of the shard.
 func (p *plan) compare(shard int, a, b string) int {
+	switch {
+	case p.down[a] && !p.down[b]:
+		return 1
+	case p.down[b] && !p.down[a]:
+		return -1
+	}
 	return cmp.Or(cmp.Compare(p.count[a], p.count[b]), rank(shard, a, b))
 }
 
@@ -132,7 +157,7 @@ func (p *plan) moves() [][]move {
 		}
 		for from, node := range p.nodes {
 			for to := range p.nodes {
-				if !has[from] || has[to] {
+				if !has[from] || has[to] || p.down[p.nodes[to]] {
 					continue
 				}
 				m := move{shard: shard, leads: replicas[0] == node, from: node, to: p.nodes[to]}
@@ -154,9 +179,13 @@ func (p *plan) moves() [][]move {
 // cheapest finds the chain of moves with the least cost, by relaxing from each node that has the most. It returns nil
 // when the counts are even.
 func (p *plan) cheapest() (chain []move) {
+	running := slices.DeleteFunc(slices.Clone(p.nodes), func(node string) bool { return p.down[node] })
 	high, low := 0, len(p.shards)
 	for _, node := range p.nodes {
-		high, low = max(high, p.count[node]), min(low, p.count[node])
+		high = max(high, p.count[node])
+	}
+	for _, node := range running {
+		low = min(low, p.count[node])
 	}
 	if high-low <= 1 {
 		return nil
@@ -179,7 +208,7 @@ func (p *plan) cheapest() (chain []move) {
 			}
 		}
 	}
-	fewest := slices.MinFunc(p.nodes, func(a, b string) int {
+	fewest := slices.MinFunc(running, func(a, b string) int {
 		return cmp.Or(cmp.Compare(min(p.count[a], high-1), min(p.count[b], high-1)), cmp.Compare(cost[a], cost[b]))
 	})
 	for at := fewest; p.count[at] < high && len(chain) < len(p.nodes); at = through[at].from {
