@@ -43,7 +43,19 @@ func (w *worker) follow(f feed) {
 	o, last := &op{stream: true}, ""
 	for w.working.Err() == nil && slices.Contains(w.c.router.alive(), node) {
 		changed, name := w.c.router.wait(), rand.Text()
-		if !w.attempt(o, route{f.queue, w.c.router.node(node), []string{carillonv1.HeaderStream, name}, w.life, func() { last = name; direct() }}) {
+		// The stream names its node even here: behind a load balancer an address leads to another node with each call,
+		// and the node that gets the stream then relays it.
+		r := route{
+			queue:  f.queue,
+			via:    w.c.router.node(node),
+			header: []string{carillonv1.HeaderNode, node, carillonv1.HeaderStream, name},
+			wanted: w.life,
+			opened: func() {
+				last = name
+				direct()
+			},
+		}
+		if !w.attempt(o, r) {
 			return
 		}
 		if o.failures == 1 {
