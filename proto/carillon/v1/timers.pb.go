@@ -406,6 +406,9 @@ const (
 	// Changed and Unchanged are those of an apply.
 	Effect_EFFECT_CHANGED   Effect = 5
 	Effect_EFFECT_UNCHANGED Effect = 6
+	// Ended: the schedule of an apply has no run left before its end or expiry. It was not created, or, if it existed, it is
+	// now finished. The answer has no due time.
+	Effect_EFFECT_ENDED Effect = 7
 )
 
 // Enum value maps for Effect.
@@ -418,6 +421,7 @@ var (
 		4: "EFFECT_FIRED_BEFORE",
 		5: "EFFECT_CHANGED",
 		6: "EFFECT_UNCHANGED",
+		7: "EFFECT_ENDED",
 	}
 	Effect_value = map[string]int32{
 		"EFFECT_UNSPECIFIED":  0,
@@ -427,6 +431,7 @@ var (
 		"EFFECT_FIRED_BEFORE": 4,
 		"EFFECT_CHANGED":      5,
 		"EFFECT_UNCHANGED":    6,
+		"EFFECT_ENDED":        7,
 	}
 )
 
@@ -3994,7 +3999,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x11IF_EXISTS_REPLACE\x10\x02\x12\x12\n" +
 	"\x0eIF_EXISTS_KEEP\x10\x03\x12\x13\n" +
 	"\x0fIF_EXISTS_TOUCH\x10\x04\x12\x13\n" +
-	"\x0fIF_EXISTS_APPLY\x10\x05*\x9b\x01\n" +
+	"\x0fIF_EXISTS_APPLY\x10\x05*\xad\x01\n" +
 	"\x06Effect\x12\x16\n" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_MADE\x10\x01\x12\x10\n" +
@@ -4002,7 +4007,8 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x0fEFFECT_AT_BOUND\x10\x03\x12\x17\n" +
 	"\x13EFFECT_FIRED_BEFORE\x10\x04\x12\x12\n" +
 	"\x0eEFFECT_CHANGED\x10\x05\x12\x14\n" +
-	"\x10EFFECT_UNCHANGED\x10\x06*\x82\x01\n" +
+	"\x10EFFECT_UNCHANGED\x10\x06\x12\x10\n" +
+	"\fEFFECT_ENDED\x10\a*\x82\x01\n" +
 	"\rCancelOutcome\x12\x1e\n" +
 	"\x1aCANCEL_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CANCEL_OUTCOME_CANCELLED\x10\x01\x12\x19\n" +

@@ -1179,7 +1179,11 @@ type Apply struct {
 	// Floating says that the client gave no start.
 	Floating bool `protobuf:"varint,2,opt,name=floating,proto3" json:"floating,omitempty"`
 	// NextMs is set by the leader: when the repeat is due next by its rule; 0 if never.
-	NextMs        int64 `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	NextMs int64 `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	// OffsetMs is set by the leader: how far into its window the next run is placed, if the apply moves that run.
+	OffsetMs int64 `protobuf:"varint,4,opt,name=offset_ms,json=offsetMs,proto3" json:"offset_ms,omitempty"`
+	// Ended is set by the leader if the declared schedule has no run before its end or expiry: the timer is not created.
+	Ended         bool `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1233,6 +1237,20 @@ func (x *Apply) GetNextMs() int64 {
 		return x.NextMs
 	}
 	return 0
+}
+
+func (x *Apply) GetOffsetMs() int64 {
+	if x != nil {
+		return x.OffsetMs
+	}
+	return 0
+}
+
+func (x *Apply) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
 }
 
 // Local is a due time by the clock of a zone: wall_ms as if that were UTC. It counts while the timer is due at due_ms.
@@ -1565,6 +1583,9 @@ type Extra struct {
 	// TokenRevision stands in tokens for the record's: an apply has changed the timer when it was due.
 	TokenRevision uint64  `protobuf:"varint,21,opt,name=token_revision,json=tokenRevision,proto3" json:"token_revision,omitempty"`
 	Before        *Before `protobuf:"bytes,22,opt,name=before,proto3" json:"before,omitempty"`
+	// LateLimitMs is set in a run of a recurring timer with overlap allow: the run expires if its first delivery has not
+	// started so long after its due time. 0 means no limit.
+	LateLimitMs int64 `protobuf:"varint,30,opt,name=late_limit_ms,json=lateLimitMs,proto3" json:"late_limit_ms,omitempty"`
 	// KeyUsedMs is all that is set in the record of a KeyUse: its at_ms.
 	KeyUsedMs     int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1746,6 +1767,13 @@ func (x *Extra) GetBefore() *Before {
 		return x.Before
 	}
 	return nil
+}
+
+func (x *Extra) GetLateLimitMs() int64 {
+	if x != nil {
+		return x.LateLimitMs
+	}
+	return 0
 }
 
 func (x *Extra) GetKeyUsedMs() int64 {
@@ -2087,7 +2115,14 @@ type Repeat struct {
 	// DisplacedMs is the earliest due time that applies have taken away since then.
 	DisplacedMs int64 `protobuf:"varint,25,opt,name=displaced_ms,json=displacedMs,proto3" json:"displaced_ms,omitempty"`
 	// DeadRuns counts those of fired that ended as dead letters.
-	DeadRuns      int64 `protobuf:"varint,30,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	DeadRuns int64 `protobuf:"varint,30,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	// StartBy says who chose start_ms: 1 the client, 2 the leader. It is 0 in a timer created before level 4.
+	StartBy uint32 `protobuf:"varint,33,opt,name=start_by,json=startBy,proto3" json:"start_by,omitempty"`
+	// Armed says how tick_ms was computed, as long as both have the same tick.
+	Armed *Armed `protobuf:"bytes,34,opt,name=armed,proto3" json:"armed,omitempty"`
+	// RewoundMs is how far the runs had been settled when the clock was set back and the timer was re-armed; 0 if that never
+	// happened. If the clock jumps forward beyond it again, those runs are not caught up with a second time.
+	RewoundMs     int64 `protobuf:"varint,35,opt,name=rewound_ms,json=rewoundMs,proto3" json:"rewound_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2297,6 +2332,171 @@ func (x *Repeat) GetDeadRuns() int64 {
 	return 0
 }
 
+func (x *Repeat) GetStartBy() uint32 {
+	if x != nil {
+		return x.StartBy
+	}
+	return 0
+}
+
+func (x *Repeat) GetArmed() *Armed {
+	if x != nil {
+		return x.Armed
+	}
+	return nil
+}
+
+func (x *Repeat) GetRewoundMs() int64 {
+	if x != nil {
+		return x.RewoundMs
+	}
+	return 0
+}
+
+// Armed records that the next run of a recurring timer follows from its rule, so that a leader may compute it again when a
+// calendar or the clock changes. A run that a client has moved has none.
+type Armed struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TickMs int64                  `protobuf:"varint,1,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
+	// AfterMs is the instant up to which all runs are settled.
+	AfterMs int64 `protobuf:"varint,2,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
+	// ChosenMs is a due time that a client chose and that a calendar now excludes; 0 for none.
+	ChosenMs      int64 `protobuf:"varint,3,opt,name=chosen_ms,json=chosenMs,proto3" json:"chosen_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Armed) Reset() {
+	*x = Armed{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Armed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Armed) ProtoMessage() {}
+
+func (x *Armed) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Armed.ProtoReflect.Descriptor instead.
+func (*Armed) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Armed) GetTickMs() int64 {
+	if x != nil {
+		return x.TickMs
+	}
+	return 0
+}
+
+func (x *Armed) GetAfterMs() int64 {
+	if x != nil {
+		return x.AfterMs
+	}
+	return 0
+}
+
+func (x *Armed) GetChosenMs() int64 {
+	if x != nil {
+		return x.ChosenMs
+	}
+	return 0
+}
+
+// Rearm replaces the times of a timer that a changed calendar or a wrong clock has outdated.
+type Rearm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision is that of the record that the leader computed them for.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Repeat replaces that of the timer; it is unset if the timer fires once.
+	Repeat    *Repeat `protobuf:"bytes,2,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	DueMs     int64   `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	NextDueMs int64   `protobuf:"varint,4,opt,name=next_due_ms,json=nextDueMs,proto3" json:"next_due_ms,omitempty"`
+	// LeftMs is that of a frozen timer.
+	LeftMs        int64 `protobuf:"varint,5,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rearm) Reset() {
+	*x = Rearm{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rearm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rearm) ProtoMessage() {}
+
+func (x *Rearm) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rearm.ProtoReflect.Descriptor instead.
+func (*Rearm) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Rearm) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Rearm) GetRepeat() *Repeat {
+	if x != nil {
+		return x.Repeat
+	}
+	return nil
+}
+
+func (x *Rearm) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Rearm) GetNextDueMs() int64 {
+	if x != nil {
+		return x.NextDueMs
+	}
+	return 0
+}
+
+func (x *Rearm) GetLeftMs() int64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
 // Skipped counts due times of a repeat that were not fired, by the reason.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2314,7 +2514,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2526,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2539,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -2395,7 +2595,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2607,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2620,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Next) GetEnded() bool {
@@ -2482,7 +2682,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2694,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2707,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -2570,7 +2770,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2782,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2795,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -2683,7 +2883,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2895,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2908,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -2802,7 +3002,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +3014,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +3027,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -2951,7 +3151,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2963,7 +3163,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2976,7 +3176,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -3043,7 +3243,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3055,7 +3255,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3068,7 +3268,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -3124,14 +3324,18 @@ type Advance struct {
 	Hold      uint64                 `protobuf:"varint,5,opt,name=hold,proto3" json:"hold,omitempty"`
 	Next      *Next                  `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`
 	// Spawn are the due times that become timers.
-	SpawnMs       []int64 `protobuf:"varint,7,rep,packed,name=spawn_ms,json=spawnMs,proto3" json:"spawn_ms,omitempty"`
+	SpawnMs []int64 `protobuf:"varint,7,rep,packed,name=spawn_ms,json=spawnMs,proto3" json:"spawn_ms,omitempty"`
+	// Rearm, if set, is all that the command does. The proposer leaves it empty, and the leader fills it in.
+	Rearm *Rearm `protobuf:"bytes,10,opt,name=rearm,proto3" json:"rearm,omitempty"`
+	// Admitted is used on the way to the leader only: how many runs the namespace's quota has admitted.
+	Admitted      uint32 `protobuf:"varint,11,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3347,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3360,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -3208,6 +3412,20 @@ func (x *Advance) GetSpawnMs() []int64 {
 	return nil
 }
 
+func (x *Advance) GetRearm() *Rearm {
+	if x != nil {
+		return x.Rearm
+	}
+	return nil
+}
+
+func (x *Advance) GetAdmitted() uint32 {
+	if x != nil {
+		return x.Admitted
+	}
+	return 0
+}
+
 // Expire ends a timer whose expiry has passed.
 type Expire struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3222,7 +3440,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3452,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3465,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -3299,7 +3517,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3529,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3542,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -3377,7 +3595,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3389,7 +3607,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3402,7 +3620,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -3457,7 +3675,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3687,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3700,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -3511,7 +3729,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +3741,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +3754,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -3602,7 +3820,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3832,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3845,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -3701,7 +3919,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3931,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3944,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -3788,7 +4006,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +4018,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +4031,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -3897,7 +4115,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3909,7 +4127,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3922,7 +4140,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -4049,7 +4267,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4061,7 +4279,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4074,7 +4292,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -4116,7 +4334,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4128,7 +4346,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4141,7 +4359,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Request) GetKey() []byte {
@@ -4219,7 +4437,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4449,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4462,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -4358,7 +4576,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4588,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4601,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -4412,7 +4630,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4424,7 +4642,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4437,7 +4655,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -4479,7 +4697,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4709,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4722,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4566,7 +4784,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4578,7 +4796,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4591,7 +4809,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -4620,7 +4838,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4850,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4863,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -4706,7 +4924,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4936,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4949,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -4862,11 +5080,13 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\bbound_ms\x18\x01 \x01(\x03R\aboundMs\x12\x19\n" +
 	"\bslack_ms\x18\x02 \x01(\x03R\aslackMs\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\"P\n" +
+	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\"\x8f\x01\n" +
 	"\x05Apply\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\bR\x04plan\x12\x1a\n" +
 	"\bfloating\x18\x02 \x01(\bR\bfloating\x12\x17\n" +
-	"\anext_ms\x18\x03 \x01(\x03R\x06nextMs\"K\n" +
+	"\anext_ms\x18\x03 \x01(\x03R\x06nextMs\x12!\n" +
+	"\toffset_ms\x18\x04 \x01(\x03B\x04\x88\xb5\x18\x04R\boffsetMs\x12\x1a\n" +
+	"\x05ended\x18\x05 \x01(\bB\x04\x88\xb5\x18\x04R\x05ended\"K\n" +
 	"\x05Local\x12\x17\n" +
 	"\awall_ms\x18\x01 \x01(\x03R\x06wallMs\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x15\n" +
@@ -4888,7 +5108,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xf0\x06\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\x9a\a\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -4912,7 +5132,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05local\x18\x13 \x01(\v2\x15.carillonlog.v1.LocalB\x04\x88\xb5\x18\x03R\x05local\x127\n" +
 	"\atouched\x18\x14 \x01(\v2\x17.carillonlog.v1.TouchedB\x04\x88\xb5\x18\x03R\atouched\x12+\n" +
 	"\x0etoken_revision\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\rtokenRevision\x124\n" +
-	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\x12$\n" +
+	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\x12(\n" +
+	"\rlate_limit_ms\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\vlateLimitMs\x12$\n" +
 	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"G\n" +
 	"\tRetention\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
@@ -4935,7 +5156,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\xa5\x06\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\x9e\a\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -4965,7 +5186,21 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\askipped\x18\x17 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\x12\x1f\n" +
 	"\bsince_ms\x18\x18 \x01(\x03B\x04\x88\xb5\x18\x03R\asinceMs\x12'\n" +
 	"\fdisplaced_ms\x18\x19 \x01(\x03B\x04\x88\xb5\x18\x03R\vdisplacedMs\x12!\n" +
-	"\tdead_runs\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\"\x82\x01\n" +
+	"\tdead_runs\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\x12\x1f\n" +
+	"\bstart_by\x18! \x01(\rB\x04\x88\xb5\x18\x04R\astartBy\x121\n" +
+	"\x05armed\x18\" \x01(\v2\x15.carillonlog.v1.ArmedB\x04\x88\xb5\x18\x04R\x05armed\x12#\n" +
+	"\n" +
+	"rewound_ms\x18# \x01(\x03B\x04\x88\xb5\x18\x04R\trewoundMs\"X\n" +
+	"\x05Armed\x12\x17\n" +
+	"\atick_ms\x18\x01 \x01(\x03R\x06tickMs\x12\x19\n" +
+	"\bafter_ms\x18\x02 \x01(\x03R\aafterMs\x12\x1b\n" +
+	"\tchosen_ms\x18\x03 \x01(\x03R\bchosenMs\"\xa3\x01\n" +
+	"\x05Rearm\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12.\n" +
+	"\x06repeat\x18\x02 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x15\n" +
+	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x1e\n" +
+	"\vnext_due_ms\x18\x04 \x01(\x03R\tnextDueMs\x12\x17\n" +
+	"\aleft_ms\x18\x05 \x01(\x03R\x06leftMs\"\x82\x01\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
@@ -5045,7 +5280,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\fR\trequestId\x12(\n" +
 	"\x04next\x18\x05 \x01(\v2\x14.carillonlog.v1.NextR\x04next\x12\x1a\n" +
-	"\brevision\x18\x06 \x01(\x04R\brevision\"\xc6\x01\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\"\x9b\x02\n" +
 	"\aAdvance\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -5053,7 +5288,10 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04hold\x18\x05 \x01(\x04R\x04hold\x12(\n" +
 	"\x04next\x18\x06 \x01(\v2\x14.carillonlog.v1.NextR\x04next\x12\x19\n" +
-	"\bspawn_ms\x18\a \x03(\x03R\aspawnMs\"\x80\x01\n" +
+	"\bspawn_ms\x18\a \x03(\x03R\aspawnMs\x121\n" +
+	"\x05rearm\x18\n" +
+	" \x01(\v2\x15.carillonlog.v1.RearmB\x04\x88\xb5\x18\x04R\x05rearm\x12 \n" +
+	"\badmitted\x18\v \x01(\rB\x04\x88\xb5\x18\x04R\badmitted\"\x80\x01\n" +
 	"\x06Expire\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -5203,7 +5441,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -5226,52 +5464,54 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Failure)(nil),                   // 18: carillonlog.v1.Failure
 	(*Dead)(nil),                      // 19: carillonlog.v1.Dead
 	(*Repeat)(nil),                    // 20: carillonlog.v1.Repeat
-	(*Skipped)(nil),                   // 21: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 22: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 23: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 24: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 25: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 26: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 27: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 28: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 29: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 30: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 31: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 32: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 33: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 34: carillonlog.v1.Gate
-	(*Import)(nil),                    // 35: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 36: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 37: carillonlog.v1.Record
-	(*Finished)(nil),                  // 38: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 39: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 40: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 41: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 42: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 43: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 44: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 45: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 46: carillonlog.v1.Result
-	(*ResultList)(nil),                // 47: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 48: google.protobuf.FieldOptions
+	(*Armed)(nil),                     // 21: carillonlog.v1.Armed
+	(*Rearm)(nil),                     // 22: carillonlog.v1.Rearm
+	(*Skipped)(nil),                   // 23: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 24: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 25: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 26: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 27: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 28: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 29: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 30: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 31: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 32: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 33: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 34: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 35: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 36: carillonlog.v1.Gate
+	(*Import)(nil),                    // 37: carillonlog.v1.Import
+	(*Ownership)(nil),                 // 38: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 39: carillonlog.v1.Record
+	(*Finished)(nil),                  // 40: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 41: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 42: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 43: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 44: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 45: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 46: carillonlog.v1.BackupHeader
+	(*CommandList)(nil),               // 47: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 48: carillonlog.v1.Result
+	(*ResultList)(nil),                // 49: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 50: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
 	6,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	23, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	24, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	25, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	26, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	27, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	28, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	29, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	30, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	31, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	32, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	33, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	34, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	35, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	25, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	26, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	27, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	28, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	29, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	30, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	31, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	32, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	33, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	34, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	35, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	36, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	37, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
 	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
 	14, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
 	3,  // 18: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
@@ -5282,42 +5522,45 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	8,  // 23: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
 	10, // 24: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
 	7,  // 25: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
-	21, // 26: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	23, // 26: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
 	20, // 27: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
 	16, // 28: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
 	18, // 29: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
 	19, // 30: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
 	17, // 31: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	38, // 32: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	40, // 32: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
 	11, // 33: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
 	9,  // 34: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
 	13, // 35: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	21, // 36: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	21, // 37: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	22, // 38: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	22, // 39: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	22, // 40: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	22, // 41: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	2,  // 42: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	4,  // 43: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	37, // 44: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	38, // 45: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	40, // 46: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	6,  // 47: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	18, // 48: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	39, // 49: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	36, // 50: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	44, // 51: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	37, // 52: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 53: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	46, // 54: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	46, // 55: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	48, // 56: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	56, // [56:57] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	23, // 36: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	21, // 37: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
+	20, // 38: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
+	23, // 39: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	24, // 40: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	24, // 41: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	24, // 42: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	24, // 43: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	22, // 44: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
+	2,  // 45: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	4,  // 46: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	39, // 47: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	40, // 48: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	42, // 49: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	6,  // 50: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	18, // 51: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	41, // 52: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	38, // 53: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	46, // 54: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	39, // 55: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	2,  // 56: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	48, // 57: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	48, // 58: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	50, // 59: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	59, // [59:60] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -5349,7 +5592,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -286,6 +286,28 @@ func (m *Repeat) HasUnknown() bool {
 	if m.GetSkipped().HasUnknown() {
 		return true
 	}
+	if m.GetArmed().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Armed) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Rearm) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetRepeat().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -371,6 +393,9 @@ func (m *Advance) HasUnknown() bool {
 		return false
 	}
 	if m.GetNext().HasUnknown() {
+		return true
+	}
+	if m.GetRearm().HasUnknown() {
 		return true
 	}
 	return len(m.unknownFields) > 0
