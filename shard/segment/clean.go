@@ -12,6 +12,10 @@ func (l *Log) clean(ctx context.Context) {
 	for {
 		select {
 		case <-l.turned:
+		case <-l.short:
+			if err := l.reclaim(ctx); err != nil && !errors.Is(err, ErrClosed) {
+				l.o.Logger.Warn("segment log: space is not reclaimed", "error", err)
+			}
 		case <-ctx.Done():
 			return
 		}
@@ -26,6 +30,13 @@ func (l *Log) clean(ctx context.Context) {
 
 // tooOld is the oldest segment that is needed, if the log from there on is longer than twice what is needed and the slack.
 func (l *Log) tooOld() *segmentFile {
+	return l.oldestIf(func(length, live int64) bool {
+		return length > 2*live+int64(l.o.Slack)*int64(l.o.SegmentBytes)
+	})
+}
+
+// oldestIf is the oldest segment that is needed, if the log from there on is too long for the bytes that are needed.
+func (l *Log) oldestIf(tooLong func(length, live int64) bool) *segmentFile {
 	if l.pinned.Load() != 0 {
 		return nil
 	}
@@ -41,7 +52,7 @@ func (l *Log) tooOld() *segmentFile {
 		}
 		live += s.bytes.Load()
 	}
-	if length <= 2*live+int64(l.o.Slack)*int64(l.o.SegmentBytes) {
+	if !tooLong(length, live) {
 		return nil
 	}
 	return oldest

@@ -84,11 +84,17 @@ func (l *Log) commitAll(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		if len(l.release) > 0 {
+			<-l.release
+			l.releaseUnneeded()
+		}
 		runtime.Gosched() // others are about to write, too: one flush for all
 		batch := l.take()
 		if len(batch) == 0 {
 			select {
 			case <-l.wake:
+			case <-l.release:
+				l.releaseUnneeded()
 			case <-quiet.C:
 				if !marked {
 					if err := l.mark(); err != nil {

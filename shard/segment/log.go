@@ -70,7 +70,10 @@ type Log struct {
 
 	// wake says that something waits, turned that the cleaner may have work. Each holds one signal.
 	wake, turned chan struct{}
-	helpers      sync.WaitGroup
+	// short asks the cleaner to reclaim space, release asks the committer to take unneeded segments out of the log, and
+	// released says that it has. Each holds one signal.
+	short, release, released chan struct{}
+	helpers                  sync.WaitGroup
 	// These are touched by Open, then by Run's committer, then by Close.
 	next   uint64 // sequence of the next batch
 	at     int64  // where it is written

@@ -23,6 +23,7 @@ func Open(dir string, o Options) (*Log, error) {
 	}
 	l := &Log{
 		o: o, fs: o.fs, cache: newCache(o.CacheBytes), next: 1, groups: map[uint32]*Group{}, wake: make(chan struct{}, 1), turned: make(chan struct{}, 1),
+		short: make(chan struct{}, 1), release: make(chan struct{}, 1), released: make(chan struct{}, 1),
 	}
 	if err := l.open(); err != nil {
 		for _, s := range l.segments {

@@ -39,22 +39,25 @@ func (l *Log) takeSpare(ctx context.Context) (file, error) {
 
 // makeSpare recycles a dead segment, or fills a new file. What else is dead is removed.
 func (l *Log) makeSpare(ctx context.Context) (recycled file, err error) {
-	l.mu.Lock()
-	dead := l.dead
-	l.dead = nil
-	l.mu.Unlock()
-	for _, s := range dead {
+	for _, s := range l.takeDead() {
 		name := segmentName(s.number)
 		if recycled == nil && s.size == int64(l.o.SegmentBytes) && l.fs.Rename(name, spareFile) == nil {
 			recycled = s.file
-		} else if err := errors.Join(s.Close(), l.fs.Remove(name)); err != nil {
-			l.o.Logger.Warn("segment log: a segment that is not needed stays", "segment", s.number, "error", err)
+		} else {
+			l.remove(s)
 		}
 	}
 	if recycled != nil {
 		return recycled, nil
 	}
 	return fill(ctx, l.fs, int64(l.o.SegmentBytes))
+}
+
+// remove removes the file of a dead segment.
+func (l *Log) remove(s *segmentFile) {
+	if err := errors.Join(s.Close(), l.fs.Remove(segmentName(s.number))); err != nil {
+		l.o.Logger.Warn("segment log: a segment that is not needed stays", "segment", s.number, "error", err)
+	}
 }
 
 // fill makes the spare file, full of zeros: blocks that were never written would cost a journal commit with each flush.
