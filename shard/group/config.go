@@ -56,6 +56,9 @@ type Config struct {
 	// TrailingLogs is how many entries stay in the log after a snapshot, for followers that lag. Default 2,048, at least
 	// MinTrailingLogs.
 	TrailingLogs uint64
+	// ReadAheadBytes bounds the committed entries that wait in memory to be applied, as after a restart; MaxAppendEntries
+	// of them always may. Default 0: Raft's own bound, of 128 times MaxAppendEntries entries.
+	ReadAheadBytes int64
 	// MaxAppendEntries bounds the entries of one message to a follower, and of one call of Apply. An entry has up to 256
 	// KiB (a larger one is a single command). Default 16, at most 64.
 	MaxAppendEntries int
@@ -113,6 +116,7 @@ func (c Config) Validate() error {
 		{"max_queued", int64(c.MaxQueued), int64(c.EntryCommands), 1 << 24},
 		{"max_queued_bytes", int64(c.MaxQueuedBytes), 8 * int64(c.EntryBytes), 1 << 34},
 		{"trailing_logs", int64(c.TrailingLogs), MinTrailingLogs, 1 << 24},
+		{"read_ahead_bytes", c.ReadAheadBytes, 0, 1 << 60},
 		{"max_append_entries", int64(c.MaxAppendEntries), 1, 64},
 		{"snapshot_bytes", c.SnapshotBytes, 1 << 10, 1 << 40},
 		{"snapshot_entries", int64(c.SnapshotEntries), 1, 1 << 32},

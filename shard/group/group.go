@@ -125,6 +125,7 @@ type replica struct {
 	leadership  *leadership
 	reads       chan struct{} // holds a signal if there are readers
 	snapshots   *snapshots
+	cache       *logCache // disk, as Raft sees it
 
 	// kept is the last entry that the log had when Raft was started. Set before that.
 	kept uint64
@@ -173,6 +174,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		stopping: make(chan struct{}), done: make(chan struct{}), ended: make(chan struct{}),
 	}
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
+	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}}
 	r.disk.leads = func() bool {
 		running := r.raft.Load()
 		return running != nil && running.State() == raft.Leader

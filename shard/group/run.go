@@ -61,14 +61,10 @@ func (r *replica) start() (err error) {
 			err = fmt.Errorf("start Raft: panic: %v", p)
 		}
 	}()
-	log, err := raft.NewLogCache(cachedEntries, r.disk)
-	if err != nil {
-		return err
-	}
 	if r.kept, err = r.disk.LastIndex(); err != nil {
 		return err
 	}
-	started, err := raft.NewRaft(r.raftConfig(), fsm, log, r.disk, r.stores.Snapshots, r.transport)
+	started, err := raft.NewRaft(r.raftConfig(), fsm, r.cache, r.disk, r.stores.Snapshots, r.transport)
 	if err != nil {
 		return r.unreadable(err, fsm.refused)
 	}

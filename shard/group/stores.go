@@ -39,9 +39,6 @@ const (
 	boltFile = "raft.db"
 	// boltWait is how long opening waits for the file's lock: another process, or a replica that has not closed yet.
 	boltWait = time.Second
-	// cachedEntries is the size of the cache of the newest entries, which the leader sends to its followers. Each has up
-	// to 256 KiB, so it is small.
-	cachedEntries = 16
 )
 
 // DamagedError says that the files of a replica cannot be read. One whose log is damaged has forgotten
