@@ -124,6 +124,7 @@ type replica struct {
 	proposals   proposals
 	leadership  *leadership
 	reads       chan struct{} // holds a signal if there are readers
+	verifying   verifications
 	snapshots   *snapshots
 	cache       *logCache // disk, as Raft sees it
 
@@ -172,6 +173,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	r := &replica{
 		c: c, d: d, log: d.Logger, incarnation: rand.Uint64(), stores: stores, state: state, reads: make(chan struct{}, 1),
 		stopping: make(chan struct{}), done: make(chan struct{}), ended: make(chan struct{}),
+		verifying: newVerifications(),
 	}
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
 	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}}

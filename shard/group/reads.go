@@ -55,7 +55,7 @@ func (r *replica) confirmReads(quit <-chan struct{}) {
 		if t := r.leadership.term.Load(); t != nil {
 			from := r.d.Monotonic()
 			r.liveness.hurry()
-			r.raft.Load().VerifyLeader() // the future is left alone: it may never resolve
+			r.verifying.start(r.raft.Load())
 			_ = r.confirm(context.Background(), t, from)
 		}
 	}

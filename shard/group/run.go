@@ -34,6 +34,7 @@ func (r *replica) Run(parent context.Context) error {
 	if err == nil {
 		helpers.Go(func() { r.proposals.send(quit) })
 		helpers.Go(func() { r.confirmReads(quit) })
+		helpers.Go(func() { r.verifying.await(quit) })
 		helpers.Go(func() { r.snapshots.run(ctx) })
 		if r.d.Beats != nil {
 			helpers.Go(func() { r.liveness.run(ctx, r.d.Beats) })

@@ -1,0 +1,85 @@
+package group
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// slowHeartbeats holds heartbeats back, once hold is set, until a moment after it is closed.
+type slowHeartbeats struct {
+	observed
+	hold   *atomic.Bool
+	closed chan struct{}
+}
+
+func (t slowHeartbeats) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	if !isHeartbeat(args) || !t.hold.Load() {
+		return t.observed.AppendEntries(id, target, args, resp)
+	}
+	<-t.closed
+	time.Sleep(time.Millisecond)
+	*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
+	return nil
+}
+
+func (t slowHeartbeats) Close() error {
+	select {
+	case <-t.closed:
+	default:
+		close(t.closed)
+	}
+	return t.observed.Close()
+}
+
+// Reads were confirmed by beats while Raft's heartbeats were slow, and each left a future of VerifyLeader behind. When
+// the heartbeat was answered at last, after the shutdown, Raft blocked on the 65th of them and the stop hung.
+func TestStopAfterManyReads(t *testing.T) {
+	t.Parallel()
+	var hold atomic.Bool
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		n := c.leader()
+		hold.Store(true)
+		for range 100 {
+			signal(n.group.reads)
+			time.Sleep(time.Millisecond)
+			for _, follower := range c.nodes { // as the answer to a beat does
+				n.group.lease.note(raft.ServerID(follower.id), n.group.Epoch(), time.Now())
+			}
+			synctest.Wait()
+		}
+		n.cancel()
+		n.wg.Wait()
+		if n.err != nil {
+			t.Errorf("the stop: %v", n.err)
+		}
+	}, func(c *cluster) {
+		c.deps = func(d *Deps) {
+			d.Transport = slowHeartbeats{observed: d.Transport.(observed), hold: &hold, closed: make(chan struct{})}
+		}
+	})
+}
+
+// A future that Raft has not taken up at its shutdown is never resolved. Whoever waits for it must still end.
+func TestVerificationThatIsNeverResolved(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.leader()
+		n.cancel()
+		n.wg.Wait()
+		quit := make(chan struct{})
+		close(quit)
+		for range 50 { // Raft takes the future or refuses it, at random
+			future := n.group.raft.Load().VerifyLeader()
+			giveUpAt(future, quit)
+			if future.Error() == nil {
+				t.Error("a stopped Raft has verified that it leads")
+			}
+		}
+	})
+}
