@@ -56,6 +56,9 @@ type Config struct {
 	// TrailingLogs is how many entries stay in the log after a snapshot, for followers that lag. Default 2,048, at least
 	// MinTrailingLogs.
 	TrailingLogs uint64
+	// TrailingBytes bounds those entries in bytes, but 64 times InFlight of them always stay. Default 32 MiB; once a
+	// snapshot is larger, its size.
+	TrailingBytes int64
 	// ReadAheadBytes bounds the committed entries that wait in memory to be applied, as after a restart; MaxAppendEntries
 	// of them always may. Default 0: Raft's own bound, of 128 times MaxAppendEntries entries.
 	ReadAheadBytes int64
@@ -90,6 +93,7 @@ func DefaultConfig() Config {
 		MaxQueued:        65_536,
 		MaxQueuedBytes:   64 << 20,
 		TrailingLogs:     2048,
+		TrailingBytes:    32 << 20,
 		MaxAppendEntries: 16,
 		SnapshotBytes:    64 << 20,
 		SnapshotEntries:  32_768,
@@ -116,6 +120,7 @@ func (c Config) Validate() error {
 		{"max_queued", int64(c.MaxQueued), int64(c.EntryCommands), 1 << 24},
 		{"max_queued_bytes", int64(c.MaxQueuedBytes), 8 * int64(c.EntryBytes), 1 << 34},
 		{"trailing_logs", int64(c.TrailingLogs), MinTrailingLogs, 1 << 24},
+		{"trailing_bytes", c.TrailingBytes, 1 << 10, 1 << 40},
 		{"read_ahead_bytes", c.ReadAheadBytes, 0, 1 << 60},
 		{"max_append_entries", int64(c.MaxAppendEntries), 1, 64},
 		{"snapshot_bytes", c.SnapshotBytes, 1 << 10, 1 << 40},

@@ -126,7 +126,8 @@ type replica struct {
 	reads       chan struct{} // holds a signal if there are readers
 	verifying   verifications
 	snapshots   *snapshots
-	cache       *logCache // disk, as Raft sees it
+	cache       *logCache     // disk, as Raft sees it
+	shortages   chan Shortage // holds at most one call of Compact
 
 	// kept is the last entry that the log had when Raft was started. Set before that.
 	kept uint64
@@ -173,7 +174,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	r := &replica{
 		c: c, d: d, log: d.Logger, incarnation: rand.Uint64(), stores: stores, state: state, reads: make(chan struct{}, 1),
 		stopping: make(chan struct{}), done: make(chan struct{}), ended: make(chan struct{}),
-		verifying: newVerifications(),
+		verifying: newVerifications(), shortages: make(chan Shortage, 1),
 	}
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
 	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}}

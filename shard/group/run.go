@@ -36,6 +36,7 @@ func (r *replica) Run(parent context.Context) error {
 		helpers.Go(func() { r.confirmReads(quit) })
 		helpers.Go(func() { r.verifying.await(quit) })
 		helpers.Go(func() { r.snapshots.run(ctx) })
+		helpers.Go(func() { r.compactOnDemand(ctx) })
 		if r.d.Beats != nil {
 			helpers.Go(func() { r.liveness.run(ctx, r.d.Beats) })
 		}

@@ -137,13 +137,33 @@ func (n *snapshots) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for n.await(ctx) && !n.take(ctx) {
+		for n.await(ctx) {
+			if n.take(ctx) {
+				n.trimLog(ctx)
+				break
+			}
 			select {
 			case <-time.After(snapshotRetry):
 			case <-ctx.Done():
 			}
 		}
 	}
+}
+
+// trimLog bounds the bytes of the entries that Raft has left before a snapshot. The bound grows with the snapshot, since
+// a follower that is sent one needs all that was written meanwhile.
+func (n *snapshots) trimLog(ctx context.Context) {
+	_, size := n.sinceLast()
+	if err := n.r.trim(max(n.r.c.TrailingBytes, size)); err != nil && ctx.Err() == nil {
+		n.r.log.Warn("group: compaction failed", "error", err)
+	}
+}
+
+// sinceLast is how many entries were applied since the last snapshot, and the size of that.
+func (n *snapshots) sinceLast() (entries uint64, size int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.entries, n.size
 }
 
 // await returns when it is time for a snapshot: false if that was asked for before the last one, or the context has ended.

@@ -1,10 +1,6 @@
 package group
 
-import (
-	"strconv"
-
-	"github.com/hashicorp/raft"
-)
+import "github.com/hashicorp/raft"
 
 // Status is what a replica knows of itself and of its group.
 type Status struct {
@@ -36,8 +32,7 @@ func (r *replica) Status() Status {
 	status.Leading = status.Epoch != 0
 	if running := r.raft.Load(); running != nil {
 		status.Term, status.LastIndex, status.Commit = running.CurrentTerm(), running.LastIndex(), running.CommitIndex()
-		// Raft tells the index of its last snapshot as text only.
-		status.Snapshot.Index, _ = strconv.ParseUint(running.Stats()["last_snapshot_index"], 10, 64)
+		status.Snapshot.Index = r.snapshotIndex()
 	}
 	if err := r.poisoned.Load(); err != nil {
 		status.Stopped = err

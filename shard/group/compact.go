@@ -1,0 +1,208 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// This file bounds what a group keeps on the disk. Raft keeps Config.TrailingLogs entries behind a snapshot whatever
+// their size, and cuts the log only when a snapshot is taken, which only writes bring about. So a disk that was filled
+// by large entries would stay full after the state has become empty.
+
+const (
+	// trailingWindows is how many windows of entries always stay before a snapshot. A deposed leader whose uncommitted
+	// entries reach beyond the snapshot, and begin before the log, would be sent snapshots for ever.
+	trailingWindows = 64
+	// worthFreeing is the least that a compaction does any work for.
+	worthFreeing = 1 << 20
+	// padEvery is the time between two entries that pad the log.
+	padEvery = 5 * time.Millisecond
+)
+
+// Shortage says that a disk on which the group has a replica is short of space.
+type Shortage struct {
+	// Local says that it is this replica's disk.
+	Local bool
+	// FreeBytes are left on this replica's disk. StateBytes is about the size of a snapshot that is taken now.
+	FreeBytes, StateBytes int64
+}
+
+// Compact has the replica free what it can spare of the disk. It does not wait, and is to be called again for as long
+// as the shortage lasts. A follower that lags then needs a snapshot sooner. The Machine must be one whose Form makes
+// an entry without commands (Entry.Behind).
+func (r *replica) Compact(s Shortage) {
+	select {
+	case r.shortages <- s:
+	default:
+	}
+}
+
+// compactOnDemand serves Compact until the context ends.
+func (r *replica) compactOnDemand(ctx context.Context) {
+	for {
+		select {
+		case s := <-r.shortages:
+			if err := r.compact(ctx, s); err != nil && ctx.Err() == nil {
+				r.log.Warn("group: compaction failed", "error", err)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// compact frees first what costs no space to free.
+func (r *replica) compact(ctx context.Context, s Shortage) error {
+	if err := r.pad(ctx); err != nil || !s.Local {
+		return err
+	}
+	if err := r.dropSpare(); err != nil {
+		return err
+	}
+	pays, err := r.snapshotPays(s)
+	if err != nil || !pays || !r.snapshots.take(ctx) {
+		return err
+	}
+	return r.dropSpare()
+}
+
+// minTrailing is how many entries always stay before a snapshot.
+func (r *replica) minTrailing() uint64 { return uint64(trailingWindows * r.c.InFlight) }
+
+// pad has a leader write empty entries if those that always stay are large, so that all replicas can cut these.
+func (r *replica) pad(ctx context.Context) error {
+	if r.Epoch() == 0 {
+		return nil
+	}
+	last, count := r.applied.Load(), r.minTrailing()
+	_, large, err := r.reachBack(last, last-min(last, count), worthFreeing)
+	if err != nil || !large {
+		return err
+	}
+	for range count {
+		r.proposals.speak()
+		select {
+		case <-time.After(padEvery):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return nil
+}
+
+// snapshotPays says whether a snapshot fits on the disk, and frees at least half of what it takes to write: by the
+// entries that can be cut then, and by being smaller than the last one.
+func (r *replica) snapshotPays(s Shortage) (bool, error) {
+	entries, lastSize := r.snapshots.sinceLast()
+	if entries == 0 || s.StateBytes > s.FreeBytes/4*3 {
+		return false, nil
+	}
+	needed := max(worthFreeing, s.StateBytes/2) - max(0, lastSize-s.StateBytes)
+	if needed <= 0 {
+		return true, nil
+	}
+	applied := r.applied.Load()
+	_, pays, err := r.reachBack(applied-min(applied, r.minTrailing()), 0, needed)
+	return pays, err
+}
+
+// dropSpare removes what only spares a follower a snapshot, or serves if the newest snapshot gets damaged.
+func (r *replica) dropSpare() error {
+	if err := r.trim(0); err != nil {
+		return err
+	}
+	if files, ok := r.stores.Snapshots.(*snapshotFiles); ok {
+		return files.keepNewest()
+	}
+	return nil
+}
+
+// trim cuts the log before the newest snapshot down to so many bytes, but to no fewer entries than minTrailing.
+func (r *replica) trim(keepBytes int64) error {
+	first, err := r.disk.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := r.disk.LastIndex()
+	if err != nil {
+		return err
+	}
+	covered := min(last, r.snapshotIndex())
+	if first == 0 || covered < first+r.minTrailing() {
+		return nil
+	}
+	cut, exceeded, err := r.reachBack(covered, 0, keepBytes)
+	if err != nil || !exceeded {
+		return err
+	}
+	if err := r.cache.DeleteRange(first, min(cut, covered-r.minTrailing())); err != nil {
+		return fmt.Errorf("cut the log: %w", err)
+	}
+	return nil
+}
+
+// reachBack adds up the sizes of the entries from an index downwards, down to the one after stop or to the first of
+// the log, and returns the entry with which they exceed so many bytes, if they do.
+func (r *replica) reachBack(from, stop uint64, bytes int64) (index uint64, exceeded bool, err error) {
+	for index = from; index > stop; index-- {
+		size, err := entryBytes(r.stores.Log, index)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			break
+		}
+		if err != nil {
+			return 0, false, fmt.Errorf("size of entry %d: %w", index, err)
+		}
+		bytes -= int64(size)
+		if bytes < 0 {
+			return index, true, nil
+		}
+	}
+	return 0, false, nil
+}
+
+// sizedLog is a log that knows the size of an entry without reading it.
+type sizedLog interface {
+	EntryBytes(index uint64) (int, error)
+}
+
+func entryBytes(log raft.LogStore, index uint64) (int, error) {
+	if sized, ok := log.(sizedLog); ok {
+		return sized.EntryBytes(index)
+	}
+	var entry raft.Log
+	err := log.GetLog(index, &entry)
+	return len(entry.Data) + len(entry.Extensions), err
+}
+
+// snapshotIndex is that of Raft's last snapshot, which Raft tells as text only; 0 if there is none.
+func (r *replica) snapshotIndex() uint64 {
+	index, _ := strconv.ParseUint(r.raft.Load().Stats()["last_snapshot_index"], 10, 64)
+	return index
+}
+
+// keepNewest removes all snapshots but the newest, if that one can be read.
+func (s *snapshotFiles) keepNewest() error {
+	all, err := s.all()
+	if err != nil || len(all) < 2 {
+		return err
+	}
+	if _, err := s.meta(all[0].ID); err != nil {
+		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
+	}
+	_, state, err := s.files.Open(all[0].ID) // this verifies its checksum
+	if err != nil {
+		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
+	}
+	err = state.Close()
+	for _, old := range all[1:] {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.folder, old.ID)))
+	}
+	return err
+}
