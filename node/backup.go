@@ -102,8 +102,9 @@ func (k *backup) cut(ctx context.Context) error {
 	k.header = &logv1.BackupHeader{ClusterId: state.ClusterID, TakenMs: n.now().UnixMilli()}
 	if kept := state.Tenancy.kept; state.Level >= ownedLevel {
 		k.header.Level = state.Level
-		namespaces := kept.GetNamespaces()                                                                                                 // also those that are being deleted: a restore must know whose timers to leave out
-		k.header.Owned, _ = (&logv1.Tenancy{Namespaces: namespaces, Queues: kept.GetQueues(), Calendars: kept.GetCalendars()}).MarshalVT() // it never fails
+		// Namespaces that are being deleted are among them: a restore must know whose timers to leave out.
+		owned := &logv1.Tenancy{Namespaces: kept.GetNamespaces(), Queues: kept.GetQueues(), Calendars: kept.GetCalendars()}
+		k.header.Owned, _ = owned.MarshalVT() // it never fails
 	}
 	for _, f := range held {
 		addTo(k.header, f.Header.GetTimers(), f.Header.GetEpoch(), f.Header.GetRevision())

@@ -175,8 +175,9 @@ func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespa
 			all.Namespaces = append(all.Namespaces, ns)
 		}
 		ns.Deleting = true
-		all.Jobs = dropOwned(all.Jobs, r.Name, "") // pauses, limits and calendars stay for as long as the timers do
-		for _, t := range all.Tokens {             // else its tenant would go on, without quotas
+		// Its pauses, limits and calendars stay for as long as its timers do.
+		all.Jobs = dropOwned(all.Jobs, r.Name, "")
+		for _, t := range all.Tokens { // else its tenant would go on, without quotas
 			if others := except(t.Namespaces, []string{r.Name}); len(others) > 0 {
 				t.Namespaces = others
 			} else {
