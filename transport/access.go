@@ -74,28 +74,40 @@ func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
 	return context.WithValue(ctx, grantKey{}, grant), nil
 }
 
-// authorize lets a call in; health and reflection are open. Without a request it is the method's to look at what each item is about.
-func (s *Server) authorize(ctx context.Context, method string, request any) (context.Context, error) {
-	if s.config.Authenticate == nil || !strings.HasPrefix(method, ourCalls) {
+// checkCaller checks the token and the role of a call. It needs nothing of the request, and comes before that is read.
+func (s *Server) checkCaller(ctx context.Context, method string) (context.Context, error) {
+	if s.config.Authenticate == nil || isOpen(method) {
 		return ctx, nil
 	}
 	ctx, err := s.authenticate(ctx)
-	role, whole := roleOf(method)
-	if err != nil || role == anyRole {
+	if err != nil {
 		return ctx, err
 	}
+	switch role, whole := roleOf(method); {
+	case role == anyRole || role == anyRoleThere:
+		return ctx, nil
+	case whole:
+		return ctx, cmp.Or(grantOf(ctx).Has(role), grantOf(ctx).Covers(auth.All, ""))
+	default:
+		return ctx, grantOf(ctx).Has(role)
+	}
+}
+
+// authorize is checkCaller, and then looks at what the request is about. Of a batch the method looks at each item.
+func (s *Server) authorize(ctx context.Context, method string, request any) (context.Context, error) {
+	ctx, err := s.checkCaller(ctx, method)
 	grant := grantOf(ctx)
-	if role == anyRoleThere {
-		namespace, _ := subjectOf(request)
+	if err != nil || grant == nil {
+		return ctx, err
+	}
+	namespace, id := subjectOf(request)
+	switch role, whole := roleOf(method); {
+	case role == anyRoleThere:
 		return ctx, grant.Covers(namespace, grant.Prefix)
+	case role == anyRole || whole || namespace == "":
+		return ctx, nil
 	}
-	if whole {
-		return ctx, cmp.Or(grant.Has(role), grant.Covers(auth.All, ""))
-	}
-	if namespace, id := subjectOf(request); namespace != "" {
-		err = grant.Covers(namespace, id)
-	}
-	return ctx, cmp.Or(grant.Has(role), err)
+	return ctx, grant.Covers(namespace, id)
 }
 
 // stillAllowed looks at the token of a call that has waited: it may have been revoked, or have expired.
@@ -170,17 +182,17 @@ type httpCaller string
 func (httpCaller) Network() string  { return "tcp" }
 func (c httpCaller) String() string { return string(c) }
 
-// authenticateHTTP is authenticate for a request, whose context then looks as that of a gRPC call.
-func (s *Server) authenticateHTTP(r *http.Request) (context.Context, error) {
+// contextOf makes the context of a request look as that of a gRPC call.
+func contextOf(r *http.Request) context.Context {
 	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: httpCaller(r.RemoteAddr)})
 	md := metadata.MD{"authorization": r.Header["Authorization"], "traceparent": r.Header["Traceparent"], "tracestate": r.Header["Tracestate"]}
-	return s.authenticate(metadata.NewIncomingContext(ctx, md))
+	return metadata.NewIncomingContext(ctx, md)
 }
 
 // Guard serves a page to those who have a role for the whole cluster.
 func (s *Server) Guard(role string, page http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, err := s.authenticateHTTP(r)
+		ctx, err := s.authenticate(contextOf(r))
 		if err = cmp.Or(err, grantOf(ctx).Has(role), grantOf(ctx).Covers(auth.All, "")); err != nil {
 			s.auditRefusal(ctx, r.URL.Path, err)
 			WriteError(w, err)

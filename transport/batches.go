@@ -5,78 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
-	"github.com/carillon-timers/carillon/proto/codec"
-	"github.com/carillon-timers/carillon/proto/input"
-	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
 
-// This file lets batches in before they are decoded.
-
-// batchMethods need a permit.
-var batchMethods = []string{"ScheduleBatch", "CancelBatch"}
-
-// timersDesc is the service of timers whose batches need a permit.
-func (s *Server) timersDesc() *grpc.ServiceDesc {
-	desc := carillonv1.Timers_ServiceDesc
-	desc.Methods = slices.Clone(desc.Methods)
-	for i := range desc.Methods {
-		m := &desc.Methods[i]
-		if slices.Contains(batchMethods, m.MethodName) {
-			m.Handler = s.permitted("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
-		}
-	}
-	return &desc
-}
-
-// permitted is the handler of a method that needs a permit.
-func (s *Server) permitted(method string, handler grpc.MethodHandler) grpc.MethodHandler {
-	info := &grpc.UnaryServerInfo{FullMethod: method}
-	return func(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-		refuse := func(err error) (any, error) {
-			return interceptor(ctx, nil, info, func(context.Context, any) (any, error) { return nil, err })
-		}
-		var err error
-		if ctx, err = s.authorize(ctx, method, nil); err != nil { // a stranger takes no place in the line
-			return refuse(err)
-		}
-		caller := callerOf(ctx, method)
-		if err := s.hold(ctx, caller); err != nil {
-			return refuse(err)
-		}
-		raw := &rawMessage{}
-		defer raw.free()
-		if err := dec(raw); err != nil {
-			return nil, err
-		}
-		if raw.size() > lightBytes {
-			p, err := s.admission.enter(ctx, s.stopping, raw.items(), raw.size())
-			if err != nil {
-				caller.note(s.config.Now(), err)
-				return refuse(err)
-			}
-			defer p.leave()
-			p.encoded = raw.data.Len()
-			ctx = context.WithValue(ctx, permitKey{}, p)
-		}
-		resp, err := handler(srv, ctx, raw.decode, interceptor)
-		caller.note(s.config.Now(), err)
-		return resp, err
-	}
-}
+// This file lets batches and other large requests in before they are decoded; guard.go asks it.
 
 // permitKey is the key of a *permit in the context of its call.
 type permitKey struct{}
@@ -157,72 +97,6 @@ func callerOf(ctx context.Context, method string) *caller {
 		}
 	}
 	return &caller{}
-}
-
-// rawMessage is a request as it came: in protobuf or, over HTTP, in JSON.
-type rawMessage struct {
-	data  mem.BufferSlice
-	json  []byte
-	clock input.Clock // of the JSON
-}
-
-func (r *rawMessage) size() int { return r.data.Len() + len(r.json) }
-
-func (r *rawMessage) free() {
-	r.data.Free()
-	r.data, r.json = nil, nil
-}
-
-// decode makes the request of it, and can do so once.
-func (r *rawMessage) decode(v any) error {
-	defer r.free()
-	if r.json != nil {
-		return decodeJSON(r.json, v, r.clock)
-	}
-	if err := newCodec().Unmarshal(r.data, v); err != nil {
-		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
-	}
-	return nil
-}
-
-// jsonItemBytes is about the least that an item takes in JSON.
-const jsonItemBytes = 64
-
-// items is about how many items the batch has, by the size of those in its first buffer, so that nothing is copied for it.
-func (r *rawMessage) items() int {
-	if r.json != nil {
-		return min(max(1, len(r.json)/jsonItemBytes), raftfsm.MaxBatchItems)
-	}
-	if len(r.data) == 0 {
-		return 1
-	}
-	n, seen := 0, 0
-	for first := r.data[0].ReadOnlyData(); ; n++ {
-		_, kind, size := protowire.ConsumeField(first[seen:])
-		if size <= 0 || kind != protowire.BytesType { // the rest of it is cut off, or not a message; what is no protobuf the decoder finds out
-			break
-		}
-		seen += size
-	}
-	if n == 0 {
-		return 1
-	}
-	return min(n*r.size()/seen, raftfsm.MaxBatchItems)
-}
-
-// rawCodec is the codec of both ends, and leaves messages as they are that are to be decoded later.
-type rawCodec struct{ codec.Codec }
-
-func newCodec() rawCodec { return rawCodec{codec.New()} }
-
-// Unmarshal implements encoding.CodecV2.
-func (c rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if raw, ok := v.(*rawMessage); ok {
-		data.Ref()
-		raw.data = data
-		return nil
-	}
-	return c.Codec.Unmarshal(data, v)
 }
 
 // Limits of the batches that a node works on at one time.
@@ -311,7 +185,7 @@ func (a *admission) queue(bytes int) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.line > 0 && a.waiting+bytes > waitingBytes {
-		return a.refuse(fmt.Sprintf("%s of batches wait on this node", byteCount(waitingBytes)))
+		return a.refuse(fmt.Sprintf("%s of large requests wait on this node", byteCount(waitingBytes)))
 	}
 	a.line++
 	a.waiting += bytes
@@ -332,7 +206,7 @@ func (a *admission) gaveUp(ctx context.Context) error {
 	if why := context.Cause(ctx); why != errWaited {
 		return why
 	}
-	return a.refuse(fmt.Sprintf("%d timers in batches are worked on by this node", admittedItems))
+	return a.refuse(fmt.Sprintf("%d timers or %s of large requests are worked on by this node", admittedItems, byteCount(admittedBytes)))
 }
 
 // admit lets a batch in if there is room.

@@ -42,23 +42,28 @@ const (
 // goes the same way as gRPC behind the decoding: the same checks, counters, limits and errors.
 type gateway struct {
 	server *Server
-	calls  map[string]func(ctx context.Context, decode func(request any) error) (any, error) // by path
-	room   chan struct{}                                                                     // holds one for each call that runs
+	calls  map[string]*gatewayCall // by path
+	room   chan struct{}           // holds one for each call that runs
 
 	transfers transfers
+}
+
+// gatewayCall is a unary method with the service that has it.
+type gatewayCall struct {
+	*guard
+	service any
 }
 
 // Gateway serves each unary call as POST /v1/SERVICE/METHOD, both beginning in lower case ("/v1/timers/scheduleBatch").
 // Request, response and errors (google.rpc.Status) are protobuf's JSON. routes.go has the short routes. It is for one listener, and
 // refuses calls when the server has stopped.
 func (s *Server) Gateway() http.Handler {
-	g := &gateway{server: s, calls: make(map[string]func(context.Context, func(any) error) (any, error)), room: make(chan struct{}, maxHTTPCalls)}
+	g := &gateway{server: s, calls: make(map[string]*gatewayCall), room: make(chan struct{}, maxHTTPCalls)}
 	for desc, service := range s.services() {
 		name := desc.ServiceName[strings.LastIndexByte(desc.ServiceName, '.')+1:]
 		for _, m := range desc.Methods {
-			g.calls["/v1/"+lowerFirst(name)+"/"+lowerFirst(m.MethodName)] = func(ctx context.Context, decode func(any) error) (any, error) {
-				return m.Handler(service, ctx, decode, s.unary)
-			}
+			path := "/v1/" + lowerFirst(name) + "/" + lowerFirst(m.MethodName)
+			g.calls[path] = &gatewayCall{guard: s.newGuard(fullMethod(desc, m), m.Handler), service: service}
 		}
 	}
 	return g
@@ -108,10 +113,10 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) (code int, answe
 	case g.server.stopping.Err() != nil:
 		return refuse(w, errStopping)
 	}
-	ctx, err := g.server.authenticateHTTP(r)
+	method := g.calls[route.call].method
+	ctx, err := g.server.checkCaller(contextOf(r), method)
 	if err != nil {
-		g.server.auditRefusal(ctx, route.call, err)
-		return refuse(w, err)
+		return refuse(w, g.server.refuseCall(ctx, method, err))
 	}
 	body, code, err := g.readBody(w, r)
 	if err != nil {
@@ -144,16 +149,22 @@ func (g *gateway) call(ctx context.Context, route route, r *http.Request, body [
 	}
 	leave := sync.OnceFunc(func() { <-g.room })
 	defer leave()
-	body, err := route.request(r, body)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := g.calls[route.call](ctx, func(request any) error {
+	fromJSON := func(body []byte, request any) error {
 		if _, waits := request.(*carillonv1.ReceiveRequest); waits {
 			defer leave()
 		}
+		body, err := route.request(r, body)
+		if err != nil {
+			return err
+		}
 		return decodeJSON(body, request, g.server.clock(body))
-	})
+	}
+	call := g.calls[route.call]
+	answer, err := call.handle(call.service, ctx, func(message any) error {
+		raw := message.(*rawMessage)
+		raw.json, raw.fromJSON = body, fromJSON
+		return nil
+	}, g.server.unary)
 	if err != nil {
 		return nil, err
 	}
@@ -245,10 +256,6 @@ func (s subject) namespace() string {
 }
 
 func decodeJSON(body []byte, request any, clock input.Clock) error {
-	if raw, ok := request.(*rawMessage); ok {
-		raw.json, raw.clock = body, clock
-		return nil
-	}
 	message, ok := request.(proto.Message)
 	if !ok {
 		return errPanic

@@ -21,12 +21,24 @@ import (
 	"github.com/carillon-timers/carillon/transport/auth"
 )
 
-// beside serves a node that has another, "far", behind a listener.
-func beside(t *testing.T, far *bufconn.Listener, b Backend) *harness {
+// beside serves a node that has another, "far", at the end of a tunnel.
+func beside(t *testing.T, far func(context.Context) (net.Conn, error), b Backend) *harness {
 	c := testConfig()
 	c.Node, c.Peers = "near", func() []string { return []string{"far"} }
-	c.Tunnel = func(ctx context.Context, _ string) (net.Conn, error) { return far.DialContext(ctx) }
+	c.Tunnel = func(ctx context.Context, _ string) (net.Conn, error) { return far(ctx) }
 	return serve(t, c, b)
+}
+
+// tunnel connects with the server as another node does.
+func (h *harness) tunnel(ctx context.Context) (net.Conn, error) {
+	pipe := bufconn.Listen(1 << 16)
+	go func() { // ends with the dial below
+		if conn, err := pipe.Accept(); err == nil {
+			h.server.ServeTunnel(conn)
+		}
+	}()
+	defer pipe.Close()
+	return pipe.DialContext(ctx)
 }
 
 func (h *harness) receive(ctx context.Context, most int32, wait time.Duration, queues ...string) ([]*carillonv1.Delivery, error) {
@@ -38,7 +50,7 @@ func TestReceiveTakesWhatIsAskedForAndStarvesNobody(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		far := serve(t, testConfig(), &fakeBackend{})
-		near, here, there := beside(t, far.listener, &fakeBackend{}), newSource(0), newSource(1)
+		near, here, there := beside(t, far.tunnel, &fakeBackend{}), newSource(0), newSource(1)
 		a, b := queueNamed("a"), queueNamed("b")
 		here.add(near.server.hub, a, 0, 300)
 		there.add(far.server.hub, a, 0, 300)
@@ -62,7 +74,7 @@ func TestReceiveWaitsForNextToNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		far := serve(t, testConfig(), &fakeBackend{})
-		near := beside(t, far.listener, &fakeBackend{})
+		near := beside(t, far.tunnel, &fakeBackend{})
 		calls := func() uint64 {
 			return far.server.methods[carillonv1.Deliveries_Receive_FullMethodName].took.Snapshot().Count
 		}
@@ -96,7 +108,7 @@ func TestReceiveGivesBackWhenItsCallerHasGone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		far, backend, source := serve(t, testConfig(), &fakeBackend{}), &fakeBackend{}, newSource(0)
-		near := beside(t, far.listener, backend)
+		near := beside(t, far.tunnel, backend)
 		ctx, leave := context.WithCancel(t.Context())
 		source.onTake = func() { leave(); time.Sleep(time.Millisecond) }
 		source.add(far.server.hub, queueNamed("q"), 0, 1)
@@ -111,7 +123,7 @@ func TestReceiveGivesBackWhenItsCallerHasGone(t *testing.T) {
 func TestReceiveFitsAMessage(t *testing.T) {
 	t.Parallel()
 	far := serve(t, testConfig(), &fakeBackend{})
-	near := beside(t, far.listener, &fakeBackend{})
+	near := beside(t, far.tunnel, &fakeBackend{})
 	for _, h := range []*harness{near, far} {
 		source := newSource(0)
 		source.add(h.server.hub, queueNamed("q"), 0, 47)
@@ -134,7 +146,7 @@ func TestReceiveBesideAnOlderNode(t *testing.T) {
 		older, ln := grpc.NewServer(), bufconn.Listen(1<<16)
 		go func() { _ = older.Serve(ln) }()
 		defer older.Stop()
-		near := beside(t, ln, &fakeBackend{})
+		near := beside(t, ln.DialContext, &fakeBackend{})
 		newSource(0).add(near.server.hub, queueNamed("q"), 0, 1)
 		if got, err := near.receive(t.Context(), 5, time.Second, "q"); len(got) != 1 {
 			t.Errorf("got %v, %v", got, err)

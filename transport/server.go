@@ -44,13 +44,19 @@ const (
 
 // Server is the gRPC server of a node.
 type Server struct {
-	config    Config             // set before sharing
-	backend   Backend            // set before sharing
-	hub       *Hub               // set before sharing
-	admission *admission         // set before sharing
-	grpc      *grpc.Server       // set before sharing
-	health    *health.Server     // set before sharing
-	methods   map[string]*method // set before sharing
+	config  Config             // set before sharing
+	backend Backend            // set before sharing
+	hub     *Hub               // set before sharing
+	grpc    *grpc.Server       // set before sharing
+	health  *health.Server     // set before sharing
+	methods map[string]*method // set before sharing
+	// admission lets in the large requests that change timers, otherAdmission all other large ones. Set before sharing.
+	admission, otherAdmission *admission
+	// undecoded counts the bytes of large requests that are read and not decoded yet.
+	undecoded atomic.Int64
+	// openCalls are the calls of health and reflection that came without a token.
+	openCalls transfers
+
 	counts    counts
 	lost      lost
 	receivers receivers
@@ -75,6 +81,7 @@ func NewServer(c Config, b Backend) *Server {
 		b = tracedBackend{b, c.Tracer}
 	}
 	s := &Server{config: c, backend: b, hub: NewHub(), admission: newAdmission(c.Now), health: health.NewServer()}
+	s.otherAdmission = newAdmission(c.Now)
 	s.tunnels = &tunnels{conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.stopping, s.beginEnd = context.WithCancel(context.Background())
 	s.root, s.cutOff = context.WithCancel(context.Background())
@@ -90,13 +97,15 @@ func NewServer(c Config, b Backend) *Server {
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.WaitForHandlers(true),
+		grpc.InTapHandle(s.tapOpenCalls),
 		grpc.UnaryInterceptor(s.unary),
 		grpc.StreamInterceptor(s.stream),
 	)
+	registrar := guardedRegistrar{s}
 	for desc, service := range s.services() {
-		s.grpc.RegisterService(desc, service)
+		registrar.RegisterService(desc, service)
 	}
-	healthv1.RegisterHealthServer(s.grpc, s.health)
+	healthv1.RegisterHealthServer(registrar, s.health)
 	reflection.Register(s.grpc)
 	s.methods = make(map[string]*method)
 	for service, info := range s.grpc.GetServiceInfo() {
@@ -112,7 +121,9 @@ func NewServer(c Config, b Backend) *Server {
 // services are all of the contract that the node has.
 func (s *Server) services() map[*grpc.ServiceDesc]any {
 	all := map[*grpc.ServiceDesc]any{
-		s.timersDesc(): &timers{server: s}, &carillonv1.Deliveries_ServiceDesc: &deliveries{server: s}, &carillonv1.Cluster_ServiceDesc: &cluster{server: s},
+		&carillonv1.Timers_ServiceDesc:     &timers{server: s},
+		&carillonv1.Deliveries_ServiceDesc: &deliveries{server: s},
+		&carillonv1.Cluster_ServiceDesc:    &cluster{server: s},
 	}
 	maps.Copy(all, s.config.Services)
 	return all
@@ -187,7 +198,8 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 		gone := sync.OnceFunc(func() { s.count(&s.counts.Connections, -1) })
 		if s.count(&s.counts.Connections, 1) <= maxConnections {
 			l.full = false
-			return &boundedConn{conn, gone, &callerAddr{Addr: conn.RemoteAddr()}}, nil
+			_, tunnel := l.Listener.(*tunnels)
+			return &boundedConn{conn, gone, &callerAddr{Addr: conn.RemoteAddr(), tunnel: tunnel}}, nil
 		}
 		gone()
 		s.count(&s.counts.RefusedConnections, 1)
@@ -209,6 +221,8 @@ type boundedConn struct {
 type callerAddr struct {
 	net.Addr
 	schedules, cancels caller
+	// tunnel says that the caller is another node.
+	tunnel bool
 }
 
 func (c *boundedConn) RemoteAddr() net.Addr { return c.addr }
@@ -282,9 +296,12 @@ func (s *Server) Stats() Stats {
 	stats := s.counts.Stats
 	s.counts.mu.Unlock()
 	stats.Hub = s.hub.Stats()
-	s.admission.mu.Lock()
-	stats.WaitingBatches, stats.RefusedBatches = s.admission.line, s.admission.refused
-	s.admission.mu.Unlock()
+	for _, a := range []*admission{s.admission, s.otherAdmission} {
+		a.mu.Lock()
+		stats.WaitingBatches += a.line
+		stats.RefusedBatches += a.refused
+		a.mu.Unlock()
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.methods)) {
 		m := s.methods[name]
 		m.mu.Lock()
@@ -331,27 +348,25 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	m := s.methods[info.FullMethod]
 	m.begin()
-	ctx, err := s.authorize(ss.Context(), m.Method, nil)
+	ctx, err := s.checkCaller(ss.Context(), m.Method)
 	if _, ours := srv.(*deliveries); !ours {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(s.stopping, cancel)()
 	}
+	stream := &guardedStream{ServerStream: ss, ctx: ctx, method: m.Method}
+	if isOpen(m.Method) {
+		var end func()
+		end, err = s.beginOpenStream(stream, m)
+		defer end()
+	}
 	if err == nil {
-		err = s.guarded(info.FullMethod, func() error { return handler(srv, &endingStream{ss, ctx}) })
+		err = s.guarded(info.FullMethod, func() error { return handler(srv, stream) })
 	}
 	s.audit(ctx, m.Method, nil, err)
 	return s.ended(m, err)
 }
-
-// endingStream is a stream whose context has its grant, and may end with the server.
-type endingStream struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s *endingStream) Context() context.Context { return s.ctx }
 
 // errPanic is INTERNAL for the caller; what happened is in the log.
 var errPanic = errors.New("the server has a defect; its log says more")

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	_ "google.golang.org/grpc/encoding/proto" // the fallback is looked up by name
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/proto"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -66,24 +67,40 @@ func fill(b []byte, m message) error {
 }
 
 // Unmarshal implements encoding.CodecV2.
-func (c Codec) Unmarshal(data mem.BufferSlice, v any) (err error) {
+func (c Codec) Unmarshal(data mem.BufferSlice, v any) error { return c.UnmarshalWithin(data, v, nil) }
+
+// UnmarshalWithin is Unmarshal for a message of the contract whose lists are counted first: if they pass the limits,
+// nothing is decoded and the error is a *ListError. Nil limits bound nothing.
+func (c Codec) UnmarshalWithin(data mem.BufferSlice, v any, limits *ListLimits) error {
 	m, ok := v.(message)
 	if !ok {
 		return c.fallback.Unmarshal(data, v)
 	}
-	if batch, ok := v.(*carillonv1.ScheduleBatchRequest); ok { // a node forgets it after the call: its texts may be those of the buffer
-		err = readSchedules(data.Materialize(), batch)
+	var b []byte
+	if _, ok := v.(*carillonv1.ScheduleBatchRequest); ok { // a node forgets it after the call: its texts may be those of the buffer
+		b = data.Materialize()
 	} else {
-		b := data.MaterializeToBuffer(&buffers)
-		defer b.Free() // strings and bytes are copied
-		if batch, ok := v.(*carillonv1.ScheduleBatchResponse); ok {
-			err = readScheduled(b.ReadOnlyData(), batch)
-		} else {
-			err = m.UnmarshalVT(b.ReadOnlyData())
-		}
+		buffer := data.MaterializeToBuffer(&buffers)
+		defer buffer.Free() // strings and bytes are copied
+		b = buffer.ReadOnlyData()
 	}
-	if err != nil {
+	if err := unmarshal(b, m, limits); err != nil {
 		return fmt.Errorf("unmarshal %T: %w", v, err)
 	}
 	return nil
+}
+
+func unmarshal(b []byte, m message, limits *ListLimits) error {
+	if described, ok := m.(proto.Message); ok && limits != nil {
+		if err := limits.check(b, described.ProtoReflect().Descriptor()); err != nil {
+			return err
+		}
+	}
+	switch batch := m.(type) {
+	case *carillonv1.ScheduleBatchRequest:
+		return readSchedules(b, batch)
+	case *carillonv1.ScheduleBatchResponse:
+		return readScheduled(b, batch)
+	}
+	return m.UnmarshalVT(b)
 }
