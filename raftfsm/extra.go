@@ -75,6 +75,7 @@ func (c *body) settings() *logv1.Extra {
 	x.Repeat, x.Receipt, x.Local, x.Touched, x.Before, x.TokenRevision = nil, nil, nil, nil, nil, 0 // it is about one due time
 	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
 	x.KeyUsedMs = 0
+	x.LateLimitMs = 0 // a run that is redriven is never too late
 	return x
 }
 
