@@ -13,9 +13,6 @@ import (
 	"github.com/carillon-timers/carillon/transport"
 )
 
-// maxCalendarRanges bounds a calendar.
-const maxCalendarRanges = 4000
-
 var calendarNames = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
 
 // calendars serves carillon.v1.Calendars.
@@ -34,20 +31,15 @@ func shownCalendar(c *logv1.Calendar) *carillonv1.Calendar {
 }
 
 func (s *calendars) Put(ctx context.Context, r *carillonv1.PutCalendarRequest) (*carillonv1.Calendar, error) {
-	c := &logv1.Calendar{Namespace: namespaceOf(r), Name: r.Name}
-	events, err := recur.EventDays(r.Ical, time.UnixMilli(s.n.timeOf(c.Namespace)))
-	if err == nil {
-		c.Days, err = recur.ParseDays("days", append(events.Texts(), r.Days...))
-	}
-	switch {
-	case !calendarNames.MatchString(r.Name):
+	if !calendarNames.MatchString(r.Name) {
 		return nil, refuse("name", r.Name, "a letter and up to 62 more of [A-Za-z0-9_-], as holidays-de")
-	case err != nil:
-		return nil, transport.RuleError(err)
-	case len(c.Days) == 0 || len(c.Days) > 2*maxCalendarRanges:
-		return nil, refuse("days", len(c.Days)/2, "1 to %d dates and ranges", maxCalendarRanges)
 	}
-	return shownCalendar(c), s.n.amendOwned(ctx, c.Namespace, func(all *logv1.Tenancy) error { return putOwned(&all.Calendars, c, "calendar") })
+	days, answer, err := transport.ReadCalendar(ctx, r, s.n.zones, time.UnixMilli(s.n.timeOf(namespaceOf(r))))
+	if err != nil {
+		return nil, err
+	}
+	c := &logv1.Calendar{Namespace: namespaceOf(r), Name: r.Name, Days: days}
+	return answer, s.n.amendOwned(ctx, c.Namespace, func(all *logv1.Tenancy) error { return putOwned(&all.Calendars, c, "calendar") })
 }
 
 func (s *calendars) List(_ context.Context, r *carillonv1.ListCalendarsRequest) (*carillonv1.ListCalendarsResponse, error) {
@@ -56,7 +48,11 @@ func (s *calendars) List(_ context.Context, r *carillonv1.ListCalendarsRequest) 
 		return nil, errNotFormed
 	}
 	for _, c := range ownedBy(state.Tenancy.kept.GetCalendars(), namespaceOf(r)) {
-		list.Calendars = append(list.Calendars, shownCalendar(c))
+		shown := shownCalendar(c)
+		if warning := recur.Days(c.Days).RunOutWarning(c.Name, time.UnixMilli(s.n.timeOf(c.Namespace))); warning != "" {
+			shown.Warnings = []string{warning}
+		}
+		list.Calendars = append(list.Calendars, shown)
 	}
 	slices.SortFunc(list.Calendars, func(a, b *carillonv1.Calendar) int { return cmp.Compare(a.Name, b.Name) })
 	return list, nil

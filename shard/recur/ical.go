@@ -2,142 +2,301 @@ package recur
 
 import (
 	"cmp"
+	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"strings"
 	"time"
-
-	ics "github.com/arran4/golang-ical"
-	"github.com/teambition/rrule-go"
 
 	"github.com/carillon-timers/carillon/proto/input"
 )
 
-const (
-	// eventYears is how far ahead an event that recurs is followed, maxOccurrences how many all events of a file may have up to then.
-	eventYears     = 30
-	maxOccurrences = 200_000
-	icalDate       = "20060102"
-)
+// eventYears is how far ahead an event that recurs is followed.
+const eventYears = 30
 
-// EventDays reads an iCalendar file, which may be empty: the days that its events touch, by their dates as they are written. Of an event that recurs
-// they are those from a year before now on. Errors are of type *Error.
-func EventDays(text string, now time.Time) (Days, error) {
-	if text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")); text == "" {
-		return nil, nil
+// maxEventText cuts the name and the kind of an event, in characters.
+const maxEventText = 100
+
+// Event stands for the events of an iCalendar file that have the same name and kind.
+type Event struct {
+	// Name is their SUMMARY. Kind is their CATEGORIES, or else the first line of their DESCRIPTION: that is where holiday
+	// feeds tell public holidays from observances.
+	Name, Kind string
+	// Days are those that they touch, by the clock of the zone in which their start is written. There is at least one.
+	Days Days
+}
+
+// ReadEvents reads an iCalendar file, which may be empty, and returns its events in the order of the file. An event that
+// recurs is followed from a year before now on. The work is bounded, and ends with the context. Other errors are of type
+// *Error and name the line.
+func (z *Zones) ReadEvents(ctx context.Context, text string, now time.Time) ([]Event, error) {
+	r := &eventReader{
+		zones:  z,
+		work:   &budget{ctx: ctx},
+		from:   now.AddDate(-1, 0, 0).Unix(),
+		to:     now.AddDate(eventYears, 0, 0).Unix(),
+		ranges: map[eventKey][][2]int64{},
 	}
-	file, err := ics.ParseCalendar(strings.NewReader(text))
-	if err != nil || !strings.HasSuffix(text, "END:VCALENDAR") {
-		return nil, &Error{"ical", text, "an iCalendar file, whole from BEGIN:VCALENDAR to END:VCALENDAR"}
+	calendars, err := readCalendars(text, r.work)
+	if err != nil {
+		return nil, err
 	}
-	r := eventReader{now: now, replaced: map[string][]string{}}
-	for _, e := range file.Events() {
-		r.replaced[e.Id()] = append(r.replaced[e.Id()], values(e, ics.ComponentPropertyRecurrenceId)...)
-	}
-	for _, e := range file.Events() {
-		if r.event(e); r.err != nil {
-			return nil, &Error{"ical", cmp.Or(value(e, ics.ComponentPropertySummary), e.Id()), "this event cannot be read: " + r.err.Error()}
+	for _, calendar := range calendars {
+		if err := r.readCalendar(calendar); err != nil {
+			return nil, err
 		}
 	}
-	return daysOf(r.ranges), nil
+	events := make([]Event, len(r.order))
+	for i, key := range r.order {
+		events[i] = Event{Name: key.name, Kind: key.kind, Days: daysOf(r.ranges[key])}
+	}
+	return events, nil
 }
+
+// DaysOf returns the days of all events together.
+func DaysOf(events []Event) Days {
+	var ranges [][2]int64
+	for _, event := range events {
+		for r := range slices.Chunk(event.Days, 2) {
+			ranges = append(ranges, [2]int64(r))
+		}
+	}
+	return daysOf(ranges)
+}
+
+type eventKey struct{ name, kind string }
 
 type eventReader struct {
-	now time.Time
-	// replaced has, by UID, the occurrences for which there is an event of their own.
-	replaced    map[string][]string
-	ranges      [][2]int64
-	occurrences int
-	err         error
+	zones    *Zones
+	work     *budget
+	from, to int64 // bound the occurrences of rules, in seconds since 1970
+
+	// Of the VCALENDAR that is being read:
+	definitions map[string]*component // its VTIMEZONEs by TZID
+	zonesByID   map[string]icalZone
+	overrides   map[string][]property // by UID, the RECURRENCE-IDs of occurrences that have an event of their own
+
+	ranges map[eventKey][][2]int64
+	order  []eventKey
 }
 
-func value(e *ics.VEvent, name ics.ComponentProperty) string {
-	if p := e.GetProperty(name); p != nil {
-		return strings.TrimSpace(p.Value)
+// occurrence is one of an event, by the clock of its zone; in seconds.
+type occurrence struct{ start, length int64 }
+
+func (r *eventReader) readCalendar(calendar *component) error {
+	r.definitions, r.zonesByID, r.overrides = map[string]*component{}, map[string]icalZone{}, map[string][]property{}
+	for _, c := range calendar.children {
+		if c.begin.value == "VTIMEZONE" {
+			r.definitions[textEscapes.Replace(c.first("TZID").value)] = c
+		}
+		if uid := c.first("UID").value; c.begin.value == "VEVENT" && uid != "" {
+			r.overrides[uid] = append(r.overrides[uid], c.all("RECURRENCE-ID")...)
+		}
 	}
-	return ""
-}
-
-// values are the items of a property that is a list, and may come several times.
-func values(e *ics.VEvent, name ics.ComponentProperty) (all []string) {
-	for _, p := range e.GetProperties(name) {
-		all = append(all, strings.Split(p.Value, ",")...)
+	for _, c := range calendar.children {
+		if c.begin.value != "VEVENT" || c.first("STATUS").compact() == "CANCELLED" {
+			continue
+		}
+		key := eventKey{
+			name: cutRunes(c.first("SUMMARY").firstLine()),
+			kind: cutRunes(cmp.Or(c.first("CATEGORIES").firstLine(), c.first("DESCRIPTION").firstLine())),
+		}
+		err := r.readEvent(c, key)
+		if wrong, ok := errors.AsType[*Error](err); ok && key.name != "" {
+			wrong.Value = key.name
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return all
+	return nil
 }
 
-// time reads a date, or a date and a time, as if it were UTC.
-func (r *eventReader) time(text string) time.Time {
-	const layout = icalDate + "T150405"
-	text = strings.TrimSpace(text)
-	t, err := time.Parse(layout, (text + "T000000")[:min(len(text)+len("T000000"), len(layout))])
+func cutRunes(text string) string {
+	runes := []rune(text)
+	return string(runes[:min(len(runes), maxEventText)])
+}
+
+func (r *eventReader) readEvent(event *component, key eventKey) error {
+	if err := checkEvent(event); err != nil {
+		return err
+	}
+	written := event.first("DTSTART")
+	start, err := written.readTime(written.compact())
 	if err != nil {
-		r.err = fmt.Errorf("%s is no date, as 20301224", quote(text))
+		return err
 	}
-	return t
-}
-
-func (r *eventReader) event(e *ics.VEvent) {
-	if strings.EqualFold(value(e, ics.ComponentPropertyStatus), "CANCELLED") {
-		return
-	}
-	start, length := r.time(value(e, ics.ComponentPropertyDtStart)), time.Duration(0)
-	if end := value(e, ics.ComponentPropertyDtEnd); end != "" {
-		length = r.time(end).Sub(start)
-	} else if d := value(e, ics.ComponentPropertyDuration); d != "" && r.err == nil {
-		length, r.err = input.Span(strings.NewReplacer("p", "", "t", "").Replace(strings.ToLower(d)))
-	}
-	starts, out := []time.Time{start}, values(e, ics.ComponentPropertyExdate)
-	if rule := value(e, ics.ComponentPropertyRrule); rule != "" && r.err == nil {
-		starts, out = r.recurrences(rule, start), append(out, r.replaced[e.Id()]...)
-	}
-	for _, date := range values(e, ics.ComponentPropertyRdate) {
-		starts = append(starts, r.time(date))
-	}
-	day := func(t time.Time) int64 { return floorDiv(t.Unix(), secondsPerDay) }
-	left := map[int64]bool{}
-	for _, date := range out {
-		left[day(r.time(date))] = true
-	}
-	for _, at := range starts {
-		if !left[day(at)] {
-			r.ranges = append(r.ranges, [2]int64{day(at), day(at.Add(max(0, length-time.Second)))})
+	var length int64
+	if end := cmp.Or(event.first("DTEND"), event.first("DURATION")); end.line != 0 {
+		length, err = r.lengthTo(end.compact(), end, start)
+		if err != nil {
+			return err
 		}
 	}
+	ruled, err := r.ruleOccurrences(event, start, length)
+	if err != nil {
+		return err
+	}
+	listed, err := r.listedOccurrences(event, start, length)
+	if err != nil {
+		return err
+	}
+	excluded, err := r.exclusions(event, start)
+	if err != nil {
+		return err
+	}
+	for _, o := range append(ruled, listed...) {
+		day := floorDiv(o.start, secondsPerDay)
+		if excluded[icalTime{wall: o.start}] || excluded[icalTime{wall: day * secondsPerDay, dateOnly: true}] {
+			continue
+		}
+		if r.ranges[key] == nil {
+			r.order = append(r.order, key)
+		}
+		end := min(o.start+max(0, o.length-1), maxSeconds) // the end itself is not part of it
+		r.ranges[key] = append(r.ranges[key], [2]int64{day, floorDiv(end, secondsPerDay)})
+	}
+	return nil
 }
 
-func (r *eventReader) recurrences(text string, start time.Time) (starts []time.Time) {
-	defer func() {
-		if recover() != nil { // rrule, at the tenth Monday of a month
-			r.err = errors.New("its rule names no day")
+// checkEvent refuses what would change the days of an event and is not followed.
+func checkEvent(event *component) error {
+	for _, name := range []string{"DTSTART", "DTEND", "DURATION"} {
+		if all := event.all(name); len(all) > 1 {
+			return all[1].refuse("an event has one %s", name)
 		}
-	}()
-	option, err := rrule.StrToROption(text)
-	if err == nil && option.Freq > rrule.DAILY {
-		err = errors.New("it recurs more often than daily")
 	}
-	if r.err = err; err != nil {
-		return nil
+	if p := event.first("EXRULE"); p.line != 0 {
+		return p.refuse("EXRULE is not supported; list the days in EXDATE")
 	}
-	horizon := r.now.AddDate(eventYears, 0, 0)
-	option.Dtstart, option.Until = start, cmp.Or(option.Until, horizon)
-	option.Byhour, option.Byminute, option.Bysecond = nil, nil, nil
-	rule, err := rrule.NewRRule(*option)
-	if r.err = err; err != nil {
-		return nil
+	if event.first("DTSTART").line == 0 {
+		return event.begin.refuse("the event has no DTSTART")
 	}
-	for next, before := rule.Iterator(), r.occurrences; ; r.occurrences++ {
-		switch at, ok := next(); {
-		case r.occurrences > maxOccurrences:
-			r.err = fmt.Errorf("the events of a file occur at most %d times, and at most 10 never", maxOccurrences)
-			return nil
-		case !ok || at.After(horizon):
-			if r.occurrences == before {
-				r.occurrences += maxOccurrences / 10 // a rule that never matches is followed to the year 9999
+	return nil
+}
+
+// lengthTo reads an end or a duration, and returns the seconds from the start to it.
+func (r *eventReader) lengthTo(text string, p property, start icalTime) (length int64, err error) {
+	if p.name == "DURATION" || strings.Contains(text, "P") {
+		d, err := input.Span(text)
+		if err != nil || d < 0 {
+			return 0, p.refuse("%s is no duration, as P1D or PT90M", quote(text))
+		}
+		return int64(d / time.Second), nil
+	}
+	end, err := p.readTime(text)
+	if err != nil {
+		return 0, err
+	}
+	wall, err := r.wallIn(start.zone, end, p)
+	if err == nil && floorDiv(wall, secondsPerDay) < floorDiv(start.wall, secondsPerDay) {
+		err = p.refuse("the event ends before it starts")
+	}
+	return wall - start.wall, err
+}
+
+// ruleOccurrences returns the start, and the occurrences by each RRULE. A start that is long past is left out, unless the event
+// has nothing later: so a file that has run out still says when it did.
+func (r *eventReader) ruleOccurrences(event *component, start icalTime, length int64) (all []occurrence, err error) {
+	for _, p := range event.all("RRULE") {
+		rule, err := readRecurrence(p)
+		if err != nil {
+			return nil, err
+		}
+		to, err := r.lastStart(rule, start)
+		if err != nil {
+			return nil, err
+		}
+		if start.dateOnly {
+			rule.hours, rule.minutes, rule.seconds = nil, nil, nil // the RFC has them ignored
+		}
+		const lastYear = 366 * secondsPerDay
+		starts, err := rule.expand(start.wall, min(r.from-length, to-lastYear), to, r.work)
+		if err != nil {
+			return nil, err
+		}
+		for _, at := range starts {
+			all = append(all, occurrence{start: at, length: length})
+		}
+	}
+	if len(all) == 0 || start.wall+length >= r.from {
+		all = append(all, occurrence{start: start.wall, length: length})
+	}
+	return all, nil
+}
+
+// lastStart is the latest time at which an occurrence of a rule may start, by the clock of the event.
+func (r *eventReader) lastStart(rule *recurrence, start icalTime) (int64, error) {
+	if rule.until == "" {
+		return r.to, nil
+	}
+	until, err := rule.source.readTime(rule.until)
+	if err != nil {
+		return 0, err
+	}
+	if until.dateOnly {
+		until.wall += secondsPerDay - 1
+	}
+	wall, err := r.wallIn(start.zone, until, rule.source)
+	return min(wall, r.to), err
+}
+
+// listedOccurrences returns those of RDATE. One that is a period has its own length.
+func (r *eventReader) listedOccurrences(event *component, start icalTime, length int64) (all []occurrence, err error) {
+	for _, p := range event.all("RDATE") {
+		for item := range strings.SplitSeq(p.compact(), ",") {
+			begin, end, isPeriod := strings.Cut(item, "/")
+			t, err := r.readIn(start, begin, p)
+			o := occurrence{start: t.wall, length: length}
+			if err == nil && isPeriod {
+				o.length, err = r.lengthTo(end, p, icalTime{wall: t.wall, zone: start.zone})
 			}
-			return starts
-		case at.After(r.now.AddDate(-1, 0, 0)):
-			starts = append(starts, at)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, o)
 		}
 	}
+	return all, nil
+}
+
+// readIn reads an item of a list of times, and converts it to the zone of the start.
+func (r *eventReader) readIn(start icalTime, item string, p property) (icalTime, error) {
+	if err := r.work.spend(p, occurrenceSteps+len(p.params)/16); err != nil {
+		return icalTime{}, err
+	}
+	t, err := p.readTime(item)
+	if err != nil {
+		return t, err
+	}
+	if start.dateOnly && t.zone == "UTC" && t.wall%secondsPerDay != 0 {
+		return t, p.refuse("the day of %s depends on a time zone, and an all-day event has none: expected a date, as 20301224", quote(item))
+	}
+	wall, err := r.wallIn(start.zone, t, p)
+	if start.dateOnly {
+		return icalTime{wall: floorDiv(wall, secondsPerDay) * secondsPerDay, dateOnly: true}, err
+	}
+	return icalTime{wall: wall, dateOnly: t.dateOnly}, err
+}
+
+// exclusions returns the starts, or whole days, that EXDATE names or that another event replaces.
+func (r *eventReader) exclusions(event *component, start icalTime) (map[icalTime]bool, error) {
+	properties := event.all("EXDATE")
+	if event.first("RECURRENCE-ID").line == 0 {
+		properties = append(properties, r.overrides[event.first("UID").value]...)
+	}
+	excluded := map[icalTime]bool{}
+	for _, p := range properties {
+		if p.param("RANGE") != "" {
+			return nil, p.refuse("RANGE is not supported; end the first event with UNTIL and start another")
+		}
+		for item := range strings.SplitSeq(p.compact(), ",") {
+			t, err := r.readIn(start, item, p)
+			if err != nil {
+				return nil, err
+			}
+			excluded[t] = true
+		}
+	}
+	return excluded, nil
 }
