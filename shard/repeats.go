@@ -28,6 +28,7 @@ type repeats struct {
 type ruleText struct {
 	cron, period, zone, except string
 	every                      int64
+	starStep                   bool
 }
 
 // parsed has no rule if the text is none.
@@ -124,8 +125,9 @@ func (c *repeats) series(r *logv1.Repeat) (recur.Series, bool) {
 		s.Rule = rule
 		return s, err == nil
 	}
-	p := c.rule(ruleText{r.Cron, r.Period, r.Zone, r.Except, r.EveryMs})
-	if s.Rule = p.rule; p.except != nil {
+	p := c.rule(ruleText{cron: r.Cron, period: r.Period, zone: r.Zone, except: r.Except, every: r.EveryMs, starStep: r.CronStarStep})
+	s.Rule = p.rule.WithSkippedStart(r.SkippedStartMs)
+	if p.except != nil {
 		s.Except = []recur.Days{p.except}
 	}
 	for i := 0; i < len(p.calendars) && c.calendar != nil; i++ {
@@ -143,7 +145,8 @@ func (c *repeats) rule(text ruleText) parsed {
 			clear(c.rules)
 		}
 		// The texts may be those of a whole batch.
-		text = ruleText{strings.Clone(text.cron), strings.Clone(text.period), strings.Clone(text.zone), strings.Clone(text.except), text.every}
+		text.cron, text.period = strings.Clone(text.cron), strings.Clone(text.period)
+		text.zone, text.except = strings.Clone(text.zone), strings.Clone(text.except)
 		rule.rule = c.parse(text)
 		rule.except, rule.calendars, _ = recur.ParseExcept(text.except) // it was read when the timer was accepted
 		c.rules[text] = rule
@@ -161,7 +164,7 @@ func (c *repeats) parse(text ruleText) *recur.Rule {
 		case text.period != "":
 			return c.zones.Period(text.period, zone)
 		}
-		return c.zones.Cron(text.cron, zone)
+		return c.zones.StoredCron(text.cron, zone, text.starStep)
 	}
 	rule, err := in(text.zone)
 	var refused *recur.Error

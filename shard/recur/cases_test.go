@@ -214,7 +214,7 @@ func TestSameRule(t *testing.T) {
 func TestPlainExpression(t *testing.T) {
 	t.Parallel()
 	for expr, want := range map[string]string{
-		" 0  9 * * 1-5": " 0  9 * * 1-5", "@daily": "@daily", "*/5 */23 * * ?": "0 */5 */23 * * *", "0 */24 * * *": "0 0 0 * * *", "*/60 1-5/5,7 */31 */12 */7": "0 0 1,7 1 1 0",
+		" 0  9 * * 1-5": " 0  9 * * 1-5", "@daily": "@daily", "*/5 */23 * * ?": "0 */5 */23 * * *", "0 */24 * * *": "0 0 0 * * *", "*/60 1-5/5,7 * */12 */7": "0 0 1,7 * 1 0",
 		"0 0 9 ? * MON": "0 0 9 * * MON", "@every 5s": "",
 	} {
 		if rule, err := Cron(expr, ""); err != nil || rule.Expr() != want {

@@ -12,6 +12,8 @@ type Local struct {
 	Time string
 	// Zone is the short name of the offset, as CEST.
 	Zone string
+	// Weekday is that of the local date.
+	Weekday time.Weekday
 	// Note says what a change of the clocks has to do with it; mostly empty.
 	Note string
 }
@@ -20,7 +22,7 @@ type Local struct {
 func (r *Rule) Local(due int64) Local {
 	at := time.UnixMilli(within(due)).In(r.zone.location)
 	name, _ := at.Zone()
-	local := Local{Time: r.zone.Show(due), Zone: name}
+	local := Local{Time: r.zone.Show(due), Zone: name, Weekday: at.Weekday()}
 	for ; r != nil && local.Note == ""; r = r.next {
 		local.Note = r.note(at)
 	}

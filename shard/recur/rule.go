@@ -5,6 +5,7 @@
 package recur
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -32,6 +33,7 @@ type Rule struct {
 	next *Rule
 	// days or months is a period by the calendar.
 	days, months int
+	skippedStart int64 // see WithSkippedStart
 	zone         *Zone
 	expr         string
 }
@@ -39,7 +41,10 @@ type Rule struct {
 // Cron reads a cron expression: five fields (minute, hour, day of month, month, day of week), six with seconds in
 // front, a macro (@hourly and its like), or "@every" with a duration of whole milliseconds; or several, parted by ";". The zone is an IANA name;
 // an empty one is UTC. The zone of @every has no influence on its times. Errors are of type *Error.
-func (z *Zones) Cron(expr, zone string) (*Rule, error) {
+func (z *Zones) Cron(expr, zone string) (*Rule, error) { return z.StoredCron(expr, zone, true) }
+
+// StoredCron reads an expression as it was stored: with the Expr and the StarStep of its rule.
+func (z *Zones) StoredCron(expr, zone string, starStep bool) (*Rule, error) {
 	in, err := z.Zone(zone)
 	if err != nil {
 		return nil, err
@@ -48,7 +53,7 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 		return nil, &Error{"cron", expr, "at most 256 bytes"}
 	}
 	if first, rest, several := strings.Cut(expr, ";"); several {
-		return z.several(first, rest, zone)
+		return z.several(first, rest, zone, starStep)
 	}
 	text := strings.Trim(expr, blanks)
 	if period, ok := strings.CutPrefix(text, "@every"); ok {
@@ -58,9 +63,13 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 		}
 		return &Rule{period: ms, zone: in}, nil
 	}
-	c, plain, limit := parseSpec(text)
+	var starsIn *Zone
+	if starStep {
+		starsIn = in
+	}
+	c, plain, limit := parseSpec(text, starsIn)
 	if limit != "" {
-		return nil, &Error{"cron", expr, limit}
+		return nil, &Error{"cron", expr, cmp.Or(foreignHint(text), limit)}
 	}
 	if plain == "" {
 		plain = expr
@@ -71,13 +80,13 @@ func (z *Zones) Cron(expr, zone string) (*Rule, error) {
 	return &Rule{cron: c, zone: in, expr: plain}, nil
 }
 
-func (z *Zones) several(first, rest, zone string) (*Rule, error) {
+func (z *Zones) several(first, rest, zone string, starStep bool) (*Rule, error) {
 	if strings.Trim(first, blanks) == "" || strings.Trim(rest, blanks) == "" {
 		return nil, &Error{"cron", first + ";" + rest, "an expression on either side of each ;"}
 	}
-	r, err := z.Cron(first, zone)
+	r, err := z.StoredCron(first, zone, starStep)
 	if err == nil {
-		r.next, err = z.Cron(rest, zone)
+		r.next, err = z.StoredCron(rest, zone, starStep)
 	}
 	if err != nil {
 		return nil, err
@@ -133,8 +142,8 @@ func parsePeriod(text string) (ms int64, limit string) {
 // Period is the fixed period in milliseconds, 0 for a rule by the calendar.
 func (r *Rule) Period() int64 { return r.period }
 
-// Expr is the cron expression as every version of Carillon reads it: as it was given, but for "?" and steps that leave one value. Of a period
-// by the calendar it is that, of a fixed one empty.
+// Expr is the cron expression as it is stored: as it was given, but for "?" and steps that leave one value (see StarStep). Of a
+// period by the calendar it is that, of a fixed one empty.
 func (r *Rule) Expr() string { return r.expr }
 
 // Zone is the zone that the rule follows, or whose clock shows its times.

@@ -3,6 +3,7 @@ package recur
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ type spec struct {
 	day, month, weekday  uint64
 	starHour             bool // the hour field begins with "*": real time, not the clock on the wall
 	starDay, starWeekday bool // the field begins with "*": both must match then, else one of them
+	starStep             bool // one of these three holds by a field such as */7, see starstep.go
 	special              specialDays
 }
 
@@ -45,8 +47,8 @@ var fieldKinds = [6]fieldKind{
 }
 
 // parseSpec reads an expression that is not @every; limit says what is wrong with it. plain is another expression of the same meaning, if it
-// has something that is written more plainly.
-func parseSpec(text string) (c spec, plain, limit string) {
+// has something that is written more plainly. With a zone, a "*" before a step that leaves one value counts (see starstep.go).
+func parseSpec(text string, starsIn *Zone) (c spec, plain, limit string) {
 	if limit := misplaced(text); limit != "" {
 		return c, "", limit
 	}
@@ -64,21 +66,22 @@ func parseSpec(text string) (c spec, plain, limit string) {
 		return c, "", fmt.Sprintf("5 fields, or 6 with seconds in front, as \"0 9 * * 1-5\"; there are %d", len(fields))
 	}
 	var sets [6]uint64
+	written := slices.Clone(fields)
 	for i, field := range fields {
 		kind := &fieldKinds[i]
 		if sets[i], fields[i], limit = kind.parse(field, &c.special); limit != "" {
 			return c, "", kind.name + " " + limit
 		}
-		if fields[i] != field {
-			plain = "changed"
-		}
-	}
-	if plain != "" {
-		plain = strings.Join(fields, " ")
 	}
 	c = spec{
 		second: sets[0], minute: sets[1], hour: sets[2], day: sets[3], month: sets[4], weekday: sets[5], special: c.special,
 		starHour: fields[2][0] == '*', starDay: fields[3][0] == '*', starWeekday: fields[5][0] == '*',
+	}
+	if starsIn != nil {
+		c.keepStars(written, fields, starsIn)
+	}
+	if !slices.Equal(fields, written) {
+		plain = strings.Join(fields, " ")
 	}
 	if c.weekday&(1<<7) != 0 { // 7 is Sunday, too
 		c.weekday = c.weekday&^(1<<7) | 1
