@@ -43,6 +43,7 @@ var fixedValues = map[protoreflect.FullName]any{
 	"carillon.v1.Timer.text":  nil, // another way to give the payload
 	"carillon.v1.Repeat.cron": nil, "carillon.v1.Repeat.fixed_delay": nil, "carillon.v1.Repeat.zone": "Europe/Berlin",
 	"carillon.v1.Repeat.period": nil, "carillon.v1.Repeat.except": "2001-01-01", "carillon.v1.Timer.local": nil, // another way to give the due time
+	"carillon.v1.Repeat.dialect": nil, "carillon.v1.Repeat.local_start": nil, // other ways to give cron and start
 }
 
 func fillFields(m protoreflect.Message) {

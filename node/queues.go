@@ -139,7 +139,11 @@ func (s *queues) change(ctx context.Context, namespace, shown string, how func(*
 	if err != nil {
 		return nil, err
 	}
-	return cmp.Or(s.gather(ctx, namespace)[name], s.shown(&logv1.Queue{Name: name})), nil
+	queue := cmp.Or(s.gather(ctx, namespace)[name], s.shown(&logv1.Queue{Name: name}))
+	if warning := transport.NameWarning("queue", shown); warning != "" {
+		queue.Warnings = append(queue.Warnings, warning)
+	}
+	return queue, nil
 }
 
 func (s *queues) Set(ctx context.Context, r *carillonv1.SetQueueRequest) (*carillonv1.Queue, error) {

@@ -149,6 +149,7 @@ func (g *gateway) call(ctx context.Context, route route, r *http.Request, body [
 	}
 	leave := sync.OnceFunc(func() { <-g.room })
 	defer leave()
+	var spelling warnings
 	fromJSON := func(body []byte, request any) error {
 		if _, waits := request.(*carillonv1.ReceiveRequest); waits {
 			defer leave()
@@ -157,7 +158,8 @@ func (g *gateway) call(ctx context.Context, route route, r *http.Request, body [
 		if err != nil {
 			return err
 		}
-		return decodeJSON(body, request, g.server.clock(body))
+		spelling, err = readJSON(body, request, g.server.clock(body), g.server.config.Zones)
+		return err
 	}
 	call := g.calls[route.call]
 	answer, err := call.handle(call.service, ctx, func(message any) error {
@@ -168,6 +170,7 @@ func (g *gateway) call(ctx context.Context, route route, r *http.Request, body [
 	if err != nil {
 		return nil, err
 	}
+	addWarnings(answer.(proto.Message), spelling)
 	return answer.(proto.Message), nil
 }
 
@@ -253,28 +256,6 @@ func (s subject) namespace() string {
 		return s.Items[0].namespace()
 	}
 	return cmp.Or(s.Namespace, s.Timer.Namespace)
-}
-
-func decodeJSON(body []byte, request any, clock input.Clock) error {
-	message, ok := request.(proto.Message)
-	if !ok {
-		return errPanic
-	}
-	name := string(message.ProtoReflect().Descriptor().Name())
-	if len(body) == 0 {
-		if message.ProtoReflect().Descriptor().Fields().Len() == 0 { // there is nothing to say
-			return nil
-		}
-		return invalid("body", "(empty)", "a "+name+" in protobuf's JSON, at least {}")
-	}
-	body, err := spell(body, message.ProtoReflect().Descriptor(), clock)
-	if err != nil {
-		return err
-	}
-	if err = protojson.Unmarshal(body, message); err == nil {
-		return nil
-	}
-	return invalid("body", "JSON of "+byteCount(len(body)), "a "+name+" in protobuf's JSON: "+cutText(err.Error(), maxStatusBytes/2))
 }
 
 // Limits of the requests and answers that are on their way, all together: then the oldest is cut off, so that whoever is slow keeps

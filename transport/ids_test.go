@@ -78,7 +78,7 @@ func TestABatchWithOneBadItem(t *testing.T) {
 	backend := &fakeBackend{}
 	h := serve(t, testConfig(), backend)
 	bad := goodTimer("bad")
-	bad.When = &carillonv1.Timer_Delay{Delay: durationpb.New(-1)}
+	bad.When = &carillonv1.Timer_Delay{Delay: durationpb.New(-time.Second)}
 	resp, err := h.timers.ScheduleBatch(context.Background(), &carillonv1.ScheduleBatchRequest{Items: []*carillonv1.ScheduleRequest{
 		{Timer: goodTimer("a")}, {Timer: bad}, {Timer: goodTimer("b")},
 		{Timer: goodTimer("b"), IfExists: carillonv1.IfExists_IF_EXISTS_REPLACE},

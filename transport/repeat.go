@@ -8,8 +8,11 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
 )
@@ -23,10 +26,15 @@ type repeat struct {
 }
 
 func readRepeat(r *carillonv1.Repeat, namespace string, l limits) (repeat, error) {
+	skippedStart, err := readLocalStart(r, l.Zones)
+	if err != nil {
+		return repeat{}, err
+	}
 	rule, err := readRule(r, l.Zones)
 	if err = cmp.Or(known(r), err); err != nil {
 		return repeat{}, err
 	}
+	rule = rule.WithSkippedStart(skippedStart)
 	out := repeat{recur.Series{Rule: rule, Start: recur.MinMillis, End: recur.MaxMillis}, r.FixedDelay, &logv1.Repeat{
 		EveryMs: rule.Period(), Cron: rule.Expr(), Zone: r.Zone, FixedDelay: r.FixedDelay, MaxCount: r.MaxCount, // "@every 5s" is kept as the period that it is
 		Misfire: uint32(cmp.Or(r.Misfire, carillonv1.Misfire_MISFIRE_ONE)), Overlap: uint32(cmp.Or(r.Overlap, carillonv1.Overlap_OVERLAP_SKIP)),
@@ -34,6 +42,7 @@ func readRepeat(r *carillonv1.Repeat, namespace string, l limits) (repeat, error
 	if out.log.ExtendedCron = rule.Extended(); r.GetPeriod() != "" {
 		out.log.Cron, out.log.Period = "", rule.Expr()
 	}
+	out.log.CronStarStep, out.log.SkippedStartMs = rule.StarStep(), skippedStart
 	if r.Zone != "" {
 		out.log.Zone = rule.Zone().Name()
 	}
@@ -47,6 +56,32 @@ func readRepeat(r *carillonv1.Repeat, namespace string, l limits) (repeat, error
 		return out, invalid("overlap", r.Overlap.String(), "SKIP with fixed_delay: no due time comes before the ack")
 	}
 	return out, out.readExcept(r.Except, namespace, l)
+}
+
+// readLocalStart writes a local start into the start of the request, and into its zone if it is a period without one. It returns
+// what the log keeps as SkippedStartMs.
+func readLocalStart(r *carillonv1.Repeat, zones *recur.Zones) (skippedStart int64, err error) {
+	if r.LocalStart == "" {
+		return 0, nil
+	}
+	wall, zone, ok := input.Local(r.LocalStart)
+	if !ok {
+		return 0, invalid("local_start", show(r.LocalStart), `a time and its zone, as "2030-03-31 09:00 Europe/Berlin"`)
+	}
+	wall = wall.Add(time.Millisecond - 1).Truncate(time.Millisecond)
+	start, err := zones.In(zone, wall)
+	if err != nil {
+		return 0, RuleError(err)
+	}
+	r.Start = timestamppb.New(start)
+	if r.GetPeriod() == "" {
+		return 0, nil
+	}
+	r.Zone = cmp.Or(r.Zone, zone)
+	if zones.Skips(r.Zone, zone, wall) {
+		return wall.UnixMilli(), nil
+	}
+	return 0, nil
 }
 
 func (out *repeat) readExcept(text, namespace string, l limits) error {
@@ -99,10 +134,13 @@ func (out *repeat) readMisfire(r *carillonv1.Repeat) error {
 
 func readRule(r *carillonv1.Repeat, zones *recur.Zones) (*recur.Rule, error) {
 	var rule *recur.Rule
-	var err error
+	err := cmp.Or(checkUpTo("dialect", r.Dialect, 4), unset("dialect", r.Dialect != 0 && r.GetCron() == "", "only with cron"))
+	if err != nil {
+		return nil, err
+	}
 	switch kind := r.Rule.(type) {
 	case *carillonv1.Repeat_Cron:
-		rule, err = zones.Cron(kind.Cron, r.Zone)
+		rule, err = zones.CronIn(recur.Dialect(r.Dialect), kind.Cron, r.Zone)
 	case *carillonv1.Repeat_Period:
 		rule, err = zones.Period(kind.Period, r.Zone)
 	case *carillonv1.Repeat_Every:
@@ -182,6 +220,9 @@ func repeatOf(r *logv1.Repeat) *carillonv1.Repeat {
 	if r.StartMs != 0 {
 		out.Start = moment(r.StartMs)
 	}
+	if r.SkippedStartMs != 0 {
+		out.LocalStart = input.LocalText(time.UnixMilli(r.SkippedStartMs), r.Zone)
+	}
 	if r.HasEnd {
 		out.End = moment(r.EndMs)
 	}
@@ -207,14 +248,18 @@ func (t *timers) Preview(ctx context.Context, r *carillonv1.PreviewRequest) (*ca
 		return nil, err
 	}
 	rule := p.repeat.series.Rule
-	resp := &carillonv1.PreviewResponse{Zone: rule.Zone().Name(), ZoneVersion: l.Zones.Release()}
-	if warning := rule.Warning(); warning != "" {
-		resp.Warnings = []string{warning}
+	resp := &carillonv1.PreviewResponse{
+		Zone:        rule.Zone().Name(),
+		ZoneVersion: l.Zones.Release(),
+		Warnings:    repeatWarnings(r.Repeat, namespaceOf(r.Namespace), l),
+		Description: rule.Describe(),
+		Cron:        p.repeat.log.Cron,
+		End:         r.Repeat.End,
 	}
 	due, ok := p.repeat.series.Next(p.from)
 	for ; ok && len(resp.Times) < p.count; due, ok = p.repeat.series.Next(due) {
 		local := rule.Local(due)
-		item := &carillonv1.PreviewTime{Due: moment(due), Local: local.Time, ZoneName: local.Zone}
+		item := &carillonv1.PreviewTime{Due: moment(due), Local: local.Time, ZoneName: local.Zone, Weekday: local.Weekday.String()}
 		if local.Note != "" {
 			item.Notes = append(item.Notes, local.Note)
 		}

@@ -44,6 +44,7 @@ var shortRoutes = []route{
 			"in": "timer.delay", "at": "timer.due", "every": "timer.repeat.every", "cron": "timer.repeat.cron", "zone": "timer.repeat.zone",
 			"json": "timer.text", "base64": "timer.payload", "expires": "timer.expiry", "lease": "timer.retry.lease", "maxAttempts": "timer.retry.maxAttempts",
 			"period": "timer.repeat.period", "except": "timer.repeat.except", "start": "timer.repeat.start", "end": "timer.repeat.end",
+			"dialect": "timer.repeat.dialect",
 			"maxWait": "maxWait", "keepFirst": "keepFirst", "slack": "slack", "plan": "plan",
 			"ifExists": "ifExists", "requestId": "requestId", "expectedRevision": "expectedRevision",
 		},
@@ -155,7 +156,11 @@ func labelsOf(pairs []string) (object, error) {
 func (t route) readTimer(request object, body []byte) error {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil || checkPart("body", string(body), maxBodyBytes) != nil {
-		return invalid("body", show(string(body)), "an object of JSON, in UTF-8")
+		limit := "an object of JSON, in UTF-8"
+		if broken := syntaxError(body); broken != nil {
+			limit += ": " + broken.Error()
+		}
+		return invalid("body", show(string(body)), limit)
 	}
 	dropNulls(fields)
 	readZone(fields)

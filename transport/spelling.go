@@ -2,16 +2,19 @@ package transport
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/carillon-timers/carillon/proto/input"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
 )
 
@@ -28,22 +31,23 @@ type speller struct {
 	clock input.Clock
 	path  []string // the fields around what is read
 	err   error    // ends the walk
+	notes spellingNotes
 }
 
 // errLost is about what is no JSON, or not that of the message.
 var errLost = errors.New("not the JSON of the message")
 
 // spell gives the JSON of a message as protobuf's JSON takes it; an error names the field.
-func spell(in []byte, message protoreflect.MessageDescriptor, clock input.Clock) ([]byte, error) {
+func spell(in []byte, message protoreflect.MessageDescriptor, clock input.Clock) ([]byte, spellingNotes, error) {
 	s := speller{in: in, clock: clock}
 	s.message(message)
 	switch {
 	case s.err != nil && s.err != errLost:
-		return nil, s.err
+		return nil, s.notes, s.err
 	case s.done == 0:
-		return in, nil
+		return in, s.notes, nil
 	}
-	return append(s.out, in[s.done:]...), nil
+	return append(s.out, in[s.done:]...), s.notes, nil
 }
 
 // next goes over blanks and gives the character behind them; 0 at the end.
@@ -119,7 +123,7 @@ func plain(value []byte) (text string) {
 }
 
 func (s *speller) message(m protoreflect.MessageDescriptor) {
-	var word error // a payload that reads as a text
+	var word string // the warning about a payload that looks like a text
 	var contentType string
 	given := make(map[protoreflect.Name]protoreflect.Name) // by their oneof, the fields that are set
 	s.each('{', '}', func(int) {
@@ -152,14 +156,14 @@ func (s *speller) message(m protoreflect.MessageDescriptor) {
 		case field.Name() == "content_type":
 			contentType = plain(s.raw())
 		case field.Name() == "payload":
-			word = s.payload(plain(s.raw()))
+			word = s.payload()
 		default:
 			s.value(field)
 		}
 		s.path = s.path[:len(s.path)-1]
 	})
-	if s.err == nil && !isBinary(contentType) {
-		s.err = word
+	if !isBinary(contentType) && len(s.notes.warnings) < raftfsm.MaxBatchItems {
+		s.notes.warnings.add(word)
 	}
 }
 
@@ -176,6 +180,9 @@ func (s *speller) value(field protoreflect.FieldDescriptor) {
 		return
 	case message.FullName() == "google.protobuf.Duration":
 		read = spellSpan
+		if s.next() != '"' {
+			read = spellSeconds
+		}
 	case message.FullName() == "google.protobuf.Timestamp":
 		read = s.spellInstant
 	default:
@@ -193,20 +200,27 @@ func (s *speller) value(field protoreflect.FieldDescriptor) {
 		s.refuse(show(text), err.Error())
 	}
 	if spelled != text || s.in[start] != '"' {
-		s.out = fmt.Appendf(append(s.out, s.in[s.done:start]...), "%q", spelled)
-		s.done = s.at
+		s.replace(start, spelled)
 	}
 }
 
-// refuse names the field as all checks do: what a timer and its repeat have goes by its own name.
-func (s *speller) refuse(value, limit string) {
+// replace puts a string in the place of the value that was read last, from start on.
+func (s *speller) replace(start int, text string) {
+	s.out = fmt.Appendf(append(s.out, s.in[s.done:start]...), "%q", text)
+	s.done = s.at
+}
+
+func (s *speller) refuse(value, limit string) { s.err = invalid(s.field(), value, limit) }
+
+// field names the field as all checks do: what a timer and its repeat have goes by its own name.
+func (s *speller) field() string {
 	var names []string
 	for _, name := range s.path {
 		if name != "timer" && name != "repeat" {
 			names = append(names, name)
 		}
 	}
-	s.err = invalid(strings.Join(names, "."), value, limit)
+	return strings.Join(names, ".")
 }
 
 // zero is a number of JSON that is 0; protobuf's JSON takes it in quotes as well.
@@ -253,7 +267,29 @@ func spellSpan(text string) (string, error) {
 	return fmt.Sprintf("%s%d.%09ds", sign, d/time.Second, d%time.Second), nil
 }
 
+// spellSeconds is spellSpan for a number of JSON, which may have an exponent: Python prints 0.00002 as 2e-05.
+func spellSeconds(text string) (string, error) {
+	if seconds, err := strconv.ParseFloat(text, 64); err == nil && strings.ContainsAny(text, "eE") {
+		text = strconv.FormatFloat(seconds, 'f', 9, 64)
+	}
+	return spellSpan(text)
+}
+
+// noteWritten keeps what an instant says beyond the instant, see spellingNotes.
+func (s *speller) noteWritten(text string) {
+	if strings.HasSuffix(text, "Z") && strings.Contains(text, ":") { // the usual case, which says nothing more
+		return
+	}
+	if written, ok := input.Parts(text); ok {
+		if s.notes.written == nil {
+			s.notes.written = map[string]input.Written{}
+		}
+		s.notes.written[strings.Join(s.path, ".")] = written
+	}
+}
+
 func (s *speller) spellInstant(text string) (string, error) {
+	s.noteWritten(text)
 	if _, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return text, nil
 	}
@@ -264,20 +300,23 @@ func (s *speller) spellInstant(text string) (string, error) {
 	return t.UTC().Format(time.RFC3339Nano), err
 }
 
-// payload refuses what is no base64. What may be a text is returned: it depends on the content type.
-func (s *speller) payload(text string) (word error) {
-	_, err := input.Bytes(text)
-	if s.err != nil || err == nil {
-		return nil
+// payload refuses what is no base64. It returns a warning if the payload looks like a text; the content type decides whether
+// that is given.
+func (s *speller) payload() (warning string) {
+	s.next()
+	start := s.at
+	text := plain(s.raw())
+	switch decoded, err := input.Bytes(text); {
+	case s.err != nil:
+	case errors.Is(err, input.ErrWord):
+		return fmt.Sprintf(`%s %s looks like a text, and was decoded as base64 into %s: a text goes into the field text; `+
+			"for bytes, a contentType such as application/octet-stream ends this warning", s.field(), show(text), byteCount(len(decoded)))
+	case err != nil:
+		s.refuse(show(text), err.Error()+`; a text goes into the field text, as "text": "hello"`)
+	case strings.Contains(text, "\n"): // protobuf's JSON counts the line ends when it looks for padding
+		s.replace(start, base64.StdEncoding.EncodeToString(decoded))
 	}
-	limit := err.Error() + "; a text goes into the field text, as \"text\": \"hello\""
-	if err != input.ErrWord {
-		s.refuse(show(text), limit)
-		return nil
-	}
-	s.refuse(show(text), limit+", and such bytes need a contentType, as application/octet-stream")
-	word, s.err = s.err, nil
-	return word
+	return ""
 }
 
 // isBinary tells whether a content type is known to be no text.

@@ -54,6 +54,10 @@ func (t *timers) scheduled(resp *carillonv1.ScheduleResponse, timer *carillonv1.
 	if zone := t.zoneOf(timer); zone != nil && !resp.Kept {
 		resp.Zone, resp.Local = zone.Name(), zone.Show(r.Due)
 	}
+	if !resp.Kept {
+		resp.End = timer.Repeat.GetEnd()
+	}
+	resp.Warnings = append(resp.Warnings, t.server.timerWarnings(timer)...)
 	return resp
 }
 
@@ -207,7 +211,11 @@ func (t *timers) Reschedule(ctx context.Context, r *carillonv1.RescheduleRequest
 		Namespace: namespaceOf(r.Namespace), Id: r.Id, DueMs: due, DelayMs: delay, IsDelay: isDelay,
 		ExpectedRevision: uint64(r.ExpectedRevision), RequestId: requestID(r.RequestId),
 	}}})
-	return &carillonv1.RescheduleResponse{Due: moment(result.Due), Revision: int64(result.Revision), DeliveryUnderWay: underWay(result)}, err
+	var w warnings
+	w.add(t.server.delayWarning(r.GetDelay()))
+	return &carillonv1.RescheduleResponse{
+		Due: moment(result.Due), Revision: int64(result.Revision), DeliveryUnderWay: underWay(result), Warnings: w,
+	}, err
 }
 
 func (t *timers) Pause(ctx context.Context, r *carillonv1.PauseRequest) (*carillonv1.PauseResponse, error) {

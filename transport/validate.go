@@ -16,6 +16,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
@@ -349,8 +350,11 @@ func ceilMoment(field string, t *timestamppb.Timestamp) (int64, error) {
 	return ms, err
 }
 
-// delayMillis turns a wait into milliseconds, rounded up.
+// delayMillis turns a wait into milliseconds, rounded up. One that is slightly negative is none.
 func delayMillis(field string, d *durationpb.Duration) (int64, error) {
+	if d.GetSeconds() == 0 && input.Delay(time.Duration(d.GetNanos())) == 0 {
+		return 0, nil
+	}
 	return boundedMillis(field, d, 0, raftfsm.MaxAheadMillis, "0 to 100 years")
 }
 

@@ -311,7 +311,7 @@ func TestWorkRefuses(t *testing.T) {
 		{"credits", []*carillonv1.WorkRequest{{Start: start, Credits: 6000}, {Credits: 4001}}},
 		{"acks", []*carillonv1.WorkRequest{{Start: start, Acks: make([][]byte, 1001)}}},
 		{"nacks.delay", []*carillonv1.WorkRequest{{Start: start}, {Nacks: []*carillonv1.Nack{{
-			Token: raftfsm.Token{Namespace: "default", ID: "x"}.Append(nil), Delay: durationpb.New(-1)}}}}},
+			Token: raftfsm.Token{Namespace: "default", ID: "x"}.Append(nil), Delay: durationpb.New(-time.Second)}}}}},
 	} {
 		t.Run(c.field, func(t *testing.T) {
 			t.Parallel()

@@ -163,7 +163,9 @@ func Rate(text string) (gap time.Duration, err error) {
 	return time.Duration(min(max(1, float64(span)/n), 1<<62)), nil
 }
 
-// Secret is the one word of a file, as os.ReadFile returns it. No error names the file: somebody may have given the secret in its place.
+var comments = regexp.MustCompile(`(?m)(^|\s)#.*`)
+
+// Secret is the one word of a file, as os.ReadFile returns it, beside comments that begin with #. No error names the file: somebody may have given the secret in its place.
 func Secret(file []byte, err error) (string, error) {
 	if unread, ok := errors.AsType[*fs.PathError](err); ok {
 		err = unread.Err
@@ -174,7 +176,10 @@ func Secret(file []byte, err error) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	words := strings.Fields(string(file))
+	words := strings.Fields(comments.ReplaceAllString(string(file), ""))
+	if all := strings.Fields(string(file)); len(all) == 1 { // a secret may begin with #
+		words = all
+	}
 	if len(words) != 1 {
 		return "", fmt.Errorf("it has %d words, not one", len(words))
 	}
