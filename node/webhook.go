@@ -120,7 +120,7 @@ func (w *webhooks) reload() error {
 	if err != nil {
 		return fmt.Errorf("webhook secrets: %w", err)
 	}
-	if bytes.Equal(raw, w.read) {
+	if w.read != nil && bytes.Equal(raw, w.read) {
 		return nil
 	}
 	w.read = raw // one word about it, until it changes again
@@ -129,6 +129,10 @@ func (w *webhooks) reload() error {
 		return fmt.Errorf("%w (%s)", err, path)
 	}
 	w.SetSecrets(secrets)
+	if len(secrets) == 0 {
+		w.n.log.Warn("webhook secrets file has no secret; posts are not signed", "file", path)
+		return nil
+	}
 	w.n.log.Info("webhook secrets were read", "file", path, "namespaces", len(secrets))
 	return nil
 }

@@ -155,7 +155,7 @@ type Secrets map[string][][]byte
 //
 //	payments whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD whsec_...
 //
-// Empty lines and lines that begin with # are skipped. An error names the line and repeats nothing of it: whatever is wrong with it, it may be
+// A word that begins with # begins a comment. An error names the line and repeats nothing of it: whatever is wrong with it, it may be
 // the secret.
 func ReadSecrets(r io.Reader) (Secrets, error) {
 	file, err := io.ReadAll(io.LimitReader(r, 2*maxSecretsBytes+1)) // UTF-16 takes twice as much
@@ -172,7 +172,10 @@ func ReadSecrets(r io.Reader) (Secrets, error) {
 	for line := range strings.SplitSeq(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(file)), "\n") {
 		n++
 		words := strings.Fields(line)
-		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
+		if comment := slices.IndexFunc(words, func(word string) bool { return word[0] == '#' }); comment >= 0 {
+			words = words[:comment]
+		}
+		if len(words) == 0 {
 			continue
 		}
 		if err := secrets.add(words[0], words[1:]); err != nil {
