@@ -227,7 +227,7 @@ func TestBadTimersCostNoCall(t *testing.T) {
 			}
 		}
 		var invalid *client.InvalidError
-		if _, err := cl.Reschedule(t.Context(), "a", client.Move{After: -1}); !errors.As(err, &invalid) || invalid.Field != "delay" {
+		if _, err := cl.Reschedule(t.Context(), "a", client.Move{After: -time.Second}); !errors.As(err, &invalid) || invalid.Field != "delay" {
 			t.Errorf("reschedule: %v", err)
 		}
 		if path := c.took(); len(path) > 0 {

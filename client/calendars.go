@@ -15,15 +15,44 @@ type Calendar struct {
 	Days []string
 	// ICal, for PutCalendar, is the text of an iCalendar file with more: each day that an event touches, of one that recurs for 30 years.
 	ICal string
+	// Only and Skip, for PutCalendar, choose among the events of ICal by a part of their name or kind, in any case. Only, if it is
+	// not empty, takes just those that match; Skip then leaves out those that match.
+	Only, Skip []string
+	// Events, in the answer of PutCalendar, are those of ICal, one for each name; at most 1,000.
+	Events []CalendarEvent
+	// Warnings say what is probably not meant, such as a calendar that has no day left.
+	Warnings []string
+}
+
+// CalendarEvent stands for all events of an iCalendar file that have one name.
+type CalendarEvent struct {
+	// Name is their SUMMARY. Kind is their CATEGORIES, or else the first line of their DESCRIPTION.
+	Name, Kind string
+	// Days counts the days that they touch. First and Last are the earliest and the latest, as "2030-05-01".
+	Days        int
+	First, Last string
+	// Skipped is true if Only or Skip kept them out of the calendar.
+	Skipped bool
+}
+
+func calendarEventOf(pb *carillonv1.CalendarEvent) CalendarEvent {
+	return CalendarEvent{Name: pb.Name, Kind: pb.Kind, Days: int(pb.Days), First: pb.First, Last: pb.Last, Skipped: pb.Skipped}
 }
 
 func calendarOf(pb *carillonv1.Calendar) Calendar {
-	return Calendar{Name: pb.GetName(), Days: pb.GetDays()}
+	return Calendar{Name: pb.GetName(), Days: pb.GetDays(), Events: each(pb.GetEvents(), calendarEventOf), Warnings: pb.GetWarnings()}
 }
 
 // PutCalendar makes one, or replaces it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.
 func (c *Client) PutCalendar(ctx context.Context, calendar Calendar) (Calendar, error) {
-	request := &carillonv1.PutCalendarRequest{Namespace: c.cfg.Namespace, Name: calendar.Name, Days: calendar.Days, Ical: strings.ToValidUTF8(calendar.ICal, "?")}
+	request := &carillonv1.PutCalendarRequest{
+		Namespace: c.cfg.Namespace,
+		Name:      calendar.Name,
+		Days:      calendar.Days,
+		Ical:      strings.ToValidUTF8(calendar.ICal, "?"),
+		Only:      calendar.Only,
+		Skip:      calendar.Skip,
+	}
 	pb, err := write(ctx, c, "put calendar", "", through(carillonv1.NewCalendarsClient, carillonv1.CalendarsClient.Put), request, checkText("ical", request.Ical, 0, maxSentBytes))
 	return calendarOf(pb), err
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/carillon-timers/carillon/proto/input"
 )
 
 // Here is checked what a message could not carry, or a node would not name: it checks all the rest, and names field, value and limit, too.
@@ -46,7 +48,7 @@ func checkWhen(due time.Time, after time.Duration) error {
 	switch {
 	case after == AtOnce && due.IsZero():
 		return nil
-	case after < 0:
+	case input.Delay(after) < 0:
 		return &InvalidError{"delay", after.String(), "must not be negative"}
 	case after != 0 && !due.IsZero():
 		return &InvalidError{"delay", after.String(), "must not be set beside a due time"}

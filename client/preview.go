@@ -26,6 +26,10 @@ type Preview struct {
 	Zone, ZoneVersion string
 	// Warnings say what is valid, and likely not meant.
 	Warnings []string
+	// Description is the rule in English words, and Cron the expression as it would be stored. Older nodes give neither.
+	Description, Cron string
+	// End is the latest due time as it was understood; zero if there is none.
+	End time.Time
 }
 
 // PreviewTime is one due time.
@@ -35,6 +39,8 @@ type PreviewTime struct {
 	Local, ZoneName string
 	// Notes say what a change of the clock or a setting has to do with this due time.
 	Notes []string
+	// Weekday is that of Local, in English; empty from an older node.
+	Weekday string
 }
 
 // Preview returns when a repeat would be due. Nothing is scheduled. Errors: *InvalidError with the field cron, zone, every
@@ -46,7 +52,16 @@ func (c *Client) Preview(ctx context.Context, q PreviewQuery) (Preview, error) {
 	}
 	pb, err := once(ctx, c, "preview", &op{asked: true}, (*endpoint).Preview, request, []error{q.Repeat.check()})
 	times := each(pb.GetTimes(), func(t *carillonv1.PreviewTime) PreviewTime {
-		return PreviewTime{timeOf(t.GetDue()), t.GetLocal(), t.GetZoneName(), t.GetNotes()}
+		return PreviewTime{Due: timeOf(t.GetDue()), Local: t.GetLocal(), ZoneName: t.GetZoneName(), Notes: t.GetNotes(), Weekday: t.GetWeekday()}
 	})
-	return Preview{times, pb.GetMore(), pb.GetZone(), pb.GetZoneVersion(), pb.GetWarnings()}, err
+	return Preview{
+		Times:       times,
+		More:        pb.GetMore(),
+		Zone:        pb.GetZone(),
+		ZoneVersion: pb.GetZoneVersion(),
+		Warnings:    pb.GetWarnings(),
+		Description: pb.GetDescription(),
+		Cron:        pb.GetCron(),
+		End:         timeOf(pb.GetEnd()),
+	}, err
 }

@@ -56,8 +56,11 @@ func TestPreview(t *testing.T) {
 		p, err := cl.Preview(t.Context(), client.PreviewQuery{Repeat: client.Repeat{Cron: "30 2 * * *", Zone: "Europe/Berlin"}, From: time.Now(), Count: 2})
 		want := client.Preview{
 			Times: []client.PreviewTime{
-				{time.Date(2026, 3, 29, 1, 0, 0, 0, time.UTC), "2026-03-29T03:00:00+02:00", "CEST", []string{"02:30 is skipped by DST, moved to 03:00"}},
-				{time.Date(2026, 3, 30, 0, 30, 0, 0, time.UTC), "2026-03-30T02:30:00+02:00", "CEST", nil},
+				{
+					Due: time.Date(2026, 3, 29, 1, 0, 0, 0, time.UTC), Local: "2026-03-29T03:00:00+02:00", ZoneName: "CEST",
+					Notes: []string{"02:30 is skipped by DST, moved to 03:00"},
+				},
+				{Due: time.Date(2026, 3, 30, 0, 30, 0, 0, time.UTC), Local: "2026-03-30T02:30:00+02:00", ZoneName: "CEST"},
 			},
 			More: true, Zone: "Europe/Berlin", ZoneVersion: "2025c",
 		}

@@ -21,6 +21,8 @@ type Repeat struct {
 	// clock skips are due once, together, right afterwards; a local time that occurs twice is due the first time.
 	// Days may be L, L-2, 15W, LW, MON#1 and FRIL. Several expressions are parted by ";".
 	Cron string
+	// Dialect says for which system Cron was written. The cluster stores the translation, so answers have none.
+	Dialect Dialect
 	// Period is so many days, weeks, months or years, "3d", "2w", "1mo", "1y", at the local time of Start, or of the first due time.
 	Period string
 	// Except has the days on which nothing is due, parted by commas: dates, ranges and names of calendars (PutCalendar), as
@@ -32,6 +34,10 @@ type Repeat struct {
 	FixedDelay bool
 	// Start, if set, is the earliest due time; End the latest, not before Start.
 	Start, End time.Time
+	// LocalStart is Start as a local time with its zone, "2030-03-31 02:30 Europe/Berlin", and counts in its place. A Period
+	// without a Zone follows this zone, and keeps this time of day even if a clock change skips it on the first day. Answers have
+	// it only in that case.
+	LocalStart string
 	// MaxCount ends the repeat after so many due times that were fired; 0 means no limit.
 	MaxCount int64
 	// Misfire says what becomes of due times that passed while nobody could fire or take them; MisfireOne by default.
@@ -42,6 +48,24 @@ type Repeat struct {
 	MaxLateness time.Duration
 	// Overlap says what becomes of a due time that comes while the delivery before is not settled; OverlapSkip by default.
 	Overlap Overlap
+}
+
+// Dialect is the system for which a cron expression was written.
+type Dialect int32
+
+// The dialects. The zero value reads an expression as DialectCron, with a warning if Quartz would read it differently, and
+// "cron(...)" and "rate(...)" as DialectAWS.
+const (
+	// DialectCron and DialectSpring number the weekdays from 1 (Monday) to 7 or 0 (Sunday).
+	DialectCron   = Dialect(carillonv1.Dialect_DIALECT_CRON)
+	DialectSpring = Dialect(carillonv1.Dialect_DIALECT_SPRING)
+	// DialectQuartz and DialectAWS number them from 1 (Sunday). Quartz has seconds in front; AWS has none, and the year last.
+	DialectQuartz = Dialect(carillonv1.Dialect_DIALECT_QUARTZ)
+	DialectAWS    = Dialect(carillonv1.Dialect_DIALECT_AWS)
+)
+
+func (d Dialect) String() string {
+	return enumWord(carillonv1.Dialect(cmp.Or(d, DialectCron)), "DIALECT_", "dialect")
 }
 
 // Misfire is the policy for due times that passed while nobody could fire or take them. Afterwards a repeat is back on
@@ -99,7 +123,7 @@ func (r Repeat) proto() *carillonv1.Repeat {
 	pb := &carillonv1.Repeat{
 		Zone: r.Zone, FixedDelay: r.FixedDelay, Start: optionalTime(r.Start), End: optionalTime(r.End), MaxCount: r.MaxCount,
 		Misfire: carillonv1.Misfire(r.Misfire), MaxCatchUp: int32Of(r.MaxCatchUp), MaxLateness: optional(r.MaxLateness),
-		Overlap: carillonv1.Overlap(r.Overlap), Except: r.Except,
+		Overlap: carillonv1.Overlap(r.Overlap), Except: r.Except, Dialect: carillonv1.Dialect(r.Dialect), LocalStart: r.LocalStart,
 	}
 	switch {
 	case r.Cron != "":
@@ -120,7 +144,7 @@ func repeatOf(pb *carillonv1.Repeat) Repeat {
 		Every: pb.GetEvery().AsDuration(), Cron: pb.GetCron(), Zone: pb.GetZone(), FixedDelay: pb.GetFixedDelay(),
 		Start: timeOf(pb.GetStart()), End: timeOf(pb.GetEnd()), MaxCount: pb.GetMaxCount(),
 		Misfire: Misfire(pb.GetMisfire()), MaxCatchUp: int(pb.GetMaxCatchUp()), MaxLateness: pb.GetMaxLateness().AsDuration(),
-		Overlap: Overlap(pb.GetOverlap()), Period: pb.GetPeriod(), Except: pb.GetExcept(),
+		Overlap: Overlap(pb.GetOverlap()), Period: pb.GetPeriod(), Except: pb.GetExcept(), LocalStart: pb.GetLocalStart(),
 	}
 }
 
