@@ -31,6 +31,8 @@ export async function call(name, request = {}, end = new AbortController()) {
   const answer = await response.json().catch(() => ({ message: `The node answers ${response.status} ${response.statusText}.` }));
   if (response.status === 401 && token === session.token) dispatchEvent(new CustomEvent("locked", { detail: answer.message }));
   if (!response.ok) throw new Error(answer.message);
+  // A preview is asked for at each key stroke, and its view shows the warnings beside the times.
+  if (answer.warnings && name !== "timers/preview") dispatchEvent(new CustomEvent("warned", { detail: answer.warnings }));
   return answer;
 }
 

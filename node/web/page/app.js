@@ -16,6 +16,7 @@ import queues from "./views/queues.js";
 import schedule from "./views/schedule.js";
 import timer from "./views/timer.js";
 import timers from "./views/timers.js";
+import { warnings } from "./warnings.js";
 
 /**
  * By their name in the address. Those with a key are in the menu.
@@ -97,7 +98,7 @@ document.documentElement.dataset.theme = localStorage.theme ?? "";
 document.body.append(h("aside", {},
   h("a.brand", { href: to("overview") }, h("img", { src: "page/icon.svg", alt: "" }), h("span", {}, "Carillon")),
   field("Namespace", "namespace", { placeholder: session.namespace, list: "namespaces", onfocus: suggestNamespaces, onchange: chooseNamespace }), known,
-  menu, h("footer", {}, button("Theme", swapColours, "plain"), signOut)), main, notices);
+  menu, h("footer", {}, button("Theme", swapColours, "plain"), signOut)), main, warnings, notices);
 addEventListener("hashchange", show);
 addEventListener("keydown", onKey);
 addEventListener("locked", (event) => askForToken(/** @type {CustomEvent} */ (event).detail));

@@ -1,16 +1,21 @@
 // The calendars whose days repeats leave out.
 
 import { ask } from "../api.js";
-import { h, live } from "../dom.js";
+import { h, live, update } from "../dom.js";
 import { count, local, testClock } from "../format.js";
-import { button, card, field, form, heading, sure, table, tell } from "../parts.js";
+import { badge, button, card, field, form, heading, sure, table, tell } from "../parts.js";
+
+/** @param {string} [text] */
+const listOf = (text) => text?.split(",").map((item) => item.trim()).filter(Boolean);
 
 export default function calendars() {
   const today = local(testClock.now || Date.now()).slice(0, 10);
   const file = field("An iCalendar file", "file", { type: "file", accept: ".ics,text/calendar" });
+  const events = h("div");
   const list = live(async () => card("", table((await ask("calendars/list")).calendars ?? [], {
     Calendar: (c) => h("b", {}, c.name),
-    Next: (c) => /** @type {string[]} */ (c.days ?? []).filter((days) => days.slice(-10) >= today).slice(0, 5).map((days) => h("code.tag", {}, days)),
+    Next: (c) => (c.warnings ? badge("has run out", "warn")
+      : /** @type {string[]} */ (c.days ?? []).filter((days) => days.slice(-10) >= today).slice(0, 5).map((days) => h("code.tag", {}, days))),
     "#Dates and ranges": (c) => count(c.days?.length),
     "#Actions": (c) => button("Delete", () => remove(c.name), "danger"),
   }, "No calendars.")), 0);
@@ -21,8 +26,16 @@ export default function calendars() {
   }
 
   /** @param {Record<string, string>} values */
-  async function save({ name, days }) {
-    await ask("calendars/put", { name, days: days?.split(/[\s,]+/).filter(Boolean), ical: await file.querySelector("input")?.files?.[0]?.text() });
+  async function save({ name, days, only, skip }) {
+    const ical = await file.querySelector("input")?.files?.[0]?.text();
+    const saved = await ask("calendars/put", { name, days: days?.split(/[\s,]+/).filter(Boolean), ical, only: listOf(only), skip: listOf(skip) });
+    update(events, saved.events && card(`The events of ${name}`, table(saved.events, {
+      Event: (e) => e.name,
+      Kind: (e) => e.kind,
+      First: (e) => e.first,
+      Last: (e) => e.last,
+      Taken: (e) => (e.skipped ? "no" : "yes"),
+    }, "")));
     tell("Saved.");
     await list.refresh();
   }
@@ -32,6 +45,9 @@ export default function calendars() {
     list,
     card("Make or replace one", form("stack", save,
       h("div.halves", {}, field("Name", "name", { placeholder: "holidays", required: true }), file),
+      h("div.halves", {}, field("Only events with", "only", { placeholder: "public holiday" }),
+        field("Skip events with", "skip", { placeholder: "observance, valentine" })),
       field("And these days", "days", { placeholder: "2030-05-01, 2030-12-24..2030-12-26" }), h("button.primary", {}, "Save"))),
+    events,
   ];
 }

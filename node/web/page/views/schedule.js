@@ -10,6 +10,7 @@ import { card, choice, empty, field, form, heading, time, to, valuesOf } from ".
 const POLICIES = {
   fail: "refuse", replace: "replace that timer", keep: "keep that timer", touch: "touch: move it to this delay", apply: "apply: change what differs of a repeat",
 };
+const DIALECTS = { "": "not said", cron: "cron", spring: "Spring", quartz: "Quartz", aws: "AWS" };
 const KINDS = { in: "once, in", at: "once, at", every: "every", period: "by the calendar, every", cron: "by cron" };
 /** @type {Record<string, string>} */
 const EXAMPLES = { in: "5s", at: `${new Date().getFullYear() + 1}-01-31 08:00`, every: "1h30m", period: "1mo", cron: "0 9 * * 1-5" };
@@ -19,6 +20,7 @@ export default function schedule() {
   const when = field("Time or rule", "when", { value: EXAMPLES.in, required: true });
   const repeating = h("div.pair", { hidden: true }, field("Time zone", "zone", { value: localZone, list: "zones" }),
     field("Start", "start", { placeholder: "now" }), field("Except on", "except", { placeholder: "2030-05-01, holidays" }));
+  const dialect = h("div.pair", { hidden: true }, choice("Written for", "dialect", DIALECTS));
   const taken = choice("If the ID is taken", "ifExists", POLICIES);
   const touching = h("div.pair", { hidden: true }, field("Longest wait in all", "maxWait", { placeholder: "1d" }),
     choice("Keep the payload of", "keep", { last: "the last touch", first: "the first touch" }));
@@ -26,7 +28,7 @@ export default function schedule() {
   const zones = /** @type {string[]} */ (/** @type {any} */ (Intl).supportedValuesOf("timeZone"));
   const fields = form("stack", submit,
     field("ID", "id", { value: `hello-${Math.random().toString(36).slice(2, 6)}`, required: true }),
-    h("div.pair", {}, kind, when), repeating, h("datalist", { id: "zones" }, zones.map((value) => h("option", { value }))),
+    h("div.pair", {}, kind, when), dialect, repeating, h("datalist", { id: "zones" }, zones.map((value) => h("option", { value }))),
     field("Queue, or the URL of a webhook", "target", { value: "demo", required: true }),
     field("Payload", "text", { rows: 3 }, "textarea"),
     h("div.pair", {}, field("Labels", "labels", { placeholder: "customer=7" }), field("Key, for the queue's limits", "key")),
@@ -37,15 +39,23 @@ export default function schedule() {
     const chosen = valuesOf(fields).kind;
     /** @type {HTMLInputElement} */ (when.lastChild).value = EXAMPLES[chosen];
     repeating.hidden = chosen === "in" || chosen === "at";
+    dialect.hidden = chosen !== "cron";
   };
   fields.oninput = fields.onchange = times.refresh;
   return [heading("New timer", `In the namespace ${session.namespace}.`), h("div.halves.last-first", {}, card("", fields), card("It will be due", times))];
 }
 
 /** @param {Record<string, string>} values @returns {Json} */
-function timing({ kind, when, zone, start, except }) {
-  return { in: { delay: when }, at: { due: instantOf(when) } }[kind] ?? { repeat: { [kind]: when, zone, except, start: instantOf(start, zone) } };
+function timing({ kind, when, zone, start, except, dialect }) {
+  const repeat = { [kind]: when, zone, except, start: instantOf(start, zone), ...(kind === "cron" && dialect && { dialect }) };
+  return { in: { delay: when }, at: { due: instantOf(when) } }[kind] ?? { repeat };
 }
+
+/**
+ * Writes a duration so that it is one as an instant too: there, a bare number is Unix time and 0:05:00 is refused.
+ * @param {string} delay
+ */
+const fromNow = (delay) => delay.replace(/^[\d.]+$/, "$&s").replace(/^(\d+):([0-5]\d):([0-5]\d[\d.]*)$/, "$1h$2m$3s");
 
 /**
  * The node reads the time, as it will for the timer. One that rings once is a repeat that starts then.
@@ -54,11 +64,12 @@ function timing({ kind, when, zone, start, except }) {
 async function preview(values) {
   if (!values.when) return empty(`Say when, as ${EXAMPLES[values.kind]}.`);
   const { repeat, delay, due } = timing(values);
-  const start = due ?? (/^[\d.]+$/.test(delay) ? `${delay}s` : delay);
-  const { times = [], warnings = [] } = await ask("timers/preview", { repeat: repeat ?? { every: "1d", start, end: start }, count: 6 });
+  const start = due ?? fromNow(delay ?? "");
+  const { times = [], warnings = [], description } = await ask("timers/preview", { repeat: repeat ?? { every: "1d", start, end: start }, count: 6 });
   if (!times.length) return empty(repeat ? "Never." : "At once: that time has passed.");
-  return [warnings.map((/** @type {string} */ text) => h("p.health.warn", {}, text)), h("ol.story", {}, times.map((/** @type {Json} */ t) => h("li", {},
-    repeat ? [`${t.local.slice(0, 19).replace("T", " ")} ${t.zoneName} `, h("small", {}, relative(t.due))] : time(t.due),
+  return [warnings.map((/** @type {string} */ text) => h("p.health.warn", {}, text)),
+    repeat && description && h("p", {}, `Due ${description}.`), h("ol.story", {}, times.map((/** @type {Json} */ t) => h("li", {},
+    repeat ? [`${t.weekday?.slice(0, 3) ?? ""} ${t.local.slice(0, 19).replace("T", " ")} ${t.zoneName} `, h("small", {}, relative(t.due))] : time(t.due),
     repeat && t.notes?.map((/** @type {string} */ note) => h("p.quiet", {}, note)))))];
 }
 
