@@ -39,17 +39,18 @@ type backupFile struct {
 	Paused int64
 }
 
-func checkBackup(name string) (backupFile, error) {
-	file, err := os.Open(name)
+// openBackup opens a backup and checks it; the name "-" stands for in.
+func openBackup(ctx context.Context, name string, in io.Reader) (b backupFile, file *os.File, closeFile func(), err error) {
+	file, closeFile, err = openRereadable(ctx, name, in)
 	if err != nil {
-		return backupFile{}, err
+		return b, nil, nil, err
 	}
-	defer file.Close()
 	info, err := node.CheckBackup(file)
 	if err != nil {
-		err = fmt.Errorf("%s: %w", name, err)
+		closeFile()
+		return b, nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return backupFile{BackupInfo: info, File: name}, err
+	return backupFile{BackupInfo: info, File: name}, file, closeFile, nil
 }
 
 func (b backupFile) rows() []row {
@@ -83,10 +84,11 @@ func newBackupCommand() *cobra.Command {
 		if err = cmp.Or(err, file.Sync(), file.Close()); err != nil {
 			return err
 		}
-		b, err := checkBackup(file.Name())
+		b, _, closeFile, err := openBackup(ctx, file.Name(), nil)
 		if err != nil {
 			return err
 		}
+		closeFile()
 		if err := renameSync(file.Name(), name); err != nil {
 			return err
 		}
@@ -108,6 +110,8 @@ func newRestoreCommand() *cobra.Command {
 		Use: "restore FILE", Short: "Bring a backup into a cluster without timers: all of it, or nothing",
 		Long: `Bring a backup into a cluster without timers, of any number of nodes and shards: all of it, or nothing.
 
+FILE may be - for standard input, which is first copied to a temporary file.
+
 What has fired or was cancelled since the backup comes back, and fires. At-most-once timers that have been due are paused instead.`,
 		Example: "  carillon restore timers.backup\n  carillon restore timers.backup --hold\n  carillon restore --release",
 	}
@@ -127,7 +131,7 @@ What has fired or was cancelled since the backup comes back, and fires. At-most-
 	}
 	online := operateCluster(cmd, func(ctx context.Context, s *session, args []string) error {
 		if len(args) > 0 {
-			return s.restore(ctx, args[0], client.RestoreOptions{Hold: *hold})
+			return s.restore(ctx, args[0], cmd.InOrStdin(), client.RestoreOptions{Hold: *hold})
 		}
 		end := s.ReleaseRestore
 		if *abort {
@@ -146,25 +150,22 @@ What has fired or was cancelled since the backup comes back, and fires. At-most-
 		if !*check {
 			return online(cmd, args)
 		}
-		b, err := checkBackup(args[0])
+		b, _, closeFile, err := openBackup(cmd.Context(), args[0], cmd.InOrStdin())
 		if err != nil {
 			return err
 		}
+		closeFile()
 		return printOne(cmd.OutOrStdout(), format(f.Lookup("output").Value.String()), b, b.rows())
 	}
 	return cmd
 }
 
-func (s *session) restore(ctx context.Context, name string, o client.RestoreOptions) error {
-	b, err := checkBackup(name)
+func (s *session) restore(ctx context.Context, name string, in io.Reader, o client.RestoreOptions) error {
+	b, file, closeFile, err := openBackup(ctx, name, in)
 	if err != nil {
 		return err
 	}
-	file, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
+	defer closeFile()
 	var done client.Restored
 	err = s.fromTheStart(ctx, file, func() (err error) {
 		done, err = s.Restore(ctx, io.TeeReader(file, &sentBytes{tell: s.progress()}), o)
