@@ -15,11 +15,14 @@ func newCalendarCommand() *cobra.Command {
 	var calendar client.Calendar
 	set := &cobra.Command{
 		Use: "set NAME (--file FILE | --days DAYS)", Short: "Make a calendar, or replace it", Args: arguments("NAME"),
-		Long:    "Make a calendar, or replace it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.",
-		Example: "  carillon calendar set holidays --file holidays.ics --days 2030-12-24..2030-12-31",
+		Long: "Make a calendar, or replace it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.",
+		Example: "  carillon calendar set holidays --file holidays.ics --days 2030-12-24..2030-12-31\n" +
+			"  carillon calendar set holidays --file holidays.ics --skip observance --skip valentine",
 	}
 	file := set.Flags().StringP("file", "f", "", "the days that the events of this iCalendar `file` touch; - is standard input")
 	set.Flags().StringSliceVar(&calendar.Days, "days", nil, "these `dates` and ranges: 2030-05-01,2030-12-24..2030-12-26")
+	set.Flags().StringArrayVar(&calendar.Only, "only", nil, "take only the events whose name or kind contains this `text`; can be repeated")
+	set.Flags().StringArrayVar(&calendar.Skip, "skip", nil, "leave out the events whose name or kind contains this `text`; can be repeated")
 	return group(&cobra.Command{
 		Use: "calendar", Short: "Keep the holidays that repeats leave out",
 		Example: `  carillon calendar set holidays --file holidays.ics
@@ -33,10 +36,14 @@ func newCalendarCommand() *cobra.Command {
 		} else if len(calendar.Days) == 0 {
 			return usagef("--file or --days is needed")
 		}
-		return printSingle(s, s.printCalendars)(s.PutCalendar(ctx, calendar))
+		made, err := s.PutCalendar(ctx, calendar)
+		if err = printSingle(s, s.printCalendars)(made, err); err != nil || s.output == formatJSON {
+			return err
+		}
+		return s.printEvents(made.Events)
 	}), ask(&cobra.Command{
 		Use: "list", Short: "List the calendars; as JSON with all their days", Example: "  carillon calendar list", Args: arguments(),
-	}, show((*client.Client).Calendars, (*session).printCalendars)), ask(&cobra.Command{
+	}, listCalendars), ask(&cobra.Command{
 		Use: "delete NAME", Short: "Delete a calendar: its days are left out no more", Example: "  carillon calendar delete holidays", Args: arguments("NAME"),
 	}, func(ctx context.Context, s *session, args []string) error {
 		err := printSingle(s, s.printCalendars)(s.DeleteCalendar(ctx, args[0]))
@@ -45,6 +52,34 @@ func newCalendarCommand() *cobra.Command {
 		}
 		return err
 	}))
+}
+
+func listCalendars(ctx context.Context, s *session, _ []string) error {
+	all, err := s.Calendars(ctx)
+	if err != nil {
+		return err
+	}
+	for _, calendar := range all {
+		for _, text := range calendar.Warnings {
+			warn(s.errs, text)
+		}
+	}
+	return s.printCalendars(all)
+}
+
+// printEvents shows what the days of a calendar are, so that one which is no day off is noticed.
+func (s *session) printEvents(events []client.CalendarEvent) error {
+	if len(events) == 0 {
+		return nil
+	}
+	fmt.Fprintln(s.out)
+	return printList(s, events, []string{"EVENT", "KIND", "DAYS", "FIRST", "LAST", "TAKEN"}, func(e client.CalendarEvent) []any {
+		taken := "yes"
+		if e.Skipped {
+			taken = "no"
+		}
+		return []any{e.Name, e.Kind, e.Days, e.First, e.Last, taken}
+	})
 }
 
 func (s *session) printCalendars(all []client.Calendar) error {

@@ -54,7 +54,7 @@ func (c *connection) dial(ctx context.Context, errs io.Writer) (cl *client.Clien
 	}
 	r := &reach{addrs: addrs}
 	config := client.Config{Addrs: addrs, Namespace: c.namespace, Logger: c.logger, DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.dial)}}
-	config.OnWarning = warningPrinter(errs)
+	config.OnWarning = warningsOf(ctx).print
 	if c.eachCall {
 		config.CallTimeout = c.timeout
 	}

@@ -52,7 +52,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		tellOverridden(cmd)
 		return applySettings(cmd)
 	}
-	err := root.ExecuteContext(ctx)
+	err := root.ExecuteContext(withWarnings(ctx, errs))
 	if err == nil {
 		return exitDone
 	}

@@ -26,10 +26,13 @@ A cron expression has five fields (minute, hour, day of month, month, day of wee
 fields if one of them begins with *, else one of them. A day of the month may be L (the last), L-2, 15W (the weekday nearest to
 the 15th) or LW; a day of the week MON#1 (the first Monday) or FRIL (the last Friday).
 
+Quartz and AWS count the weekdays from 1 (Sunday): --dialect translates their expressions. cron(...) and rate(...) are read as AWS.
+
 If the hour field begins with *, the schedule follows real time. Else it follows the clock on the wall: local times that a
 change of the clock skips are due once, together, right afterwards; a local time that occurs twice is due the first time.`,
 		Example: `  carillon preview --cron "0 9 * * 1-5" --zone Europe/Berlin
   carillon preview --cron "30 2 * * *" --zone America/New_York --from 2026-03-07T00:00:00Z --count 3
+  carillon preview --cron "0 15 10 ? * 6L" --dialect quartz
   carillon preview --every 90s --start 2030-01-01T00:00:00Z
   carillon preview --cron "0 0 29 2 *" -o json | jq -r '.times[].due'`,
 		Args: arguments(),
@@ -44,6 +47,7 @@ change of the clock skips are due once, together, right afterwards; a local time
 			if query.From, err = c.read("from", from); err != nil {
 				return err
 			}
+			anchor(cmd.Context(), "", &query.Repeat, rule.start, rule.end)
 			return rule.checkZone(f, c)
 		},
 	}
@@ -66,9 +70,9 @@ func printPreview(w io.Writer, f format, p client.Preview) error {
 	}
 	var rows [][]string
 	for _, t := range p.Times {
-		rows = append(rows, []string{stamp(t.Due), shown(t.Local), shown(t.ZoneName), shown(strings.Join(t.Notes, "; "))})
+		rows = append(rows, []string{stamp(t.Due), shown(t.Local), shown(t.ZoneName), shown(t.Weekday), shown(strings.Join(t.Notes, "; "))})
 	}
-	if err := printTable(w, []string{"DUE", "LOCAL", "ZONE", "NOTES"}, rows); err != nil {
+	if err := printTable(w, []string{"DUE", "LOCAL", "ZONE", "DAY", "NOTES"}, rows); err != nil {
 		return err
 	}
 	end := "nothing more is due within 100 years"
@@ -79,5 +83,16 @@ func printPreview(w io.Writer, f format, p client.Preview) error {
 		end = "nothing is due within 100 years"
 	}
 	_, err := fmt.Fprintf(w, "%s; times of %s by the IANA database %s\n", end, shown(p.Zone), shown(p.ZoneVersion))
+	if err != nil || p.Description == "" { // an older node has none
+		return err
+	}
+	rule := shown(p.Description)
+	if p.Cron != "" {
+		rule += fmt.Sprintf(" (%s)", shown(p.Cron))
+	}
+	if !p.End.IsZero() {
+		rule += ", until " + stamp(p.End)
+	}
+	_, err = fmt.Fprintln(w, "due "+rule)
 	return err
 }

@@ -9,17 +9,17 @@ import (
 func testPreview(t *testing.T) {
 	night := []string{"preview", "--cron", "30 2 * * *", "--zone", "Europe/Berlin", "--from", "2026-03-28T12:00:00Z", "--count", "2"}
 	r := carillon(t, "", night...)
-	want := `DUE                       LOCAL                      ZONE  NOTES
-2026-03-29T01:00:00.000Z  2026-03-29T03:00:00+02:00  CEST  02:30 is skipped by DST, moved to 03:00
-2026-03-30T00:30:00.000Z  2026-03-30T02:30:00+02:00  CEST  
+	want := `DUE                       LOCAL                      ZONE  DAY     NOTES
+2026-03-29T01:00:00.000Z  2026-03-29T03:00:00+02:00  CEST  Sunday  02:30 is skipped by DST, moved to 03:00
+2026-03-30T00:30:00.000Z  2026-03-30T02:30:00+02:00  CEST  Monday  
 more follow; times of Europe/Berlin by the IANA database `
 	if r.code != 0 || !strings.HasPrefix(r.out, want) || r.errs != "" {
 		t.Errorf("a table: %v", r)
 	}
 	r = carillon(t, "", append(night, "-o", "json")...)
 	want = `{"times":[{"due":"2026-03-29T01:00:00.000Z","local":"2026-03-29T03:00:00+02:00","zone_name":"CEST",` +
-		`"notes":["02:30 is skipped by DST, moved to 03:00"]},{"due":"2026-03-30T00:30:00.000Z","local":"2026-03-30T02:30:00+02:00",` +
-		`"zone_name":"CEST"}],"more":true,"zone":"Europe/Berlin","zone_version":"`
+		`"notes":["02:30 is skipped by DST, moved to 03:00"],"weekday":"Sunday"},{"due":"2026-03-30T00:30:00.000Z","local":"2026-03-30T02:30:00+02:00",` +
+		`"zone_name":"CEST","weekday":"Monday"}],"more":true,"zone":"Europe/Berlin","zone_version":"`
 	if r.code != 0 || !strings.HasPrefix(r.out, want) || strings.Count(r.out, "\n") != 1 {
 		t.Errorf("JSON: %v", r)
 	}

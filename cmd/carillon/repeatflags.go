@@ -1,16 +1,21 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
+	"github.com/carillon-timers/carillon/shard/recur"
 )
 
 // ruleFlags say what is repeated; preview and schedule share them.
 type ruleFlags struct {
 	client.Repeat
+	dialect    string
 	start, end string
 	except     []string
 }
@@ -19,9 +24,10 @@ func (r *ruleFlags) flags(f *pflag.FlagSet, startDefault string) {
 	positiveVar(f, &r.Every, "every", "repeat each `time`, to the millisecond: 1500ms, 5s, 1h30m, 2d, 1w")
 	f.BoolVar(&r.FixedDelay, "fixed-delay", false, "count --every from the ack of the delivery before, not from its due time")
 	f.StringVar(&r.Cron, "cron", "", "repeat by a cron `expression`: \"0 9 * * 1-5\", @daily; several are parted by ;")
+	f.StringVar(&r.dialect, "dialect", "", "the `system` for which --cron was written: cron or spring (weekday 1 is Monday), quartz or aws (1 is Sunday)")
 	f.StringVar(&r.Period, "period", "", "repeat each `period` by the calendar, at the same local time: 3d, 2w, 1mo, 1y")
 	f.StringArrayVar(&r.except, "except", nil, "leave these `days` out: 2030-05-01, 2030-08-01..2030-08-15, or a calendar; can be repeated")
-	f.StringVar(&r.Zone, "zone", "", "the IANA time `zone` of --cron, --period and --except (default UTC) and of local times: Europe/Berlin")
+	f.StringVar(&r.Zone, "zone", "", "the IANA time `zone` of --cron, --period and --except (default UTC; for --period that of --start) and of local times: Europe/Berlin")
 	f.StringVar(&r.start, "start", "", "the earliest `instant`; a period counts from it (default "+startDefault+")")
 	f.StringVar(&r.end, "end", "", "the latest `instant`")
 }
@@ -44,13 +50,44 @@ func (r *ruleFlags) rule(f *pflag.FlagSet, c *clock) (rule client.Repeat, err er
 		return rule, usagef("--cron must not be empty")
 	case r.FixedDelay && !every:
 		return rule, usagef("--fixed-delay goes with --every")
+	case onCommandLine(f, "dialect") && !cron:
+		return rule, usagef("--dialect goes with --cron")
 	}
 	rule = r.Repeat
+	if r.dialect != "" && cron {
+		rule.Dialect, err = oneOf("dialect", strings.ToLower(r.dialect), []string{"cron", "spring", "quartz", "aws"},
+			[]client.Dialect{client.DialectCron, client.DialectSpring, client.DialectQuartz, client.DialectAWS})
+		if err != nil {
+			return rule, err
+		}
+	}
 	if rule.Start, err = c.read("start", r.start); err != nil {
 		return rule, err
 	}
 	rule.End, err = c.read("end", r.end)
 	return rule, err
+}
+
+// anchor applies to a repeat what follows from the way in which its start (or else its first due time) and its end were
+// written, and prints the warnings about that.
+func anchor(ctx context.Context, id string, rule *client.Repeat, start, end string) {
+	written, ok := input.Parts(start)
+	if ok && written.Offset == "" && written.Zone == "" {
+		written.Zone = rule.Zone
+	}
+	var zones *recur.Zones
+	anchored := zones.Anchor(recur.Anchor{
+		Start:  written,
+		Zone:   rule.Zone,
+		Period: rule.Period != "",
+		Cron:   rule.Cron != "",
+		Except: rule.Except != "",
+	})
+	rule.Zone, rule.LocalStart = anchored.Zone, cmp.Or(rule.LocalStart, anchored.LocalStart)
+	written, _ = input.Parts(end)
+	for _, text := range []string{anchored.Warning, recur.EndWarning(written)} {
+		warningsOf(ctx).print(client.Warning{ID: id, Text: text})
+	}
 }
 
 // checkZone refuses a time zone that nothing was read by.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -45,12 +45,14 @@ func (w *whenFlags) parse(repeat bool, c *clock) (due time.Time, after time.Dura
 		if err != nil {
 			return due, 0, usagef("--in %q is not valid: %w", w.in, err)
 		}
+		after = input.Delay(after)
 		if after < 0 {
 			return due, 0, usagef("--in %s is not valid: must not be negative (--at takes instants in the past)", w.in)
 		}
 	default:
-		after, err = input.Span(w.at) // a time from now counts by the leader's clock, as --in; a number alone is Unix time
-		if err != nil || after < 0 || !strings.ContainsFunc(w.at, unicode.IsLetter) {
+		var fromNow bool
+		after, fromNow = input.FromNow(w.at) // it counts by the leader's clock, as --in
+		if !fromNow || after < 0 {
 			due, err = c.read("at", w.at)
 			return due, 0, err
 		}
@@ -193,6 +195,9 @@ func (s *scheduleFlags) read(cmd *cobra.Command, id string) (t client.Timer, err
 	}
 	if err = s.checkZone(f, c); err != nil {
 		return t, err
+	}
+	if repeats(f) {
+		anchor(cmd.Context(), id, &t.Repeat, cmp.Or(s.start, s.at), s.end)
 	}
 	t.IfExists, err = oneOf("if-exists", s.ifExists, []string{"fail", "replace", "keep"}, []client.IfExists{client.Fail, client.Replace, client.Keep})
 	if err != nil {

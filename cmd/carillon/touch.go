@@ -41,7 +41,7 @@ of leader the timer may ring late, by --slack at most, but never early.`,
 	positiveVar(f, &how.MaxWait, "max-wait", "ring at the latest this `time` after the first touch (default no bound)")
 	f.StringVar(&keep, "keep", "last", "`whose` payload and settings count: first or last")
 	positiveVar(f, &how.Slack, "slack", "the `time` that it may be late after a change of leader (default 30s, or 25 times --in if less)")
-	flags.flagsBut(f, "at every fixed-delay cron period except zone start end count misfire catch-up max-late overlap window expires if-exists expected-revision")
+	flags.flagsBut(f, "at every fixed-delay cron dialect period except zone start end count misfire catch-up max-late overlap window expires if-exists expected-revision")
 	return ask(cmd, func(ctx context.Context, s *session, _ []string) error {
 		t, err := s.Touch(ctx, timer, how)
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"sync"
@@ -16,22 +17,45 @@ func warn(errs io.Writer, text string) {
 // maxPrintedWarnings keeps the import of a million timers with one mistake from filling the terminal.
 const maxPrintedWarnings = 100
 
-// warningPrinter prints the warnings of the cluster's answers, for client.Config.OnWarning.
-func warningPrinter(errs io.Writer) func(client.Warning) {
-	var mu sync.Mutex // the answers of a batch come from several nodes at once
-	count := 0
-	return func(w client.Warning) {
-		mu.Lock()
-		defer mu.Unlock()
-		count++
-		switch {
-		case count == maxPrintedWarnings+1:
-			warn(errs, "further warnings are not shown")
-		case count > maxPrintedWarnings:
-		case w.ID == "":
-			warn(errs, w.Text)
-		default:
-			warn(errs, w.ID+": "+w.Text)
-		}
+// warningPrinter prints each warning of a command once: apply asks the cluster twice about a schedule, and options are read
+// twice under a test clock.
+type warningPrinter struct {
+	errs io.Writer
+
+	mu      sync.Mutex              // the answers of a batch come from several nodes at once
+	printed map[client.Warning]bool // guarded by mu
+}
+
+type warningPrinterKey struct{}
+
+// withWarnings gives the context of a command its printer.
+func withWarnings(ctx context.Context, errs io.Writer) context.Context {
+	return context.WithValue(ctx, warningPrinterKey{}, &warningPrinter{errs: errs, printed: map[client.Warning]bool{}})
+}
+
+// warningsOf returns the printer of a command; nil, which prints nothing, outside of one.
+func warningsOf(ctx context.Context) *warningPrinter {
+	p, _ := ctx.Value(warningPrinterKey{}).(*warningPrinter)
+	return p
+}
+
+// print is client.Config.OnWarning. An empty text is no warning.
+func (p *warningPrinter) print(w client.Warning) {
+	if p == nil || w.Text == "" {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.printed[w] || len(p.printed) > maxPrintedWarnings {
+		return
+	}
+	p.printed[w] = true
+	switch {
+	case len(p.printed) > maxPrintedWarnings:
+		warn(p.errs, "further warnings are not shown")
+	case w.ID == "":
+		warn(p.errs, w.Text)
+	default:
+		warn(p.errs, w.ID+": "+w.Text)
 	}
 }
