@@ -36,10 +36,13 @@ func (f *FSM) atomic(epoch uint64, c *command) Result {
 
 func mixed() *Result { return invalid("atomic", "its commands are not all schedules, or all cancels") }
 
-// checkParts finds out, without changing anything, whether all parts would be OK. Results has those that are remembered.
+// checkParts finds out, without changing a timer, whether all parts would be OK. Results has those that are remembered.
 func (f *FSM) checkParts(parts []command) (results []*Result, refused *Result) {
 	if len(parts) == 0 || len(parts) > MaxBatchItems {
 		return nil, invalid("atomic", "%d commands; 1 to %d are allowed", len(parts), MaxBatchItems)
+	}
+	if r := f.refusedBefore(parts); r != nil {
+		return nil, r
 	}
 	results = make([]*Result, len(parts))
 	seen := make(map[timerKey]bool, len(parts))
@@ -61,6 +64,22 @@ func (f *FSM) checkParts(parts []command) (results []*Result, refused *Result) {
 		seen[key] = true
 	}
 	return results, nil
+}
+
+// refusedBefore is the first answer to a batch that was refused, which is remembered with the part that caused it.
+func (f *FSM) refusedBefore(parts []command) *Result {
+	for i := range parts {
+		if len(parts[i].requestID) == 0 {
+			continue
+		}
+		it, ok := f.s.findRequest(parts[i].requestKey())
+		if ok && it.code != OK {
+			r := it.result()
+			r.Answer = uint32(i)
+			return &r
+		}
+	}
+	return nil
 }
 
 // checkPart is why a part would not be OK, and its result if that is remembered.
@@ -89,6 +108,7 @@ func (f *FSM) checkPart(c *command) (remembered, refused *Result) {
 	}
 	t := s.findHash(c.namespace, c.id, c.hash)
 	if r := decided(&t); r != nil && r.Code != OK {
+		f.keep(c, r)
 		return nil, r
 	}
 	return nil, nil

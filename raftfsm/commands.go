@@ -17,7 +17,7 @@ const (
 
 // All methods here are called with mu held.
 
-// once runs a write with a request ID only if it is not remembered, and remembers it if it is OK.
+// once runs a write with a request ID only if it is not remembered, and remembers its answer.
 func (f *FSM) once(c *command, write func() Result) Result {
 	var r Result
 	if f.again(c, &r) {
@@ -40,11 +40,19 @@ func (f *FSM) again(c *command, r *Result) bool {
 	return ok
 }
 
-// keep remembers a write with a request ID that is OK.
+// keep remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer must not
+// take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
 func (f *FSM) keep(c *command, r *Result) {
-	if len(c.requestID) > 0 && r.Code == OK {
-		f.s.remember(&requestItem{key: c.request, revision: r.Revision, due: r.Due, at: f.s.clock, answer: r.Answer})
+	if len(c.requestID) == 0 || r.Code == StaleEpoch {
+		return
 	}
+	it := requestItem{key: c.request, revision: r.Revision, due: r.Due, at: f.s.clock, answer: r.Answer}
+	if f.s.level >= refusalsLevel {
+		it.code, it.detail = r.Code, r.Detail
+	} else if r.Code != OK {
+		return
+	}
+	f.s.remember(&it)
 }
 
 func revisionText(revision uint64) string { return strconv.FormatUint(revision, 10) }

@@ -80,6 +80,7 @@ func (s *state) finishedSum(seq uint64, it *finishedItem) uint64 {
 func (s *state) requestSum(seq uint64, it *requestItem) uint64 {
 	b := append(s.scratch[:0], 3)
 	b = appendNumbers(b, seq, it.key[0], it.key[1], it.revision, uint64(it.due), uint64(it.at), uint64(it.answer))
+	b = it.appendOutcome(b)
 	s.scratch = b
 	return xxhash.Sum64(b)
 }

@@ -182,12 +182,16 @@ func (m *model) once(kind, id string, request []byte, write func() Result) Resul
 		return r
 	}
 	r := write()
-	if r.Code == OK && len(request) > 0 {
-		kept := r
-		kept.Items = nil
-		m.writes = append(m.writes, modelWrite{fmt.Sprintf("%s/%s/%s", kind, id, request), m.clock, kept})
-	}
+	m.keep(kind, id, request, r)
 	return r
+}
+
+// keep remembers an answer; from level 4 on also a refusal.
+func (m *model) keep(kind, id string, request []byte, r Result) {
+	if len(request) > 0 && (r.Code == OK || m.level >= 4 && r.Code != StaleEpoch) {
+		r.Items = nil
+		m.writes = append(m.writes, modelWrite{fmt.Sprintf("%s/%s/%s", kind, id, request), m.clock, r})
+	}
 }
 
 func (m *model) remembered(kind, id string, request []byte) (Result, bool) {

@@ -221,23 +221,41 @@ func (m *model) redrive(l modelLetter) (Result, bool) {
 	return m.add(id, modelTimer{most: l.most, expiry: l.expiry, once: l.once}, m.clock), true
 }
 
+// modelRequest names a part of an atomic batch as a remembered write.
+func modelRequest(c *Command) (kind, id string, request []byte) {
+	if s := c.GetSchedule(); s != nil {
+		return "schedule", s.Id, s.RequestId
+	}
+	return "cancel", c.GetCancel().GetId(), c.GetCancel().GetRequestId()
+}
+
 func (m *model) atomic(cmds []*Command) Result {
 	seen := map[string]bool{}
 	var out Result
 	for i, c := range cmds {
-		r, id := Result{}, c.GetCancel().GetId()
+		if r, ok := m.remembered(modelRequest(c)); ok && r.Code != OK {
+			r.Answer = uint32(i)
+			return r
+		}
+	}
+	for i, c := range cmds {
+		kind, id, request := modelRequest(c)
+		_, remembered := m.remembered(kind, id, request)
+		r, valid := Result{}, true
 		if s := c.GetSchedule(); s != nil {
-			id = s.Id
-			if refused, ok := m.validSchedule(s); !ok {
-				r = refused
-			} else if _, ok := m.remembered("schedule", id, s.RequestId); !ok {
-				r = m.schedule(s, true)
-			}
-		} else if _, ok := m.remembered("cancel", id, c.GetCancel().RequestId); !ok {
+			_, valid = m.validSchedule(s)
+		}
+		switch {
+		case seen[id] || !valid:
+			r = Result{Code: Invalid}
+		case remembered:
+		case kind == "schedule":
+			r = m.schedule(c.GetSchedule(), true)
+		default:
 			r = m.cancel(c.GetCancel(), true)
 		}
-		if seen[id] {
-			r = Result{Code: Invalid}
+		if r.Code != OK && r.Code != Invalid {
+			m.keep(kind, id, request, r)
 		}
 		if seen[id] = true; r.Code != OK {
 			r.Answer = uint32(i)
@@ -247,11 +265,7 @@ func (m *model) atomic(cmds []*Command) Result {
 	// What is remembered is looked up before the batch pushes it out of the window.
 	kept := make([]*Result, len(cmds))
 	for i, c := range cmds {
-		kind, id, request := "cancel", c.GetCancel().GetId(), c.GetCancel().GetRequestId()
-		if s := c.GetSchedule(); s != nil {
-			kind, id, request = "schedule", s.Id, s.RequestId
-		}
-		if r, ok := m.remembered(kind, id, request); ok {
+		if r, ok := m.remembered(modelRequest(c)); ok {
 			kept[i] = &r
 		}
 	}

@@ -7,22 +7,39 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// refusalsLevel is the feature level from which a remembered write has a code and a detail, and so can be a refusal.
+const refusalsLevel = 4
+
 // requestItem is a remembered write: its key, and its answer.
 type requestItem struct {
 	key      requestKey
 	revision uint64
 	due, at  int64
 	answer   uint32
+	code     Code
+	// detail belongs to somebody else: its window, a Result.
+	detail string
 }
 
 // append writes an item as it lies in the window: the key, then numbers. Most answers are 0, and some have no due time.
+// Code and detail follow only if one of them is set.
 func (it *requestItem) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, it.key[0]), it.key[1])
 	b = binary.AppendUvarint(binary.AppendVarint(b, it.at), it.revision)
 	if it.due == 0 {
-		return binary.AppendUvarint(b, uint64(it.answer)<<1)
+		b = binary.AppendUvarint(b, uint64(it.answer)<<1)
+	} else {
+		b = binary.AppendVarint(binary.AppendUvarint(b, uint64(it.answer)<<1|1), it.due-it.at)
 	}
-	return binary.AppendVarint(binary.AppendUvarint(b, uint64(it.answer)<<1|1), it.due-it.at)
+	return it.appendOutcome(b)
+}
+
+// appendOutcome writes code and detail; nothing for a plain success, whose bytes and hash stay those of earlier levels.
+func (it *requestItem) appendOutcome(b []byte) []byte {
+	if it.code == OK && it.detail == "" {
+		return b
+	}
+	return append(binary.AppendUvarint(b, uint64(it.code)), it.detail...)
 }
 
 func requestKeyOf(b []byte) requestKey {
@@ -35,8 +52,13 @@ func requestOf(b []byte) requestItem {
 	it.revision, b = cutUvarint(b)
 	answer, b := cutUvarint(b)
 	if it.answer = uint32(answer >> 1); answer&1 != 0 {
-		due, _ := cutVarint(b)
+		var due int64
+		due, b = cutVarint(b)
 		it.due = it.at + due
+	}
+	if len(b) > 0 {
+		code, detail := cutUvarint(b)
+		it.code, it.detail = Code(code), borrow(detail)
 	}
 	return it
 }

@@ -309,7 +309,9 @@ func finishedFrom(m *logv1.Finished) *finishedItem {
 
 func requestFrom(m *logv1.Request) *requestItem {
 	key := requestKey{binary.BigEndian.Uint64(m.Key), binary.BigEndian.Uint64(m.Key[8:])}
-	return &requestItem{key: key, revision: m.Revision, due: m.DueMs, answer: m.Answer, at: m.AtMs}
+	return &requestItem{
+		key: key, revision: m.Revision, due: m.DueMs, answer: m.Answer, at: m.AtMs, code: Code(m.Code), detail: m.Detail,
+	}
 }
 
 func (d *restoring) finish(m *logv1.Finished) error {

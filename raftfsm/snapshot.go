@@ -308,5 +308,7 @@ func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
 
 func requestMessage(it requestItem) *logv1.Request {
 	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, it.key[0]), it.key[1])
-	return &logv1.Request{Key: key, Revision: it.revision, DueMs: it.due, Answer: it.answer, AtMs: it.at}
+	return &logv1.Request{
+		Key: key, Revision: it.revision, DueMs: it.due, Answer: it.answer, AtMs: it.at, Code: uint32(it.code), Detail: it.detail,
+	}
 }

@@ -277,7 +277,7 @@ func (s *state) findRequest(key requestKey) (requestItem, bool) {
 
 // result is the answer to a write that comes again.
 func (it *requestItem) result() Result {
-	return Result{Revision: it.revision, Due: it.due, Answer: it.answer}
+	return Result{Code: it.code, Revision: it.revision, Due: it.due, Answer: it.answer, Detail: strings.Clone(it.detail)}
 }
 
 // remember keeps the answer to a write.
