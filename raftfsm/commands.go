@@ -80,6 +80,9 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 		*result = f.declare(&t, c, m)
 	case r != nil:
 		*result = *r
+		if r.Code == OK { // the timer is kept
+			result.Due = t.record.dueBy(c.knownDue)
+		}
 	default:
 		if t.pending {
 			f.underWay(&t, m.Firing, result)

@@ -21,9 +21,10 @@ type command struct {
 	namespace, id string
 	requestID     []byte
 	hold          uint64
-	// job and testClock are those of the Command.
+	// job, testClock and knownDue are those of the Command.
 	job       string
 	testClock int64
+	knownDue  *logv1.KnownDue
 	// parts are the commands of an Atomic.
 	parts []command
 	// hash is the place of the timer in the indexes. If guessed, the timer may well be in slot guess.
@@ -73,7 +74,7 @@ func commandsOf(messages []*logv1.Command, into []command) []command {
 
 // of reads a message into a command that is empty.
 func (c *command) of(m *logv1.Command) {
-	c.job, c.testClock = m.Job, m.TestClockMs
+	c.job, c.testClock, c.knownDue = m.Job, m.TestClockMs, m.KnownDue
 	switch k := m.Kind.(type) {
 	case *logv1.Command_Schedule:
 		c.message = k.Schedule

@@ -50,7 +50,8 @@ func (e *exporter) gone(v *view, r *record) {
 	put(e, &e.Gone, &Pair{Key: v.namespace(r), Value: string(v.id(r))})
 }
 
-// Records gives all timers, in the order in which they fire. As all Imports, they are good until Release.
+// Records gives all timers for a backup, in the order of their stored due times. Each has its true due time if this replica
+// knows it (due.go). As all Imports, they are good until Release.
 func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 	return s.export(func(e *exporter) {
 		items, _ := s.sorted(runtime.Gosched)
@@ -58,10 +59,25 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 			r := record{where: items[i].where}
 			r.read(s.view.inner(r.where))
 			if !s.view.profiles[r.profile].isReceipt() {
-				put(e, &e.Records, new(recordMessage).of(&s.view, &r))
+				put(e, &e.Records, s.backupRecord(&r))
 			}
 		}
 	})
+}
+
+func (s *Snapshot) backupRecord(r *record) *logv1.Record {
+	m := new(recordMessage).of(&s.view, r)
+	due := s.f.unchangedDue(&s.view, r)
+	if due == r.nextDue {
+		return m
+	}
+	m.NextDueMs, m.Timer.DueMs = due, due
+	x := m.Timer.Extra
+	if x.Local != nil {
+		x.Local.DueMs = due
+	}
+	endRevision(x)
+	return m
 }
 
 // Changes gives what brings a copy of a part from an earlier snapshot of this replica, or from nothing, to this one. Remembered writes do not name their timers,

@@ -41,9 +41,8 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	return func(slot uint32, r *record) bool {
 		switch {
 		case q.Queue != "" && t.profiles[r.profile].queue != q.Queue,
-			q.HasFrom && r.nextDue < q.FromMs,
-			q.HasBefore && r.nextDue >= q.BeforeMs,
-			states != 0 && states>>f.stateOf(slot, r)&1 == 0:
+			states != 0 && states>>f.stateOf(slot, r)&1 == 0,
+			(q.HasFrom || q.HasBefore) && !inDueRange(q, f.dueOf(slot, r)):
 			return false
 		case len(want) == 0:
 			return true
@@ -51,6 +50,11 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 		c := t.body(r)
 		return hasPairs(c.labels, want)
 	}
+}
+
+// inDueRange says that a due time is within the bounds of a filter.
+func inDueRange(q *logv1.Filter, due int64) bool {
+	return (!q.HasFrom || due >= q.FromMs) && (!q.HasBefore || due < q.BeforeMs)
 }
 
 // hasPairs says that all pairs that are wanted, sorted by key, are among the sorted ones as they lie in a blob.

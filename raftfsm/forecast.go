@@ -27,11 +27,11 @@ func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
 		defer f.mu.Unlock()
 		owner.release()
 	}()
-	return v.forecast(q, part), nil
+	return f.forecast(&v, q, part), nil
 }
 
 // forecast counts by the numbers of the profiles: the first pass finds which are in use, the second counts.
-func (v *view) forecast(q ForecastQuery, part Part) []*ForecastRow {
+func (f *FSM) forecast(v *view, q ForecastQuery, part Part) []*ForecastRow {
 	const none = -1
 	rowOf := make([]int32, len(v.profiles))
 	var used []uint32
@@ -68,7 +68,7 @@ func (v *view) forecast(q ForecastQuery, part Part) []*ForecastRow {
 	}
 	v.each(func(r *record) {
 		if n := rowOf[r.profile]; n != none && part.holds(v, r) {
-			countDue(rows[n], &q, r.nextDue, v.profiles[r.profile].parked)
+			countDue(rows[n], &q, f.sharedDue(v, r), v.profiles[r.profile].parked)
 		}
 	})
 	return rows

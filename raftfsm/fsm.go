@@ -28,6 +28,8 @@ type Options struct {
 	Failed func(namespace, queue string, dead bool)
 	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (testclock.go); else nil.
 	TestClock func(namespace string) int64
+	// Now is the node's clock in Unix milliseconds, for readers alone (due.go); nil means the clock of the last entry.
+	Now func() int64
 	// newest is NewestLevel; tests play older versions.
 	newest uint32
 }

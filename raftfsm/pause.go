@@ -84,10 +84,10 @@ func (f *FSM) pause(t *target, c *command, m *logv1.Pause) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return f.once(c, func() Result { return f.pauseNow(t, m) })
+	return f.once(c, func() Result { return f.pauseNow(t, m, c.knownDue) })
 }
 
-func (f *FSM) pauseNow(t *target, m *logv1.Pause) Result {
+func (f *FSM) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result {
 	s := f.s
 	if !t.pending {
 		return s.notPending(t)
@@ -102,6 +102,7 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause) Result {
 	if e.extra.Paused {
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
 	}
+	e.adoptDue(known)
 	e.extra.Paused, e.extra.PausedMs, e.extra.Frozen = true, s.now(), m.Freeze
 	if m.Firing {
 		e.extra.OutRevision = s.table.tokenRevision(&t.record)

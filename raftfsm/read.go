@@ -71,11 +71,14 @@ func (f *FSM) pending(slot uint32, r *record) Status {
 		}
 	}
 	if x := st.Record.Extra; x.GetRepeat() != nil {
-		st.Fired = x.Repeat.Fired
+		st.Fired, st.DeadRuns = x.Repeat.Fired, x.Repeat.DeadRuns
 	}
-	if due := f.trueDue(slot, r, f.s.table.glance(r)); due != r.nextDue {
-		if st.Record.Due, st.Record.NextDue = due, due; st.Record.Extra.Local != nil {
-			st.Record.Extra.Local.DueMs = due
+	shown := st.Record
+	shown.NextDue = f.dueOf(slot, r)
+	if shown.NextDue != r.nextDue && !shown.Extra.Frozen {
+		shown.Due = shown.NextDue
+		if shown.Extra.Local != nil {
+			shown.Extra.Local.DueMs = shown.Due
 		}
 	}
 	return st
@@ -146,7 +149,8 @@ func (f *FSM) List(q ListQuery) ListPage {
 			return true
 		}
 		if q.Count {
-			if page.Count++; q.First && (page.Timers == nil || r.nextDue < page.Timers[0].Record.NextDue) {
+			page.Count++
+			if q.First && (page.Timers == nil || f.dueOf(slot, r) < page.Timers[0].Record.NextDue) {
 				page.Timers = []Status{f.pending(slot, r)}
 			}
 			last = slot

@@ -19,10 +19,7 @@ func (s *state) edit(t *target) *edit {
 	if e.extra = e.body.more(); e.extra == nil {
 		e.extra = &logv1.Extra{}
 	}
-	// These hold for one revision.
-	if e.extra.TokenRevision = 0; e.extra.Touched != nil {
-		e.extra.Touched.SlackMs = 0
-	}
+	endRevision(e.extra)
 	return e
 }
 

@@ -47,6 +47,7 @@ func (f *FSM) stamp(epoch uint64, c *Command) *Result {
 			return r
 		}
 	}
+	f.stampKnownDue(epoch, c)
 	switch k := c.Kind.(type) {
 	case *logv1.Command_Schedule:
 		return f.stampSchedule(epoch, k.Schedule)

@@ -39,6 +39,7 @@ func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
 		return
 	}
 	e, revision := s.edit(&t), s.revision
+	e.adoptDue(c.knownDue)
 	if before.Key != "" {
 		id, _ = e.redrivenID() // if there is none, the command says so
 	}
@@ -99,8 +100,53 @@ func (s *state) refile(t *target, e *edit, revision uint64) {
 	e.record.accepted, e.record.revision, e.record.profile = s.accepted, revision, s.table.intern(s.seed, &e.profile)
 }
 
+// refreshLevel is the feature level from which refreshPauseCopy has an effect.
+const refreshLevel = 4
+
+// endsDelivery says that the command is an ack, a nack or the end of a lease.
+func (c *command) endsDelivery() bool {
+	switch c.message.(type) {
+	case *logv1.Complete, *logv1.Retry:
+		return true
+	}
+	return false
+}
+
+// refreshPauseCopy keeps a job's pause undoable when the delivery that was in flight at the pause has ended. That gave the
+// timer a new revision, which an undo would take for a client's change. Nor may the old copy come back: it would repeat a run
+// that was acked. So the copy becomes the timer as it is now, without the pause. The target is the timer as it was before.
+func (s *state) refreshPauseCopy(was *target) {
+	if s.level < refreshLevel {
+		return
+	}
+	t := s.findHash(was.namespace, was.id, was.hash)
+	if !t.pending || t.record.revision == was.record.revision {
+		return
+	}
+	kept := s.copyAt(&t, was.record.revision)
+	if !kept.pending {
+		return
+	}
+	e := s.edit(&t)
+	x := e.extra
+	x.Paused, x.PausedMs, x.Frozen, x.LeftMs, x.OutRevision = false, 0, false, 0, 0
+	x.Before = &logv1.Before{NextDueMs: e.record.nextDue} // without a revision: the copy of an earlier job is out of date
+	e.record.nextDue, e.body.payload = kept.record.nextDue, nil
+	s.refile(&kept, e, t.record.revision)
+	s.replace(&kept, &e.record, &e.body)
+}
+
+// revisionMayBeOut says that a consumer may have the target's present revision. Unlike mayBeOut it is not about earlier ones:
+// a paused timer is never handed out, and an at-most-once timer gets a new revision before it is.
+func (f *FSM) revisionMayBeOut(epoch uint64, t *target) bool {
+	if f.s.table.profiles[t.record.profile].parked || f.s.table.glance(&t.record).AtMostOnce {
+		return false
+	}
+	return f.mayBeOut(epoch, t)
+}
+
 // undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again as it is.
-func (f *FSM) undo(t *target, m *logv1.Undo) Result {
+func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 	s := f.s
 	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
 	if !kept.pending {
@@ -116,7 +162,7 @@ func (f *FSM) undo(t *target, m *logv1.Undo) Result {
 	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
 		f.putBack(t, e, before.GetKey())
 	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
-		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing})
+		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
 		before.Revision = 0
 	default:
 		return Result{Code: RevisionMismatch, Revision: t.record.revision}

@@ -99,6 +99,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard: c.ID, ClocksApart: c.ClocksApart.Milliseconds(), Retention: c.Retention.Milliseconds(), MaxFinished: c.MaxFinished, MaxRequests: c.MaxRequests,
 		Feed: s.exec.Feed(), Repeats: newRepeats(s.log, d.Zones, d.Calendar), Skips: d.Skips, Failed: d.Meter.Failed, TestClock: d.TestClock,
+		Now: func() int64 { return d.Now().UnixMilli() },
 	})
 	s.exec.SetTable(s.fsm)
 	return s, nil
