@@ -114,6 +114,7 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	f.s.look(&t)
 	lifted := f.lead.lift(epoch, c.hold, &t)
+	paused := t.pending && f.s.table.profiles[t.record.profile].parked
 	var r Result
 	switch m := c.message.(type) {
 	case *logv1.Cancel:
@@ -131,7 +132,10 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 	case *logv1.Expire:
 		r = f.expire(&t, m)
 	case *logv1.Undo:
-		r = f.undo(&t, m)
+		r = f.undo(&t, c, m)
+	}
+	if paused && c.endsDelivery() {
+		f.s.refreshPauseCopy(&t)
 	}
 	if lifted {
 		f.armUnchanged(&t)

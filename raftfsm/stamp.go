@@ -67,7 +67,7 @@ func (f *FSM) stamp(epoch uint64, c *Command) *Result {
 		k.Pause.Hold = f.hold(epoch, &t)
 	case *logv1.Command_Undo:
 		t := f.s.find(space(k.Undo.Namespace), k.Undo.Id)
-		k.Undo.Firing = t.pending && f.mayBeOut(epoch, &t)
+		k.Undo.Firing = t.pending && f.revisionMayBeOut(epoch, &t)
 		k.Undo.Hold = f.hold(epoch, &t)
 	case *logv1.Command_Resume:
 		t := f.s.find(space(k.Resume.Namespace), k.Resume.Id)

@@ -1,0 +1,77 @@
+package raftfsm
+
+import (
+	"testing"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// The undo of a pause left timers paused that might have been delivered, or whose delivery had ended during the pause.
+func TestUndoResumesWhatTheJobPaused(t *testing.T) {
+	t.Parallel()
+	type story struct {
+		recurring, atMostOnce bool
+		// during is what happens while the timer is paused; held is its delivery, if it was in flight at the pause.
+		inFlight bool
+		during   func(w *flight, held *Record)
+	}
+	nack := func(w *flight, held *Record) { w.do(retry("a", held.Revision, held.Attempt, w.epoch)) }
+	for name, s := range map[string]story{
+		"overdue at a failover":   {during: func(w *flight, _ *Record) { w.now += 5000; w.failOver() }},
+		"at most once":            {recurring: true, atMostOnce: true, during: func(*flight, *Record) {}},
+		"in flight":               {inFlight: true, during: func(*flight, *Record) {}},
+		"in flight, nacked":       {inFlight: true, during: nack},
+		"nacked, then failover":   {inFlight: true, during: func(w *flight, held *Record) { nack(w, held); w.failOver() }},
+		"recurring, run is acked": {recurring: true, inFlight: true, during: func(w *flight, held *Record) { w.ack(held); w.land(0) }},
+	} {
+		w := newFlight(t, 0)
+		timer := schedule("a", w.now+1000)
+		if s.recurring {
+			timer = applyOf("a", 7, &logv1.Repeat{EveryMs: 999})
+			timer.GetSchedule().Extra.AtMostOnce = s.atMostOnce
+		}
+		w.do(timer)
+		w.now += 1000
+		var held *Record
+		if s.atMostOnce {
+			ahead := complete("a", w.describe("a").Revision, 0, w.epoch)
+			ahead.GetComplete().Ahead = true
+			w.do(ahead)
+		} else if s.inFlight {
+			held = w.fire("a")
+		}
+		w.do(forJob("j", pauseTimer("a", false)))
+		s.during(w, held)
+		want := w.status("a")
+		if r := w.do(undoOf("j", "a")); r.Code != OK {
+			t.Errorf("%s: the undo answers %+v", name, r)
+		}
+		got := w.status("a")
+		if got.State != Pending || got.Fired != want.Fired || got.Record.NextDue != want.Record.NextDue ||
+			got.Record.Attempt != want.Record.Attempt || string(got.Record.Payload) != string(want.Record.Payload) {
+			t.Errorf("%s: it is %s; while paused it was %s", name, statusText(got), statusText(want))
+		}
+	}
+}
+
+// An ack during a job's pause must not open the way for the undo of an earlier job, whose copy would repeat that run; and a
+// client's own pause stays.
+func TestUndoAfterAnAckKeepsWhatHappened(t *testing.T) {
+	t.Parallel()
+	for _, clientPauses := range []bool{false, true} {
+		w := newFlight(t, 0)
+		w.do(applyOf("a", 0, &logv1.Repeat{EveryMs: 1000}))
+		w.do(forJob("move", reschedule("a", w.now)))
+		held := w.fire("a")
+		w.do(forJob("pause", pauseTimer("a", false)))
+		w.ack(held)
+		if clientPauses {
+			w.do(pauseTimer("a", false))
+		}
+		w.do(undoOf("pause", "a"))
+		w.do(undoOf("move", "a"))
+		if s := w.status("a"); s.Fired != 1 || (s.State == Paused) != clientPauses {
+			t.Errorf("a client has paused it: %v; it is %s", clientPauses, statusText(s))
+		}
+	}
+}
