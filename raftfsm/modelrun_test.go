@@ -355,9 +355,15 @@ func (r *modelRun) compare() {
 		s, ok := r.b.f.Get("default", id)
 		t, pending := r.m.pending[id]
 		e, finished := r.m.finished[id]
+		buried := slices.ContainsFunc(r.m.letters, func(l modelLetter) bool { return l.id == id })
+		if t.frozen {
+			t.next = r.m.clock + t.left // as if it were resumed now
+		}
 		switch {
-		case ok != (pending || finished):
-			r.Fatalf("%s: found %v, pending %v, finished %v", id, ok, pending, finished)
+		case ok != (pending || finished || buried):
+			r.Fatalf("%s: found %v, pending %v, finished %v, has a dead letter %v", id, ok, pending, finished, buried)
+		case ok && !pending && !finished && (s.State != Dead || s.Record.ID != id):
+			r.Fatalf("%s has only a dead letter, and is %s", id, statusText(s))
 		case pending && seen(s.Record) != t:
 			r.Fatalf("%s is %s, want %+v", id, statusText(s), t)
 		case finished && (s.State != e.state || s.FinishedAt != e.at || s.Record.Revision != e.revision || s.Fired != e.fired || s.HandedAt != e.handed ||

@@ -6,7 +6,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Get returns a timer that is pending, or that finished within the retention.
+// Get returns a timer that is pending, that finished within the retention, or that has a dead letter.
 func (f *FSM) Get(namespace, id string) (Status, bool) {
 	namespace = space(namespace)
 	f.mu.Lock()
@@ -20,7 +20,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	it := f.s.finishedItem(&t)
 	if it == nil {
 		if it = f.s.receipt(namespace, id); it == nil {
-			return Status{}, false
+			return f.deadStatus(namespace, id)
 		}
 	}
 	l := it.known()

@@ -34,6 +34,7 @@ type state struct {
 	paused, dead int
 	usages       usages
 	receipts     receipts
+	letters      letterIndex
 	// epochs are the last ones. The slice is replaced, never written: readers share it.
 	epochs []EpochStart
 	// load counts the armed timers by the second, once that is needed. Not replicated.
@@ -206,6 +207,7 @@ func (s *state) countRare(p *profile, r *record, n int) {
 		s.load.add(r.nextDue, n)
 	case p.isDead():
 		s.dead += n
+		s.indexLetter(r, n)
 	case p.isReceipt():
 		s.countReceipt(p.namespace, r, n)
 	default:
