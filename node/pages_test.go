@@ -188,7 +188,7 @@ func TestListsRest(t *testing.T) {
 func TestTimersTravel(t *testing.T) {
 	t.Parallel()
 	want := raftfsm.Status{
-		State: raftfsm.Fired, FinishedAt: 9, HandedAt: 11, HandedEpoch: 12, Fired: 13, Waits: "w", Epochs: []raftfsm.EpochStart{{Epoch: 14, Node: "n", Begun: 15}},
+		State: raftfsm.Fired, FinishedAt: 9, HandedAt: 11, HandedEpoch: 12, Fired: 13, DeadRuns: 3, Waits: "w", Epochs: []raftfsm.EpochStart{{Epoch: 14, Node: "n", Begun: 15}},
 		Returned: &raftfsm.Returned{At: 1, HandedAt: 2, Epoch: 3, Attempt: 4, Count: 5, Why: "gone"},
 		Record: &raftfsm.Record{
 			Namespace: "a", ID: "b", Queue: "c", Payload: []byte{0, 1}, ContentType: "d",
@@ -217,7 +217,7 @@ func TestTimersTravel(t *testing.T) {
 		is     reflect.Type
 		fields int
 	}{
-		{reflect.TypeFor[raftfsm.Record](), 16}, {reflect.TypeFor[raftfsm.Status](), 9}, {reflect.TypeFor[raftfsm.RetryPolicy](), 5},
+		{reflect.TypeFor[raftfsm.Record](), 16}, {reflect.TypeFor[raftfsm.Status](), 10}, {reflect.TypeFor[raftfsm.RetryPolicy](), 5},
 		{reflect.TypeFor[raftfsm.EpochStart](), 3}, {reflect.TypeFor[raftfsm.Result](), 7}, {reflect.TypeFor[raftfsm.ListQuery](), 10},
 		{reflect.TypeFor[raftfsm.ListPage](), 4}, {reflect.TypeFor[raftfsm.ForecastQuery](), 7},
 	} {

@@ -42,6 +42,7 @@ func resultToProto(r raftfsm.Result) *logv1.Result {
 func statusToProto(s raftfsm.Status) *logv1.TimerRead {
 	p := &logv1.TimerRead{
 		State: uint32(s.State), FinishedMs: s.FinishedAt, HandedMs: s.HandedAt, HandedEpoch: s.HandedEpoch, Fired: s.Fired, Waits: s.Waits,
+		DeadRuns: s.DeadRuns,
 	}
 	if r := s.Returned; r != nil {
 		p.Returned = &logv1.Returned{AtMs: r.At, HandedMs: r.HandedAt, Epoch: r.Epoch, Attempt: r.Attempt, Count: uint32(r.Count), Why: r.Why}
@@ -68,6 +69,7 @@ func statusToProto(s raftfsm.Status) *logv1.TimerRead {
 func statusFromProto(p *logv1.TimerRead) raftfsm.Status {
 	s := raftfsm.Status{
 		State: raftfsm.State(p.State), FinishedAt: p.FinishedMs, HandedAt: p.HandedMs, HandedEpoch: p.HandedEpoch, Fired: p.Fired, Waits: p.Waits,
+		DeadRuns: p.DeadRuns,
 	}
 	for _, r := range p.Epochs {
 		s.Epochs = append(s.Epochs, raftfsm.EpochStart{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})

@@ -274,6 +274,7 @@ func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
 	}
 	if e != nil {
 		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
+		l.deadRuns = e.extra.Repeat.GetDeadRuns()
 	}
 	f.s.finish(t, how, firing, l)
 	f.s.remove(t)

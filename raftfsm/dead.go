@@ -141,6 +141,9 @@ func (f *FSM) purgeOne(letter *target, _ string) Result {
 	return Result{Revision: f.s.revise()}
 }
 
+// deadRunsLevel is the feature level of Repeat.dead_runs.
+const deadRunsLevel = 4
+
 // die makes a dead letter of a timer whose last attempt has failed. One that repeats goes on without it.
 func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
 	r := e.extra.Repeat
@@ -150,6 +153,9 @@ func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Resu
 			return *refused
 		}
 		r.Fired++
+		if f.s.level >= deadRunsLevel {
+			r.DeadRuns++
+		}
 		f.skip(e, n)
 		child = e.lasts(n)
 	}

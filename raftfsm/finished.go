@@ -60,6 +60,8 @@ type life struct {
 	handed int64
 	epoch  uint64
 	fired  int64
+	// deadRuns counts those of fired that ended as dead letters.
+	deadRuns int64
 	// failures are the attempts that failed.
 	failures []*logv1.Failure
 }
@@ -75,7 +77,8 @@ func (it *finishedItem) known() life {
 	ago, b := cutVarint(it.life)
 	epoch, b := cutUvarint(b)
 	fired, b := cutVarint(b)
-	l := life{epoch: epoch, fired: fired, failures: decodeExtra(b).GetFailures()}
+	x := decodeExtra(b)
+	l := life{epoch: epoch, fired: fired, deadRuns: x.GetRepeat().GetDeadRuns(), failures: x.GetFailures()}
 	if ago != 0 {
 		l.handed = it.at + 1 - ago
 	}
@@ -94,10 +97,13 @@ func (l life) append(b []byte, at int64) []byte {
 		}
 	}
 	b = binary.AppendVarint(binary.AppendUvarint(binary.AppendVarint(b, ago), l.epoch), l.fired)
-	if len(l.failures) == 0 {
+	if len(l.failures) == 0 && l.deadRuns == 0 {
 		return b
 	}
 	x := &logv1.Extra{}
+	if l.deadRuns > 0 {
+		x.Repeat = &logv1.Repeat{DeadRuns: l.deadRuns}
+	}
 	for _, f := range l.failures {
 		x.Failures = append(x.Failures, &logv1.Failure{
 			AtMs: f.AtMs, Epoch: f.Epoch, HandedMs: f.HandedMs, Error: cutError(f.Error, maxFinishedFailureBytes), Lapsed: f.Lapsed,

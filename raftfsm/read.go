@@ -39,7 +39,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	return Status{
 		Record: record,
 		State:  it.state, FinishedAt: it.at, HandedAt: l.handed, HandedEpoch: l.epoch, Fired: l.fired, Epochs: f.s.epochs,
-		Returned: f.returnedOf(namespace, id, it.created),
+		DeadRuns: l.deadRuns, Returned: f.returnedOf(namespace, id, it.created),
 	}, true
 }
 

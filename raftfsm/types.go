@@ -187,8 +187,8 @@ type Status struct {
 	// HandedEpoch under which epoch; 0 if that is not known.
 	HandedAt    int64
 	HandedEpoch uint64
-	// Fired counts the due times of a repeat that were settled.
-	Fired int64
+	// Fired counts the due times of a repeat that were settled, DeadRuns those of them that ended as dead letters.
+	Fired, DeadRuns int64
 	// Epochs are the last ones, oldest first; only Get fills them. They are shared: read only.
 	Epochs []EpochStart
 	// Returned is the last delivery that came back without having failed, for Get alone; nil if none is remembered.

@@ -137,7 +137,7 @@ func (s *story) dueText() string {
 	var parts []string
 	if repeat := s.record.Extra.GetRepeat(); repeat != nil {
 		if repeat.Fired > 0 {
-			parts = append(parts, fmt.Sprintf("%d due times of the repeat were fired before", repeat.Fired))
+			parts = append(parts, fmt.Sprintf("%d due times of the repeat were fired before", repeat.Fired)+s.deadRunsText())
 		}
 		if placed := s.record.Due - repeat.TickMs; placed > 0 && repeat.TickMs != 0 && s.record.Extra.WindowMs > 0 {
 			parts = append(parts, showWait(placed)+" into its window")
@@ -149,6 +149,14 @@ func (s *story) dueText() string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// deadRunsText follows a count of runs, and says how many of them died.
+func (s *story) deadRunsText() string {
+	if s.status.DeadRuns == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", of which %d ended as dead letters", s.status.DeadRuns)
 }
 
 // attempts adds the failed attempts that are kept, and the last hand-out.
@@ -286,7 +294,7 @@ func (s *story) end() {
 	text := ""
 	switch {
 	case s.status.Fired > 1:
-		text = fmt.Sprintf("after %d due times that were fired", s.status.Fired)
+		text = fmt.Sprintf("after %d due times that were fired", s.status.Fired) + s.deadRunsText()
 	case kind == "expired" && s.status.HandedAt == 0 && s.record.Due <= s.until:
 		text = s.nobody() + " in time, or it was paused"
 	}

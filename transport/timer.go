@@ -133,7 +133,8 @@ func timerStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 		Created:   moment(r.Created),
 		LastError: r.LastError,
 		Shard:     int32(shard),
-		Fired:     s.Fired,
+		Fired:     s.Fired - s.DeadRuns,
+		DeadRuns:  s.DeadRuns,
 	}
 	setTarget(status.Timer, r.Queue, r.Extra.GetWebhook())
 	showSettings(status, r.Extra)

@@ -295,7 +295,9 @@ type TimerRead struct {
 	// Waits says why a timer that is due is not posted to its webhook, in words.
 	Waits string `protobuf:"bytes,8,opt,name=waits,proto3" json:"waits,omitempty"`
 	// Returned is the last delivery that came back without having failed.
-	Returned      *Returned `protobuf:"bytes,9,opt,name=returned,proto3" json:"returned,omitempty"`
+	Returned *Returned `protobuf:"bytes,9,opt,name=returned,proto3" json:"returned,omitempty"`
+	// DeadRuns counts those of fired that ended as dead letters.
+	DeadRuns      int64 `protobuf:"varint,10,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,6 +393,13 @@ func (x *TimerRead) GetReturned() *Returned {
 		return x.Returned
 	}
 	return nil
+}
+
+func (x *TimerRead) GetDeadRuns() int64 {
+	if x != nil {
+		return x.DeadRuns
+	}
+	return 0
 }
 
 type Returned struct {
@@ -2475,7 +2484,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"diskNumber\"4\n" +
 	"\x04Read\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xc8\x02\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xe5\x02\n" +
 	"\tTimerRead\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.carillonlog.v1.RecordR\x06record\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1f\n" +
@@ -2486,7 +2495,9 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05fired\x18\x06 \x01(\x03R\x05fired\x122\n" +
 	"\x06epochs\x18\a \x03(\v2\x1a.carillonlog.v1.EpochStartR\x06epochs\x12\x14\n" +
 	"\x05waits\x18\b \x01(\tR\x05waits\x124\n" +
-	"\breturned\x18\t \x01(\v2\x18.carillonlog.v1.ReturnedR\breturned\"\x94\x01\n" +
+	"\breturned\x18\t \x01(\v2\x18.carillonlog.v1.ReturnedR\breturned\x12\x1b\n" +
+	"\tdead_runs\x18\n" +
+	" \x01(\x03R\bdeadRuns\"\x94\x01\n" +
 	"\bReturned\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x1b\n" +
 	"\thanded_ms\x18\x02 \x01(\x03R\bhandedMs\x12\x14\n" +

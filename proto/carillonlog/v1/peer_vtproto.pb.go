@@ -265,6 +265,11 @@ func (m *TimerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DeadRuns != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DeadRuns))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Returned != nil {
 		size, err := m.Returned.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2355,6 +2360,9 @@ func (m *TimerRead) SizeVT() (n int) {
 		l = m.Returned.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.DeadRuns != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.DeadRuns))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3939,6 +3947,25 @@ func (m *TimerRead) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DeadRuns", wireType)
+			}
+			m.DeadRuns = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DeadRuns |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -1,0 +1,71 @@
+package raftfsm
+
+import (
+	"fmt"
+	"testing"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// refuseForGood fires a timer that is due, and makes a dead letter of it.
+func (w *flight) refuseForGood(id, why string) {
+	r := w.fire(id)
+	nack := retry(id, r.Revision, r.Attempt, w.epoch)
+	nack.GetRetry().Dead, nack.GetRetry().Error = true, why
+	w.do(nack)
+}
+
+// After the retention, Get said "not found" of a timer whose dead letter was still listed.
+func TestDeadLetterIsFoundByItsID(t *testing.T) {
+	eachFlight(t, func(t *testing.T, w *flight) {
+		for step := range 80 {
+			letters := ids(w.f.List(ListQuery{Dead: true}))
+			if id := fmt.Sprint("t", w.IntN(4)); len(letters) == 0 || w.IntN(5) < 3 {
+				w.do(schedule(id, w.now-w.Int64N(1e7))) // a snapshot has the letters in the order of these times
+				w.refuseForGood(id, fmt.Sprint("step ", step))
+			} else {
+				w.do(&Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{Keys: []string{letters[w.IntN(len(letters))]}}}})
+			}
+			w.now += DefaultRetentionMillis + 1
+			w.failOver()
+			newest := map[string]string{}
+			all := w.f.List(ListQuery{Dead: true}).Timers
+			for _, s := range all {
+				newest[s.Record.Extra.Dead.Id] = s.Record.LastError
+			}
+			for i := range 5 {
+				id := fmt.Sprint("t", i)
+				s, found := w.f.Get("default", id)
+				if found != (newest[id] != "") || found && (s.State != Dead || s.Record.ID != id || s.Record.LastError != newest[id]) {
+					t.Fatalf("step %d: %s is %+v, its newest letter says %q", step, id, s.Record, newest[id])
+				}
+				if _, found := w.f.Get("other", id); found {
+					t.Fatalf("step %d: %s is found in another namespace", step, id)
+				}
+			}
+			if x := &w.f.s.letters; len(x.links) != len(all) || len(x.first) != len(newest) {
+				t.Fatalf("step %d: the index has %d letters of %d IDs, want %d of %d", step, len(x.links), len(x.first), len(all), len(newest))
+			}
+		}
+	})
+}
+
+// A recurring timer whose runs all died showed only how often it had fired.
+func TestDeadRunsAreCounted(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(applyOf("a", 0, &logv1.Repeat{EveryMs: 100, MaxCount: 3}))
+	for run, wantDead := range []int64{1, 1, 2} {
+		w.now += 101
+		if run == 1 {
+			w.ack(w.fire("a"))
+			w.land(0)
+		} else {
+			w.refuseForGood("a", "no")
+		}
+		w.failOver()
+		if s := w.status("a"); s.Fired != int64(run+1) || s.DeadRuns != wantDead {
+			t.Errorf("run %d: %d runs, %d of them dead; want %d dead", run+1, s.Fired, s.DeadRuns, wantDead)
+		}
+	}
+}
