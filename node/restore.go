@@ -196,8 +196,8 @@ func (l *loader) load(ctx context.Context, state *clusterState) error {
 			l.leftOut++
 			return nil
 		}
-		if x := r.Timer.Extra; x.GetAtMostOnce() && !x.Paused && x.Dead == nil && r.NextDueMs <= now { // it may have fired since
-			x.Paused, x.PausedMs = true, l.file.header.TakenMs
+		if l.n.mayHaveFired(r, now) {
+			raftfsm.PauseRecord(r, l.file.header.TakenMs)
 			l.paused++
 		}
 		to := &l.shards[carillonv1.ShardOf(namespace, id, len(l.shards))]
