@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -47,12 +48,18 @@ type Job struct {
 	Refusal string
 	// UndoUntil is zero unless it can be undone.
 	Started, UndoUntil time.Time
+	// InFlight counts the changed timers that a consumer had, or may have had, at that moment: a moved one runs again. Skipped
+	// counts the timers that fitted and could not be changed. Warning says both for people; it is empty if both are 0.
+	InFlight, Skipped int64
+	Warning           string
 }
 
 func jobOf(pb *carillonv1.Job) Job {
 	return Job{
-		pb.GetName(), pb.GetAction(), pb.GetSelection(), pb.GetState(), pb.GetPlanned(), pb.GetChanged(), pb.GetUndone(), pb.GetRefusal(),
-		timeOf(pb.GetStarted()), timeOf(pb.GetUndoUntil()),
+		Name: pb.GetName(), Action: pb.GetAction(), Selection: pb.GetSelection(), State: pb.GetState(),
+		Planned: pb.GetPlanned(), Changed: pb.GetChanged(), Undone: pb.GetUndone(), Refusal: pb.GetRefusal(),
+		Started: timeOf(pb.GetStarted()), UndoUntil: timeOf(pb.GetUndoUntil()),
+		InFlight: pb.GetInFlight(), Skipped: pb.GetSkipped(), Warning: strings.Join(pb.GetWarnings(), ". "),
 	}
 }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport"
 )
 
@@ -38,7 +36,11 @@ var jobCommands = map[string]func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Comm
 	},
 	"move": func(j *logv1.Job, r *raftfsm.Record) *raftfsm.Command {
 		move := &logv1.Reschedule{Namespace: j.Namespace, Id: r.ID, ExpectedRevision: r.Revision, DueMs: j.ToMs}
-		if j.ByMs != 0 {
+		switch {
+		case j.ByMs == 0:
+		case r.Extra.GetFrozen(): // its due time moves with the clock, so an instant would be out of date when it is applied
+			move.IsDelay, move.DelayMs = true, max(0, r.Extra.LeftMs+j.ByMs)
+		default:
 			move.DueMs = r.NextDue + j.ByMs
 		}
 		return &raftfsm.Command{Kind: &logv1.Command_Reschedule{Reschedule: move}}
@@ -54,6 +56,9 @@ type jobPlace struct {
 	after, refusal string
 	// full says that an undo has met the quota of its namespace, and stops.
 	full bool
+	// inFlight and skipped are the counts of the job's report (jobreport.go), which was last saved at savedAt.
+	inFlight, skipped int64
+	savedAt           time.Time
 }
 
 // job is the latest form of one; nil if it is gone.
@@ -78,7 +83,7 @@ func (n *Node) runJobs(ctx context.Context) error {
 				break
 			}
 			key, began := run{ownedName{j.Namespace, j.Name}, j.Undo}, n.mono()
-			places[key] = cmp.Or(before[key], &jobPlace{})
+			places[key] = cmp.Or(before[key], &jobPlace{inFlight: j.InFlight})
 			if err := n.stepJob(ctx, j, places[key]); err != nil {
 				n.log.Debug("a piece of a job is tried again", "job", j.Name, "error", err)
 				continue
@@ -117,27 +122,19 @@ func (n *Node) stepJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 	if len(out) > 0 {
 		n.router.applyShare(ctx, &piece, out, n.router.propose)
 	}
-	again := false
-	for i, o := range out {
-		if len(o.Items) > 0 {
-			o = transport.Outcome{Result: o.Items[0], Err: shard.ErrOf(o.Items[0])}
-		}
-		switch r := page.Timers[i].Record; {
-		case o.Err == nil || o.Code == raftfsm.NotFound || o.Code == raftfsm.RevisionMismatch && j.Undo:
-		case o.Code == raftfsm.OK || errors.Is(o.Err, shard.ErrUnavailable):
-			return o.Err
-		case o.Code == raftfsm.RevisionMismatch && p.tries < jobTries:
-			again = true
-		default:
-			p.refusal = fmt.Sprintf("%s: %v", cmp.Or(r.Extra.GetDead().GetId(), r.ID), o.Err)
-		}
-	}
-	if again {
+	again, err := p.note(j, page.Timers, out)
+	switch {
+	case err != nil:
+		return err
+	case again:
 		p.tries++
-	} else if p.tries, p.after = 0, page.Last; !page.More {
-		p.shard++
+	default:
+		p.tries, p.after = 0, page.Last
+		if !page.More {
+			p.shard++
+		}
 	}
-	return nil
+	return n.saveReport(ctx, j, p)
 }
 
 // fitting cuts a piece off at the first cancelled timer for which its namespace has no room. The bytes of a copy count all the time.
@@ -181,6 +178,7 @@ func (n *Node) endJob(ctx context.Context, j *logv1.Job, p *jobPlace) error {
 				now.Stop, now.Refusal = true, "a job ends after two hours"
 			}
 			countJob(now, copies)
+			n.reportJob(now, p)
 		}
 		return nil
 	})

@@ -78,6 +78,15 @@ func (s *jobs) Plan(ctx context.Context, r *carillonv1.JobRequest) (*carillonv1.
 	if err = cmp.Or(err, s.n.hasLevel(ownedLevel)); err != nil {
 		return nil, err
 	}
+	plan, err := s.plan(ctx, j)
+	if err != nil {
+		return nil, err
+	}
+	plan.Warnings, err = s.n.planWarnings(ctx, j)
+	return plan, err
+}
+
+func (s *jobs) plan(ctx context.Context, j *logv1.Job) (*carillonv1.JobPlan, error) {
 	q := jobQuery(j)
 	q.Count, q.First, q.Look = true, true, jobLook
 	count, first, err := s.n.router.count(ctx, q)
@@ -89,11 +98,14 @@ func (s *jobs) Plan(ctx context.Context, r *carillonv1.JobRequest) (*carillonv1.
 }
 
 func (s *jobs) Start(ctx context.Context, r *carillonv1.JobRequest) (*carillonv1.Job, error) {
-	plan, err := s.Plan(ctx, r)
+	j, err := readJob(r)
+	if err = cmp.Or(err, s.n.hasLevel(ownedLevel)); err != nil {
+		return nil, err
+	}
+	plan, err := s.plan(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	j, _ := readJob(r) // Plan has read it
 	j.Planned, j.StartedMs, j.RequestId = plan.Count, s.n.now().UnixMilli(), r.RequestId
 	j.Name = fmt.Sprintf("%s-%08x", j.Action, rand.Uint32())
 	err = s.n.amendOwned(ctx, j.Namespace, func(all *logv1.Tenancy) error {
@@ -194,7 +206,7 @@ func (s *jobs) shown(ctx context.Context, j *logv1.Job) *carillonv1.Job {
 	}
 	shown := &carillonv1.Job{
 		Name: j.Name, Action: j.Action, Selection: selectionText(j), State: state, Planned: j.Planned, Changed: j.Changed, Undone: j.Undone,
-		Refusal: j.Refusal, Started: moment(j.StartedMs),
+		Refusal: j.Refusal, Started: moment(j.StartedMs), InFlight: j.InFlight, Skipped: j.Skipped, Warnings: jobWarnings(j),
 	}
 	if (state == "done" || state == "stopped") && undoUntil(j) >= s.n.now().UnixMilli() {
 		shown.UndoUntil = moment(undoUntil(j))

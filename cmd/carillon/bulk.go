@@ -107,6 +107,9 @@ func (s *session) followJob(ctx context.Context) func(client.Job, error) error {
 			return fmt.Errorf("%w; the job goes on, unless: carillon bulk stop %s", err, job.Name)
 		}
 		rows := []row{{"job", job.Name}, {"of", shown(job.Selection)}, {"state", job.State}, {"timers", progressText(job)}, {"last refusal", shown(job.Refusal)}}
+		if job.Warning != "" {
+			rows = append(rows, row{"warning", shown(job.Warning)})
+		}
 		if !job.UndoUntil.IsZero() {
 			rows = append(rows, row{"undo", "carillon bulk undo " + job.Name}, row{"until", when(job.UndoUntil, time.Now())})
 		}
@@ -121,7 +124,14 @@ func progressText(j client.Job) string {
 	if j.Undone > 0 || strings.HasPrefix(j.State, "undo") {
 		return fmt.Sprintf("%s of %s taken back", thousands(j.Undone), thousands(j.Changed))
 	}
-	return fmt.Sprintf("%s of %s changed", thousands(j.Changed), thousands(max(j.Changed, j.Planned)))
+	text := fmt.Sprintf("%s of %s changed", thousands(j.Changed), thousands(max(j.Changed, j.Planned)))
+	if j.InFlight > 0 {
+		text += fmt.Sprintf(", %s in flight", thousands(j.InFlight))
+	}
+	if j.Skipped > 0 {
+		text += fmt.Sprintf(", %s skipped", thousands(j.Skipped))
+	}
+	return text
 }
 
 func (s *session) printJobs(all []client.Job) error {

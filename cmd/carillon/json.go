@@ -39,7 +39,7 @@ var jsonFields = map[reflect.Type]string{
 		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
 	reflect.TypeFor[client.Queue]():          `name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused paused_until?`,
 	reflect.TypeFor[client.JobPlan]():        `count first_id? first_due?`,
-	reflect.TypeFor[client.Job]():            `name action selection state planned changed undone refusal? started undo_until?`,
+	reflect.TypeFor[client.Job]():            `name action selection state planned changed undone in_flight? skipped? refusal? warning? started undo_until?`,
 	reflect.TypeFor[client.Calendar]():       `name days`,
 	reflect.TypeFor[client.Clock]():          `now test`,
 	reflect.TypeFor[applied]():               `id effect changes? due? local?`,

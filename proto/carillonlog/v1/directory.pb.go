@@ -1204,14 +1204,17 @@ type Job struct {
 	ToMs      int64                  `protobuf:"varint,7,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`
 	StartedMs int64                  `protobuf:"varint,8,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	// EndedMs is 0 while there is something to do: to change timers, to stop, or to undo.
-	EndedMs       int64  `protobuf:"varint,9,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	Stop          bool   `protobuf:"varint,10,opt,name=stop,proto3" json:"stop,omitempty"`
-	Undo          bool   `protobuf:"varint,11,opt,name=undo,proto3" json:"undo,omitempty"`
-	Planned       int64  `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
-	Changed       int64  `protobuf:"varint,13,opt,name=changed,proto3" json:"changed,omitempty"`
-	Undone        int64  `protobuf:"varint,14,opt,name=undone,proto3" json:"undone,omitempty"`
-	Refusal       string `protobuf:"bytes,15,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	RequestId     string `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	EndedMs   int64  `protobuf:"varint,9,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	Stop      bool   `protobuf:"varint,10,opt,name=stop,proto3" json:"stop,omitempty"`
+	Undo      bool   `protobuf:"varint,11,opt,name=undo,proto3" json:"undo,omitempty"`
+	Planned   int64  `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
+	Changed   int64  `protobuf:"varint,13,opt,name=changed,proto3" json:"changed,omitempty"`
+	Undone    int64  `protobuf:"varint,14,opt,name=undone,proto3" json:"undone,omitempty"`
+	Refusal   string `protobuf:"bytes,15,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	RequestId string `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// InFlight and skipped are those of carillon.v1.Job. They are written from level 4 on.
+	InFlight      int64 `protobuf:"varint,17,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	Skipped       int64 `protobuf:"varint,18,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1356,6 +1359,20 @@ func (x *Job) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *Job) GetInFlight() int64 {
+	if x != nil {
+		return x.InFlight
+	}
+	return 0
+}
+
+func (x *Job) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
 }
 
 // Filter is carillon.v1.Filter.
@@ -1581,7 +1598,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\bCalendar\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04days\x18\x03 \x03(\x03R\x04days\"\xa8\x03\n" +
+	"\x04days\x18\x03 \x03(\x03R\x04days\"\xdf\x03\n" +
 	"\x03Job\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1601,7 +1618,9 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x06undone\x18\x0e \x01(\x03R\x06undone\x12\x18\n" +
 	"\arefusal\x18\x0f \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x10 \x01(\tR\trequestId\"\xf3\x01\n" +
+	"request_id\x18\x10 \x01(\tR\trequestId\x12\x1b\n" +
+	"\tin_flight\x18\x11 \x01(\x03R\binFlight\x12\x18\n" +
+	"\askipped\x18\x12 \x01(\x03R\askipped\"\xf3\x01\n" +
 	"\x06Filter\x12,\n" +
 	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
 	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +

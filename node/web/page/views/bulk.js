@@ -17,7 +17,8 @@ export default function bulk(params) {
   /** @param {string} text @param {string} call @param {Json} job @returns {HTMLElement} */
   const order = (text, call, { name }) => button(text, () => ask(call, { name }).then(jobs.refresh));
   const jobs = live(async () => card("Jobs of the last hour", table((await ask("jobs/list")).jobs ?? [], {
-    Job: (j) => [h("b", {}, j.action), " ", j.selection, h("small.block", {}, j.name), h("code.error", {}, j.refusal)],
+    Job: (j) => [h("b", {}, j.action), " ", j.selection, h("small.block", {}, j.name), h("code.error", {}, j.refusal),
+      h("small.block", {}, j.warnings?.join(". "))],
     State: (j) => badge(j.state, TONES[j.state]),
     Progress: (j) => (j.state.startsWith("undo") ? progress(j.undone, j.changed) : progress(j.changed, j.planned)),
     Started: (j) => time(j.started),
