@@ -172,16 +172,23 @@ type TimerStatus struct {
 	LastError string
 	// Shard keeps the timer.
 	Shard int
-	// Fired counts the due times of a repeat that were fired.
-	Fired int64
+	// Fired counts the runs of a repeat that were fired and did not end as dead letters; DeadRuns counts those that did. Both
+	// count towards MaxCount. With OverlapAllow, Fired counts the runs that became timers of their own, whatever became of those.
+	Fired    int64
+	DeadRuns int64
 	// TimeLeft is set while the timer is paused and frozen: how long after Resume it is due.
 	TimeLeft time.Duration
+	// Frozen is true while the timer is paused and frozen, also if no time is left.
+	Frozen bool
 	// Skipped counts the due times of a repeat that were not fired, while it is pending.
 	Skipped Skipped
 	// LocalDue is Due in RFC 3339 with the offset of the time zone that the timer follows; empty if there is none.
 	LocalDue string
 	// Bound is the instant beyond which no touch moves it; zero if there is none.
 	Bound time.Time
+	// RuleDue is the time of a repeat's present run by its rule, if that is not Due: the start of its window, or the run that
+	// follows a FireNow.
+	RuleDue time.Time
 }
 
 // Skipped counts due times by the reason for which they were not fired.
@@ -274,6 +281,9 @@ func statusOf(pb *carillonv1.TimerStatus) TimerStatus {
 		TimeLeft:  pb.GetTimeLeft().AsDuration(),
 		LocalDue:  pb.GetLocalDue(),
 		Bound:     timeOf(pb.GetBound()),
+		DeadRuns:  pb.GetDeadRuns(),
+		Frozen:    pb.GetTimeLeft() != nil,
+		RuleDue:   timeOf(pb.GetRuleDue()),
 	}
 }
 

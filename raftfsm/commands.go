@@ -87,6 +87,9 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 		if t.pending {
 			f.underWay(&t, m.Firing, result)
 		}
+		if m.Imported != nil {
+			s.takeImported(m)
+		}
 		result.Revision, result.Due = f.create(&t, c, m), m.DueMs
 	}
 }

@@ -125,6 +125,11 @@ func (s *state) validSchedule(c *command, m *logv1.Schedule) *Result {
 			return r
 		}
 	}
+	if m.Imported != nil {
+		if r := s.validImported(m); r != nil {
+			return r
+		}
+	}
 	return validRetry(m.Retry)
 }
 

@@ -25,9 +25,13 @@ func scheduleCommand(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command,
 	s := &all.schedule
 	s.IfExists, s.ExpectedRevision, s.RequestId = ifExists(r.IfExists), uint64(r.ExpectedRevision), requestID(r.RequestId)
 	all.command.Kind, all.kind.Schedule = &all.kind, s
+	if err := readImported(s, r); err != nil {
+		return nil, err
+	}
 	if err := readTimer(s, r.Timer, l.in(r.Timer.Namespace)); err != nil {
 		return nil, err
 	}
+	placeImported(s, r)
 	return &all.command, cmp.Or(readTouch(s, r), readApply(s, r))
 }
 

@@ -105,6 +105,9 @@ func showSettings(status *carillonv1.TimerStatus, x *logv1.Extra) {
 	}
 	if x.Repeat != nil {
 		t.Repeat = repeatOf(x.Repeat)
+		if x.Repeat.TickMs != t.GetDue().AsTime().UnixMilli() {
+			status.RuleDue = moment(x.Repeat.TickMs)
+		}
 		if k := x.Repeat.Skipped; k != nil {
 			status.Skipped = &carillonv1.Skipped{Overlap: k.Overlap, Misfire: k.Misfire, Merged: k.Merged, Late: k.Late}
 		}
@@ -204,6 +207,7 @@ func readWhen(s *logv1.Schedule, t *carillonv1.Timer, l limits) (earliest int64,
 	switch {
 	case s.First:
 		return r.first(l)
+	case s.Imported.GetPlaced(): // a window, a back-off or a move may have taken it outside
 	case s.IsDelay && earliest > r.series.End:
 		return 0, invalid("delay", showMillis(earliest), "a due time from start to end")
 	case !s.IsDelay && (earliest < r.series.Start || earliest > r.series.End):

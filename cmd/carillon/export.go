@@ -48,14 +48,19 @@ func newExportCommand() *cobra.Command {
 }
 
 // imported counts what became of the lines of a file.
-type imported struct{ Imported, Kept, Failed int }
+type imported struct {
+	Imported, Kept, Failed int
+	// stepwise says that the user has been warned of importStepwise.
+	stepwise bool
+}
 
 func newImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "import FILE", Short: "Schedule the timers of a file with a line of JSON each, as export prints them", Args: arguments("FILE"),
 		Long: `Schedule the timers of a file with a line of JSON each, as export prints them, in the namespace of --namespace; - is the standard input.
 
-Nothing is scheduled if a line cannot be read. A timer that is pending already stays as it is. Attempts count from 0 again.`,
+Nothing is scheduled if a line cannot be read. A timer that is pending already stays as it is. An exported timer keeps its pause, its
+place in its window, a touch's bound and the counts of its runs. Attempts count from 0 again.`,
 		Example: `  carillon import timers.jsonl
   echo '{"id": "tea", "due": "2030-01-31T08:00:00Z", "queue": "kitchen", "payload": "green"}' | carillon import -`,
 	}
@@ -131,21 +136,6 @@ func eachBatch(text []byte, do func([]timerLine) error) error {
 	return do(batch)
 }
 
-// timer is what is left to do of one that was exported.
-func (l *timerLine) timer() client.Timer {
-	t := l.Timer
-	if l.Attempt > 0 && l.NextDue.After(t.Due) {
-		t.Due, t.Local = l.NextDue, ""
-	}
-	if l.Revision != 0 && t.Repeat == (client.Repeat{}) {
-		t.Window = 0 // it has its place in it
-	}
-	if t.Repeat.MaxCount > 0 {
-		t.Repeat.MaxCount = max(1, t.Repeat.MaxCount-l.Fired)
-	}
-	return t
-}
-
 func (s *session) importLines(ctx context.Context, lines []timerLine, exists client.IfExists, sum *imported) (err error) {
 	count := func(l *timerLine, done client.Scheduled, err error) error {
 		switch _, refused := errors.AsType[*client.InvalidError](err); {
@@ -162,73 +152,35 @@ func (s *session) importLines(ctx context.Context, lines []timerLine, exists cli
 		}
 		return nil
 	}
-	var timers []client.Timer
-	var of []*timerLine
-	for i := range lines {
-		l := &lines[i]
-		if l.IfExists = exists; l.State != client.Paused {
-			timers, of = append(timers, l.timer()), append(of, l)
-			continue
-		}
-		done, err := s.importPaused(ctx, l)
-		if err = count(l, done, err); err != nil {
-			return err
-		}
-	}
-	if len(timers) == 0 {
+	if len(lines) == 0 {
 		return nil
 	}
-	results, _ := s.ScheduleBatch(ctx, timers) // each has its error
+	timers := make([]client.TimerStatus, len(lines))
+	for i := range lines {
+		lines[i].IfExists = exists
+		timers[i] = lines[i].TimerStatus
+	}
+	results, _ := s.Import(ctx, timers) // each has its error
 	moves := slices.ContainsFunc(results, func(r client.ScheduleResult) bool { return r.Err == nil })
 	var again []timerLine // under a rate a batch may take longer than --timeout
 	for i, r := range results {
-		if l := of[i]; r.Err == nil && !r.Kept && l.Bound.After(s.now()) && l.Due.After(s.now()) { // only a touch gives it its bound
-			t := client.Timer{ID: l.ID, After: l.Due.Sub(s.now()), Queue: l.Queue, Webhook: l.Webhook}
-			_, r.Err = s.Touch(ctx, t, client.Touch{MaxWait: l.Bound.Sub(s.now()), KeepFirst: true})
+		if refusesImportedState(r.Err) && err == nil {
+			if !sum.stepwise {
+				warn(s.errs, stepwiseWarning)
+			}
+			sum.stepwise = true
+			r.Scheduled, r.Err = s.importStepwise(ctx, &lines[i])
 		}
 		if moves && errors.Is(r.Err, context.DeadlineExceeded) {
-			again = append(again, *of[i])
+			again = append(again, lines[i])
 		} else {
-			err = cmp.Or(err, count(of[i], r.Scheduled, r.Err))
+			err = cmp.Or(err, count(&lines[i], r.Scheduled, r.Err))
 		}
 	}
 	if err != nil {
 		return err
 	}
 	return s.importLines(ctx, again, exists, sum)
-}
-
-// importPaused schedules a timer as late as it can be, pauses it, and only then gives it its time, which may have passed.
-func (s *session) importPaused(ctx context.Context, l *timerLine) (client.Scheduled, error) {
-	t, soon := l.timer(), time.Now().Add(time.Minute)
-	move := client.Move{Due: t.Due}
-	if l.TimeLeft > 0 {
-		move = client.Move{After: l.TimeLeft}
-	}
-	t.Due, t.Local = soon.AddDate(50, 0, 0), ""
-	for _, end := range []time.Time{t.Expiry, t.Repeat.End} {
-		if !end.IsZero() && end.Before(t.Due) {
-			t.Due = end.Add(-time.Millisecond)
-		}
-	}
-	if l.Due.IsZero() || t.Due.Before(soon) {
-		return client.Scheduled{}, &client.InvalidError{Field: "state", Value: "paused", Limit: "only with due, and at least a minute before the timer expires or ends"}
-	}
-	if (t.Repeat.Every > 0 || t.Repeat.Period != "") && t.Repeat.Start.IsZero() {
-		t.Repeat.Start = l.Due
-	}
-	ctx = context.WithoutCancel(ctx) // Ctrl-C leaves none half made
-	done, err := s.Schedule(ctx, t)
-	if err != nil || done.Kept {
-		return done, err
-	}
-	if _, err = s.Pause(ctx, t.ID, client.Pause{Freeze: l.TimeLeft > 0}); err == nil {
-		_, err = s.Reschedule(ctx, t.ID, move)
-	}
-	if err != nil {
-		err = fmt.Errorf("it is scheduled for %s, import it again with --replace: %w", stamp(t.Due), err)
-	}
-	return done, err
 }
 
 // jsonWords are the values that a file may have of the types that are printed as words.

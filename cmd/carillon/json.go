@@ -16,8 +16,9 @@ import (
 // What the SDK returns is printed as JSON by this table: the fields of each type in their order, under the names of the contract. One with a
 // question mark is left out while it is empty. Times are written as the flags take them: 1h30m, 2d.
 var jsonFields = map[reflect.Type]string{
-	reflect.TypeFor[client.TimerStatus](): `namespace id state? due local? local_due? bound? next_due? time_left? queue? webhook? payload? payload_base64? content_type?
-		headers? labels? repeat? fired? skipped? retry? window? expiry? at_most_once? priority? key? revision? attempt created? last_error? shard`,
+	reflect.TypeFor[client.TimerStatus](): `namespace id state? due local? local_due? bound? rule_due? next_due? time_left? frozen?
+		queue? webhook? payload? payload_base64? content_type?
+		headers? labels? repeat? fired? dead_runs? skipped? retry? window? expiry? at_most_once? priority? key? revision? attempt created? last_error? shard`,
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 	reflect.TypeFor[client.Namespace](): `name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease? initial_backoff?
 		max_backoff? retention? retention_count? retention_bytes?`,

@@ -90,10 +90,26 @@ func overlapText(r client.Repeat) string {
 
 // firedText counts the due times of a repeat that were fired; nothing if it is none.
 func firedText(t client.TimerStatus) string {
-	if t.Fired == 0 && t.Repeat == (client.Repeat{}) {
+	if t.Fired == 0 && t.DeadRuns == 0 && t.Repeat == (client.Repeat{}) {
 		return ""
 	}
 	return fmt.Sprint(t.Fired)
+}
+
+// deadRunsText counts the runs of a repeat that ended as dead letters; nothing if there are none.
+func deadRunsText(t client.TimerStatus) string {
+	if t.DeadRuns == 0 {
+		return ""
+	}
+	return fmt.Sprint(t.DeadRuns)
+}
+
+// dueRow says when a timer is due. A frozen timer has no instant until it is resumed.
+func dueRow(t client.TimerStatus, now time.Time) row {
+	if t.Frozen {
+		return row{"due", spanText(t.TimeLeft) + " after resume"}
+	}
+	return row{"due", when(t.Due, now)}
 }
 
 // skippedText counts the due times that were not fired, by the reason; nothing if there are none.
@@ -127,7 +143,7 @@ func nextRow(t client.TimerStatus, now time.Time) row {
 	switch {
 	case t.State == client.Pending && !t.NextDue.Equal(t.Due):
 		return row{"next attempt", when(t.NextDue, now)}
-	case t.TimeLeft > 0:
+	case t.Frozen:
 		return row{"time left", spanText(t.TimeLeft) + " (frozen)"}
 	}
 	return row{}
@@ -153,12 +169,13 @@ func timerRows(t client.TimerStatus, now time.Time) []row {
 		{"id", shown(t.ID)},
 		{"namespace", t.Namespace},
 		{"state", t.State.String()},
-		{"due", when(t.Due, now)},
+		dueRow(t, now),
 		{"local", cmp.Or(shown(t.Local), localDue(t))},
 		{"at the latest", when(t.Bound, now)},
 		nextRow(t, now),
 		{"repeat", repeatText(t.Repeat)},
 		{"fired", firedText(t)},
+		{"dead runs", deadRunsText(t)},
 		{"skipped", skippedText(t.Skipped)},
 		{"queue", shown(t.Queue)},
 		{"webhook", shown(t.Webhook)},

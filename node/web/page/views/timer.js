@@ -44,13 +44,14 @@ function details(status) {
   const { queue, webhook, repeat, labels, headers, payload, contentType, expiry, due, key, local: wall } = status.timer;
   return facts({
     State: stateBadge(status.state),
-    Due: time(status.nextDue ?? due),
+    Due: status.timeLeft ? `${span(status.timeLeft)} after resume` : time(status.nextDue ?? due),
     Repeats: repeat && (repeat.every ? `every ${span(repeat.every)}` : [h("code", {}, repeat.cron ?? repeat.period), ` ${repeat.zone ?? "UTC"}`]),
     Except: repeat?.except,
     "Due in its zone": wall ?? status.localDue,
     "At the latest": time(status.bound),
     Key: key,
     "Times fired": status.fired,
+    "Dead runs": status.deadRuns,
     Expires: time(expiry),
     Queue: queue && h("a", { href: to("queue", { name: queue }) }, queue),
     Webhook: webhook,

@@ -1,0 +1,60 @@
+package raftfsm
+
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// An exported timer is more than its settings: it may be paused or frozen, have a touch's bound, have its place in a window,
+// and have counted runs. No series of ordinary commands rebuilds all of that, and the timer could fire between two of them.
+// A Schedule therefore carries the state (logv1.Imported), and the timer is created with it.
+
+// validImported checks the state that a schedule carries.
+func (s *state) validImported(m *logv1.Schedule) *Result {
+	in, repeat := m.Imported, m.Extra.GetRepeat()
+	switch {
+	case m.Touch != nil || m.Apply != nil:
+		return invalid("imported", "not in a touch or an apply")
+	case in.Frozen && !in.Paused, !in.Frozen && in.LeftMs != 0, in.LeftMs < 0, in.LeftMs > MaxAheadMillis+1:
+		return invalid("imported.time_left", "%d ms; 0 to %d are allowed, for a paused timer", in.LeftMs, int64(MaxAheadMillis))
+	case in.BoundMs != 0 && (repeat != nil || in.BoundMs < minDueMillis || in.BoundMs > maxDueMillis):
+		return invalid("imported.bound", "%d; the years 1 to 9999 are allowed, for a timer that fires once", in.BoundMs)
+	case in.Fired < 0 || in.DeadRuns < 0 || in.DeadRuns > in.Fired, repeat.GetMaxCount() > 0 && in.Fired >= repeat.MaxCount:
+		return invalid("imported.fired", "%d runs, %d of them dead; fewer than max_count are allowed", in.Fired, in.DeadRuns)
+	case !in.Placed:
+		return nil
+	case in.TickMs < minDueMillis || in.TickMs > maxDueMillis:
+		return invalid("imported.rule_due", "%d is not in the years 1 to 9999", in.TickMs)
+	}
+	return s.validDue(in.DueMs, false)
+}
+
+// takeImported writes the state that a schedule carries into the timer that it is about to create.
+func (s *state) takeImported(m *logv1.Schedule) {
+	in := m.Imported
+	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
+	x := m.Extra
+	if in.Placed {
+		m.DueMs = in.DueMs
+	}
+	if in.Paused {
+		x.Paused, x.PausedMs = true, s.now()
+		x.Frozen, x.LeftMs = in.Frozen, in.LeftMs
+	}
+	if in.BoundMs != 0 {
+		x.Touched = &logv1.Touched{BoundMs: in.BoundMs, AtMs: s.now(), FirstMs: s.now()}
+	}
+	r := x.Repeat
+	if r == nil {
+		return
+	}
+	if in.Placed {
+		r.TickMs = in.TickMs
+	}
+	r.Fired, r.DeadRuns = in.Fired, in.DeadRuns
+	if in.Skipped != nil {
+		r.Skipped = in.Skipped
+		r.Skipped.LastMs = s.now()
+	}
+}
