@@ -25,6 +25,7 @@ func main() {
 	flag.IntVar(&o.Rate, "rate", 200, "timers a second")
 	flag.IntVar(&o.Timers, "timers", 10_000, "timers in all (scenarios busiest and all)")
 	flag.IntVar(&o.Shards, "shards", 16, "shards of the cluster")
+	flag.IntVar(&o.MemoryMiB, "memory", 512, "the `MiB` of each node in the scenario memory")
 	flag.StringVar(&o.Out, "out", "", "where the logs and the history go (a temporary directory if empty, removed when green)")
 	flag.StringVar(&o.Pages, "pages", "jepsen-lite/out", "the `folder` for the run's page, SCENARIO.html")
 	flag.Uint64Var(&o.Seed, "seed", uint64(time.Now().UnixNano()), "seed of the run")

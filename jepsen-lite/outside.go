@@ -97,7 +97,7 @@ func (r *run) mountDisks() (unmount func(), err error) {
 			}
 		}
 	}
-	if r.Scenario != "full" && r.Scenario != "hangs" && r.Scenario != "ailing" {
+	if r.Scenario != "full" && r.Scenario != "hangs" && r.Scenario != "ailing" && r.Scenario != "backlogs" {
 		return unmount, nil
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {

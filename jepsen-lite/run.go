@@ -22,6 +22,7 @@ import (
 type Options struct {
 	Binary, Older, Clocked, Scenario, Out, Pages string
 	Kills, Rounds, Rate, Timers, Shards          int
+	MemoryMiB                                    int
 	Seed                                         uint64
 	Timeout                                      time.Duration
 	Mix                                          bool
@@ -83,6 +84,9 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	if r.Scenario == "guards" {
 		return r.guards(ctx)
 	}
+	if exhaustions[r.Scenario] != nil {
+		return r.exhaust(ctx), nil
+	}
 	if err := r.load(ctx); err != nil {
 		return false, errors.Join(err, r.history.Save(filepath.Join(r.Out, "history.jsonl")))
 	}
@@ -109,6 +113,9 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	var extra []string
 	if r.Scenario == "rot" || drills[r.Scenario] != nil {
 		extra = []string{"--snapshot-entries", "100"} // so that there are some
+	}
+	if r.Scenario == "memory" {
+		extra = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
 	}
 	binary := r.Binary
 	if _, ok := traps[r.Scenario]; ok {
@@ -222,7 +229,7 @@ func (r *run) attack(ctx context.Context) error {
 }
 
 func scenarios() string {
-	return strings.Join(slices.Concat(slices.Sorted(maps.Keys(blows)), []string{"guards", "busiest", "all"}, slices.Sorted(maps.Keys(drills)), slices.Sorted(maps.Keys(traps))), ", ")
+	return strings.Join(slices.Concat(slices.Sorted(maps.Keys(blows)), []string{"guards", "busiest", "all", "memory", "backlogs"}, slices.Sorted(maps.Keys(drills)), slices.Sorted(maps.Keys(traps))), ", ")
 }
 
 // drain waits until the cluster keeps no pending timer, for at most a minute after the last one was due.
