@@ -673,6 +673,12 @@ func Comment(name string) string {
 		return "PausedUntil is when the pause ends by itself; unset if it does not."
 	case "carillon.v1.Queue.warnings":
 		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.ListQueuesRequest.cursor":
+		return "Cursor is next_cursor of the page before; empty starts."
+	case "carillon.v1.ListQueuesResponse.queues":
+		return "Queues are at most 10,000, by name, or fewer if their names are long."
+	case "carillon.v1.ListQueuesResponse.next_cursor":
+		return "NextCursor is empty on the last page."
 	case "carillon.v1.PauseQueueRequest.for":
 		return "For is how long; unset means until Resume."
 	}

@@ -229,9 +229,11 @@ func (x *Registered) GetDiskNumber() uint64 {
 
 // Read asks for one timer of a shard.
 type Read struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id        string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// From is the name with which a list of queues begins.
+	From          string `protobuf:"bytes,40,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +278,13 @@ func (x *Read) GetNamespace() string {
 func (x *Read) GetId() string {
 	if x != nil {
 		return x.Id
+	}
+	return ""
+}
+
+func (x *Read) GetFrom() string {
+	if x != nil {
+		return x.From
 	}
 	return ""
 }
@@ -503,7 +512,9 @@ type PageRead struct {
 	// First asks, with count, for the timer that is due first.
 	First bool `protobuf:"varint,9,opt,name=first,proto3" json:"first,omitempty"`
 	// Shards is how many the reader knows of.
-	Shards        uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
+	Shards uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
+	// Bytes ends the page with the timer that reaches so many; 0 for none.
+	Bytes         uint32 `protobuf:"varint,40,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,6 +615,13 @@ func (x *PageRead) GetFirst() bool {
 func (x *PageRead) GetShards() uint32 {
 	if x != nil {
 		return x.Shards
+	}
+	return 0
+}
+
+func (x *PageRead) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
 	}
 	return 0
 }
@@ -1236,6 +1254,8 @@ type NodeReport struct {
 	Clock string `protobuf:"bytes,7,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Disk says that its disk is nearly full; empty if it is not.
 	Disk string `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
+	// Memory says the same of its memory.
+	Memory string `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Certificate says that its own ends soon; empty if it does not.
 	Certificate string `protobuf:"bytes,31,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Auth says that its calls need a token. Tls is 0 without, then allow, prefer, require.
@@ -1341,6 +1361,13 @@ func (x *NodeReport) GetClock() string {
 func (x *NodeReport) GetDisk() string {
 	if x != nil {
 		return x.Disk
+	}
+	return ""
+}
+
+func (x *NodeReport) GetMemory() string {
+	if x != nil {
+		return x.Memory
 	}
 	return ""
 }
@@ -2481,10 +2508,11 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06shards\x18\x02 \x01(\rR\x06shards\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\rR\x05level\x12\x1f\n" +
 	"\vdisk_number\x18\x04 \x01(\x04R\n" +
-	"diskNumber\"4\n" +
+	"diskNumber\"H\n" +
 	"\x04Read\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xe5\x02\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04from\x18( \x01(\tR\x04from\"\xe5\x02\n" +
 	"\tTimerRead\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.carillonlog.v1.RecordR\x06record\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1f\n" +
@@ -2504,7 +2532,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\rR\x05count\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\x88\x02\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\x9e\x02\n" +
 	"\bPageRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2515,7 +2543,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x12\n" +
 	"\x04look\x18\b \x01(\rR\x04look\x12\x14\n" +
 	"\x05first\x18\t \x01(\bR\x05first\x12\x16\n" +
-	"\x06shards\x18\x14 \x01(\rR\x06shards\"w\n" +
+	"\x06shards\x18\x14 \x01(\rR\x06shards\x12\x14\n" +
+	"\x05bytes\x18( \x01(\rR\x05bytes\"w\n" +
 	"\x04Page\x121\n" +
 	"\x06timers\x18\x01 \x03(\v2\x19.carillonlog.v1.TimerReadR\x06timers\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
@@ -2561,7 +2590,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xc9\x05\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xe1\x05\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2572,7 +2601,8 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x10directory_failed\x18\x05 \x01(\tR\x0fdirectoryFailed\x12!\n" +
 	"\fzone_release\x18\x06 \x01(\tR\vzoneRelease\x12\x14\n" +
 	"\x05clock\x18\a \x01(\tR\x05clock\x12\x12\n" +
-	"\x04disk\x18\x1e \x01(\tR\x04disk\x12 \n" +
+	"\x04disk\x18\x1e \x01(\tR\x04disk\x12\x16\n" +
+	"\x06memory\x18< \x01(\tR\x06memory\x12 \n" +
 	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12\x12\n" +
 	"\x04auth\x18  \x01(\bR\x04auth\x12\x10\n" +
 	"\x03tls\x18! \x01(\rR\x03tls\x12\x16\n" +
