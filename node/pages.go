@@ -35,13 +35,7 @@ func (r *router) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPag
 		if q.Shards = l.count; q.Filter != nil {
 			q.Look = min(raftfsm.MaxLook, lookBudget/l.count)
 		}
-		// IDs are spread evenly, so a little more than its share of each shard mostly fills the page.
-		if share := 3*q.Limit/(2*l.count) + 16; share < q.Limit && q.Filter == nil && !q.Dead && !tagged(q) {
-			if page, err = r.merge(ctx, l, q, share); err != nil || !page.More || len(page.Timers) == q.Limit {
-				return err
-			}
-		}
-		page, err = r.merge(ctx, l, q, q.Limit)
+		page, err = r.merge(ctx, l, q)
 		return err
 	})
 	if err != nil {
@@ -61,18 +55,60 @@ func (r *router) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPag
 	return page, nil
 }
 
-// merge makes one page of at most so many timers of each shard.
-func (r *router) merge(ctx context.Context, l layout, q raftfsm.ListQuery, each int) (raftfsm.ListPage, error) {
+// merge makes one page of those of the shards. IDs are spread evenly as a rule, so each shard is asked for a little more
+// than its share, in timers and in bytes. Those that may have more for the page are asked to go on, with twice the share
+// each time: nothing is read twice, and a page costs in proportion to its bytes.
+func (r *router) merge(ctx context.Context, l layout, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	merged := &pageMerge{limit: q.Limit, bytes: raftfsm.MaxPageBytes}
-	q.Limit = each
-	err := l.each(ctx, q, func(ctx context.Context, s int) error {
-		page, err := r.page(ctx, s, q)
-		if err == nil {
-			merged.add(page)
+	share := q
+	if !tagged(q) {
+		share.Bytes = 3 * raftfsm.MaxPageBytes / (2 * l.count)
+		if q.Filter == nil && !q.Dead {
+			share.Limit = min(q.Limit, 3*q.Limit/(2*l.count)+16)
 		}
-		return err
-	})
-	return merged.page(), err
+	}
+	var stoppedAt [MaxShards]string // of the shards that have given their share and have more
+	for first, again := true, true; again; first = false {
+		err := l.each(ctx, q, func(ctx context.Context, s int) error {
+			ask := share
+			if !first {
+				if stoppedAt[s] == "" || !merged.wantsAfter(stoppedAt[s]) {
+					return nil
+				}
+				ask.After = stoppedAt[s]
+			}
+			page, err := r.page(ctx, s, ask)
+			if err != nil {
+				return err
+			}
+			stoppedAt[s] = ""
+			if page.More && page.Last > ask.After && filledShare(page, ask) {
+				stoppedAt[s], page.More = page.Last, false
+			}
+			merged.add(page)
+			return nil
+		})
+		if err != nil {
+			return raftfsm.ListPage{}, err
+		}
+		again = slices.ContainsFunc(stoppedAt[:], func(id string) bool { return id != "" && merged.wantsAfter(id) })
+		share.Limit, share.Bytes = min(2*share.Limit, q.Limit), min(2*share.Bytes, raftfsm.MaxPageBytes)
+	}
+	for _, id := range stoppedAt {
+		if id != "" {
+			merged.add(raftfsm.ListPage{More: true, Last: id})
+		}
+	}
+	return merged.page(), nil
+}
+
+// filledShare says that a shard's page has ended for its size, and not because the shard has looked at enough timers.
+func filledShare(page raftfsm.ListPage, q raftfsm.ListQuery) bool {
+	size := 0
+	for _, s := range page.Timers {
+		size += recordBytes(s.Record)
+	}
+	return q.Bytes > 0 && (len(page.Timers) >= q.Limit || size >= q.Bytes*3/4)
 }
 
 // tagged says that one shard has all that a query is about: the IDs begin with a whole part in braces.
@@ -201,6 +237,16 @@ func (m *pageMerge) add(page raftfsm.ListPage) {
 	}
 	clear(m.items[keep:])
 	m.items = m.items[:keep]
+}
+
+// wantsAfter says whether a timer after an ID could still belong to the page.
+func (m *pageMerge) wantsAfter(id string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.items) == m.limit {
+		return id < m.items[m.limit-1].Record.ID
+	}
+	return m.end == "" || id < m.end
 }
 
 // cut says that nothing behind the ID belongs to this page.

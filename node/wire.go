@@ -96,14 +96,14 @@ func statusFromProto(p *logv1.TimerRead) raftfsm.Status {
 func queryToProto(q raftfsm.ListQuery) *logv1.PageRead {
 	return &logv1.PageRead{
 		Namespace: q.Namespace, Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit), Filter: q.Filter, Count: q.Count, First: q.First, Dead: q.Dead,
-		Look: uint32(q.Look), Shards: uint32(q.Shards),
+		Look: uint32(q.Look), Shards: uint32(q.Shards), Bytes: uint32(q.Bytes),
 	}
 }
 
 func queryFromProto(p *logv1.PageRead) raftfsm.ListQuery {
 	return raftfsm.ListQuery{
 		Namespace: p.Namespace, Prefix: p.Prefix, After: p.After, Limit: int(p.Limit), Filter: p.Filter, Count: p.Count, First: p.First, Dead: p.Dead,
-		Look: int(p.Look), Shards: int(p.Shards),
+		Look: int(p.Look), Shards: int(p.Shards), Bytes: int(p.Bytes),
 	}
 }
 

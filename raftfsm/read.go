@@ -156,8 +156,9 @@ func (f *FSM) List(q ListQuery) ListPage {
 			last = slot
 			return true
 		}
+		reached := q.Bytes > 0 && size >= q.Bytes
 		size += t.size(r)
-		if len(page.Timers) == q.Limit || size > MaxPageBytes && len(page.Timers) > 0 {
+		if len(page.Timers) == q.Limit || reached || size > MaxPageBytes && len(page.Timers) > 0 {
 			page.More = true
 			return false
 		}

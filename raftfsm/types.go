@@ -305,6 +305,8 @@ type ListQuery struct {
 	After string
 	// Limit is at most MaxPageItems; the page also ends at MaxPageBytes.
 	Limit int
+	// Bytes ends the page earlier, with the timer that reaches so many; 0 for none.
+	Bytes int
 	// Filter chooses timers; all that is set must fit. nil is none.
 	Filter *logv1.Filter
 	// Look is how many timers are looked at, at most; 0, or more than MaxLook, means MaxLook.
