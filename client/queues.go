@@ -50,9 +50,18 @@ func queueOf(pb *carillonv1.Queue) Queue {
 
 // Queues lists, by name, those that have timers, workers or settings.
 func (c *Client) Queues(ctx context.Context) ([]Queue, error) {
-	pb, err := read(ctx, c, "list queues", "", through(carillonv1.NewQueuesClient, carillonv1.QueuesClient.List),
-		&carillonv1.ListQueuesRequest{Namespace: c.cfg.Namespace})
-	return each(pb.GetQueues(), queueOf), err
+	var all []*carillonv1.Queue
+	for cursor := ""; ; {
+		page, err := read(ctx, c, "list queues", "", through(carillonv1.NewQueuesClient, carillonv1.QueuesClient.List),
+			&carillonv1.ListQueuesRequest{Namespace: c.cfg.Namespace, Cursor: cursor})
+		if err != nil {
+			return nil, err
+		}
+		all, cursor = append(all, page.GetQueues()...), page.GetNextCursor()
+		if cursor == "" {
+			return each(all, queueOf), nil
+		}
+	}
 }
 
 // SetQueue changes the settings that are not nil.

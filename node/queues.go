@@ -3,12 +3,14 @@ package node
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -55,15 +57,17 @@ func (n *Node) depths(namespace string) map[executor.Queue]*logv1.QueueDepth {
 
 func (n *Node) onDepths(_ context.Context, _ string, r *logv1.Read) (message, error) {
 	all := slices.SortedFunc(maps.Values(n.depths(r.Namespace)), func(a, b *logv1.QueueDepth) int { return cmp.Compare(a.Name, b.Name) })
-	return &logv1.QueueDepths{Queues: all[:min(len(all), maxListed)]}, nil
+	all = slices.DeleteFunc(all, func(d *logv1.QueueDepth) bool { return d.Name < r.From })
+	return &logv1.QueueDepths{Queues: all[:min(len(all), maxListed+1)]}, nil // one more says that there is another page
 }
 
-// gather adds up what the nodes that answer know of the queues of a namespace, by their names in the shards.
-func (s *queues) gather(ctx context.Context, namespace string) map[string]*carillonv1.Queue {
+// gather adds up what the nodes that answer know of the queues of a namespace, by their names in the shards. It has all
+// figures of the first maxListed queues from a name on.
+func (s *queues) gather(ctx context.Context, namespace, from string) map[string]*carillonv1.Queue {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	answers, _ := askAll(s.n.seenMembers(), func(node string) (*logv1.QueueDepths, error) {
-		return answered[logv1.QueueDepths](s.n.call(ctx, node, methodDepths, directoryGroup, &logv1.Read{Namespace: namespace}))
+		return answered[logv1.QueueDepths](s.n.call(ctx, node, methodDepths, directoryGroup, &logv1.Read{Namespace: namespace, From: from}))
 	})
 	all := map[string]*carillonv1.Queue{}
 	for _, q := range ownedBy(s.n.state().Tenancy.kept.GetQueues(), namespace) {
@@ -106,9 +110,21 @@ func (s *queues) List(ctx context.Context, r *carillonv1.ListQueuesRequest) (*ca
 	if !s.n.state().formed() {
 		return nil, errNotFormed
 	}
-	all, list := s.gather(ctx, namespaceOf(r)), &carillonv1.ListQueuesResponse{}
-	for _, name := range sortedKeys(all)[:min(len(all), maxListed)] {
+	from, err := base64.RawURLEncoding.DecodeString(r.Cursor)
+	if err != nil || !utf8.Valid(from) {
+		return nil, refuse("cursor", r.Cursor, "expected the next_cursor of the page before")
+	}
+	all, list, size := s.gather(ctx, namespaceOf(r), string(from)), &carillonv1.ListQueuesResponse{}, 0
+	for _, name := range sortedKeys(all) {
+		if name < string(from) {
+			continue
+		}
+		if len(list.Queues) == maxListed || size >= raftfsm.MaxPageBytes {
+			list.NextCursor = base64.RawURLEncoding.EncodeToString([]byte(name))
+			break
+		}
 		list.Queues = append(list.Queues, all[name])
+		size += all[name].SizeVT()
 	}
 	return list, nil
 }
@@ -139,7 +155,7 @@ func (s *queues) change(ctx context.Context, namespace, shown string, how func(*
 	if err != nil {
 		return nil, err
 	}
-	queue := cmp.Or(s.gather(ctx, namespace)[name], s.shown(&logv1.Queue{Name: name}))
+	queue := cmp.Or(s.gather(ctx, namespace, name)[name], s.shown(&logv1.Queue{Name: name}))
 	if warning := transport.NameWarning("queue", shown); warning != "" {
 		queue.Warnings = append(queue.Warnings, warning)
 	}
