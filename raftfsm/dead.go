@@ -198,4 +198,5 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	r := record{nextDue: b.due, accepted: s.accepted, revision: s.revision, attempt: e.record.attempt, profile: s.table.intern(s.seed, &p)}
 	letter := s.find(p.namespace, key)
 	s.insert(&letter, &r, &b)
+	f.boundRunLetters(t.namespace, x.Dead)
 }

@@ -8,7 +8,11 @@ import (
 
 // Skips counts, by the reason, the due times that shards dropped while this process led them: those of logv1.Skipped, and timers whose expiry
 // passed. The shards of a process share it.
-type Skips struct{ Overlap, Misfire, Merged, Late, Expired atomic.Int64 }
+type Skips struct {
+	Overlap, Misfire, Merged, Late, Expired atomic.Int64
+	// Letters counts the dead letters of recurring timers that were dropped for newer ones.
+	Letters atomic.Int64
+}
 
 // All methods here are called with mu held.
 

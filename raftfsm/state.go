@@ -27,6 +27,8 @@ type state struct {
 	testClock int64
 	// accepted is the last place in the order of acceptance.
 	accepted uint64
+	// runLetters are the keys of the dead letters of each recurring timer, the oldest first.
+	runLetters map[runSeries][]string
 	// payloads is the sum of the payload bytes, sum that of the hashes of all records, finished timers and requests.
 	payloads int64
 	sum      uint64
@@ -207,6 +209,7 @@ func (s *state) countRare(p *profile, r *record, n int) {
 		s.load.add(r.nextDue, n)
 	case p.isDead():
 		s.dead += n
+		s.countRunLetter(p.namespace, r, n)
 		s.indexLetter(r, n)
 	case p.isReceipt():
 		s.countReceipt(p.namespace, r, n)
