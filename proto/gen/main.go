@@ -81,6 +81,9 @@ func run(ctx context.Context) error {
 	if err := keepComments(request, out); err != nil {
 		return err
 	}
+	if err := writeSDKs(request, out); err != nil {
+		return err
+	}
 	request.FileToGenerate = []string{"carillonlog/v1/directory.proto", "carillonlog/v1/log.proto"}
 	if err := lookForUnknown(request, out); err != nil {
 		return err
