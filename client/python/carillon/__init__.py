@@ -1,0 +1,31 @@
+"""The Python SDK of Carillon, the timer service. It needs Python 3.9 or later, and nothing else.
+
+    c = Client()
+    c.schedule("order-42/expire", after="30m", queue="orders", payload={"order": 42})
+    c.work("orders", lambda d: print(d.id, d.json()))
+"""
+
+from . import models
+from ._api.newtimer import NewTimer
+from ._time import Instant, Span
+from ._worker.handlers import Handler
+from .asyncclient import AsyncClient
+from .client import Client
+from .errors import (
+    AlreadyExistsError, CarillonError, GatewayError, InvalidArgumentError, LimitReachedError, NaiveDatetimeWarning,
+    NotFoundError, NotSupportedError, OutcomeUnknownError, PermissionDeniedError, QuotaExceededError, Refuse, RetryAfter,
+    RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, WebhookVerificationError,
+    WrongStateError,
+)
+from .records import CancelOutcome, DeadLetter, DeadLetterResult, Delivery, Explanation, Scheduled, Timer
+from .webhooks import Webhook, verify_webhook
+from .worker import AsyncWorker, Worker
+
+__all__ = [
+    "AlreadyExistsError", "AsyncClient", "AsyncWorker", "CancelOutcome", "CarillonError", "Client", "DeadLetter",
+    "DeadLetterResult", "Delivery", "Explanation", "GatewayError", "Handler", "Instant", "InvalidArgumentError",
+    "LimitReachedError", "NaiveDatetimeWarning", "NewTimer", "NotFoundError", "NotSupportedError", "OutcomeUnknownError",
+    "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter", "RevisionMismatchError", "Scheduled", "Span",
+    "StillWaitingError", "Timer", "UnauthenticatedError", "UnavailableError", "Webhook", "WebhookVerificationError",
+    "Worker", "WrongStateError", "models", "verify_webhook",
+]

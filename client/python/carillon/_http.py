@@ -1,0 +1,92 @@
+"""The blocking transport: one attempt of a call, on a kept connection."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import select
+from collections import deque
+from collections.abc import Sequence
+
+from ._call import ATTEMPT_TIMEOUT, read_answer
+from ._codec import Json
+from ._connection import Node, Rotation, authorization
+from .errors import CarillonError
+
+
+class Transport:
+    """Threads may share it, and it survives a fork."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self._rotation = Rotation(nodes)
+        self._idle: dict[Node, deque[tuple[int, http.client.HTTPConnection]]] = {node: deque() for node in nodes}
+
+    def close(self) -> None:
+        for node in self._idle:
+            self._close_idle(node)
+
+    def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
+        headers = {"Content-Type": "application/json", **authorization(token)}
+        node = self._rotation.current
+        try:
+            return read_answer(node.url, *self._exchange(node, path, body, headers, timeout))
+        except CarillonError as error:
+            self._rotation.failed(node, error)
+            raise
+
+    def _exchange(self, node: Node, path: str, body: bytes, headers: dict[str, str], timeout: float) -> tuple[int, bytes]:
+        connection = self._take_idle(node) or _connect(node, timeout)
+        try:
+            connection.sock.settimeout(timeout)
+            connection.request("POST", node.prefix + path, body, headers)
+            response = connection.getresponse()
+            text = response.read()
+        except (OSError, http.client.HTTPException) as error:
+            connection.close()
+            self._close_idle(node)  # the others are as old
+            if type(error) is http.client.BadStatusLine:
+                raise node.no_http() from None
+            raise node.no_answer(error, sent=True) from None
+        except BaseException:
+            connection.close()
+            raise
+        if connection.sock is not None:
+            self._idle[node].append((os.getpid(), connection))
+        return response.status, text
+
+    def _take_idle(self, node: Node) -> http.client.HTTPConnection | None:
+        while True:
+            try:
+                process, connection = self._idle[node].pop()
+            except IndexError:
+                return None
+            if process == os.getpid() and not _has_ended(connection):  # after a fork the socket is the parent's
+                return connection
+            connection.close()
+
+    def _close_idle(self, node: Node) -> None:
+        while connection := self._take_idle(node):
+            connection.close()
+
+
+def _connect(node: Node, timeout: float) -> http.client.HTTPConnection:
+    context, timeout = node.tls_context(), min(timeout, ATTEMPT_TIMEOUT)
+    connection = (
+        http.client.HTTPSConnection(node.host, node.port, timeout=timeout, context=context) if context
+        else http.client.HTTPConnection(node.host, node.port, timeout=timeout)
+    )
+    try:
+        connection.connect()
+    except OSError as error:
+        connection.close()
+        raise node.no_answer(error, sent=False) from None
+    return connection
+
+
+def _has_ended(connection: http.client.HTTPConnection) -> bool:
+    """An idle connection is readable only if the other side has closed it. A write on it would have an unknown outcome."""
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([connection.sock], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(connection.sock, select.POLLIN)
+    return bool(poll.poll(0))

@@ -1,0 +1,176 @@
+"""Runs handlers: async ones on one event loop, others in threads."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import functools
+import inspect
+import os
+import queue
+import sys
+import threading
+from collections.abc import Callable, Sequence
+
+from .._call import log
+from .._codec import Json
+from .._time import span_text
+from ..errors import InvalidArgumentError, Refuse, RetryAfter
+from ..records import Delivery
+
+Handler = Callable[[Delivery], object]
+"""Deals with one delivery. A return acks it; an exception has it tried again. What it returns is awaited, if it can be."""
+Report = Callable[[Delivery, "Json | None"], None]
+
+_GENERATOR = "a handler must not be a generator: its body would never run"
+
+
+class Handlers:
+    """Starts the handler for each delivery at once, and reports its end from whichever thread that happens in."""
+
+    def __init__(self, handler: Handler, app_loop: Callable[[], asyncio.AbstractEventLoop], report: Report) -> None:
+        function = _function_of(handler)
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"handler {handler!r} is not valid: {_GENERATOR}")
+        self._handler = handler
+        self._is_async = inspect.iscoroutinefunction(function)
+        self._app_loop = app_loop
+        self._report = report
+        self._inbox: queue.SimpleQueue[Delivery | None] = queue.SimpleQueue()
+        self._threads = 0  # touched by the pump alone
+        self._tasks: set[asyncio.Task[None]] = set()  # changed on the application's loop alone
+
+    def start(self, deliveries: Sequence[Delivery], running: int) -> None:
+        """running counts these deliveries and all others whose handlers have not ended."""
+        if self._is_async:
+            for delivery in deliveries:
+                self._app_loop().call_soon_threadsafe(self._start_task, delivery, functools.partial(self._handler, delivery))
+            return
+        while self._threads < running:
+            self._threads += 1
+            threading.Thread(target=self._serve, name=f"carillon-handler-{self._threads}", daemon=True).start()
+        for delivery in deliveries:
+            self._inbox.put(delivery)
+
+    def cancel(self) -> None:
+        """Cancels the async handlers. A thread cannot be interrupted."""
+        for task in self._tasks.copy():
+            if not task.get_loop().is_closed():
+                task.get_loop().call_soon_threadsafe(task.cancel)
+
+    def close(self) -> None:
+        for _ in range(self._threads):
+            self._inbox.put(None)
+
+    def _serve(self) -> None:
+        while (delivery := self._inbox.get()) is not None:
+            self._run_in_thread(delivery)
+
+    def _run_in_thread(self, delivery: Delivery) -> None:
+        try:
+            result = self._handler(delivery)
+            if _is_pending(result):
+                self._app_loop().call_soon_threadsafe(self._start_task, delivery, lambda: result)
+                return
+        except BaseException as error:  # also SystemExit, which would end the thread without a word
+            self._report(delivery, _nack(delivery, error))
+        else:
+            self._report(delivery, None)
+
+    def _start_task(self, delivery: Delivery, begin: Callable[[], object]) -> None:
+        task = asyncio.get_running_loop().create_task(self._run_on_loop(delivery, begin))
+        self._tasks.add(task)
+        task.add_done_callback(functools.partial(self._task_done, delivery))
+
+    def _task_done(self, delivery: Delivery, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():  # perhaps before its first step, so this cannot be done inside the task
+            self._report(delivery, _nack(delivery, asyncio.CancelledError("the handler was cancelled")))
+
+    async def _run_on_loop(self, delivery: Delivery, begin: Callable[[], object]) -> None:
+        try:
+            result = begin()
+            while _is_pending(result):
+                if isinstance(result, concurrent.futures.Future):
+                    result = asyncio.wrap_future(result)
+                result = await result  # type: ignore[misc]  # _is_pending has checked it
+        except (asyncio.CancelledError, GeneratorExit):
+            raise
+        except BaseException as error:
+            self._report(delivery, _nack(delivery, error))
+            if isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
+                raise  # Ctrl-C is meant for the application
+        else:
+            self._report(delivery, None)
+
+
+def _function_of(handler: object) -> object:
+    """The function that runs when a handler is called."""
+    if not callable(handler):
+        raise TypeError(f"handler {handler!r} is not valid: a function that takes a Delivery")
+    while isinstance(handler, functools.partial):
+        handler = handler.func
+    return handler if inspect.isroutine(handler) else getattr(handler, "__call__")
+
+
+def _is_pending(result: object) -> bool:
+    """Whether a handler's result stands for work that is still to be awaited. It raises for work that cannot be run."""
+    if result is None:
+        return False
+    if inspect.isawaitable(result) or isinstance(result, concurrent.futures.Future):
+        return True
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(_GENERATOR)
+    return False
+
+
+def _nack(delivery: Delivery, error: BaseException) -> Json:
+    if not isinstance(error, (Refuse, RetryAfter)):
+        log.error("carillon: attempt %d of %r has failed", delivery.attempt, delivery.id, exc_info=error)
+    try:
+        text = f"{type(error).__name__}: {error}"
+    except Exception:
+        text = type(error).__name__
+    nack = {"token": delivery.token, "error": text[:1024].encode(errors="replace")[:1024].decode(errors="ignore")}
+    if isinstance(error, Refuse):
+        return {**nack, "dead": True}
+    if isinstance(error, RetryAfter):
+        try:
+            nack["delay"] = span_text("delay", error.delay)
+        except InvalidArgumentError as wrong:
+            log.error("carillon: the RetryAfter of %r is refused, so its back-off counts: %s", delivery.id, wrong)
+    return nack
+
+
+class SharedLoop:
+    """The one event loop for the async handlers of all blocking workers, so they can share locks and connections."""
+
+    def __init__(self) -> None:
+        self._reset()
+        if hasattr(os, "register_at_fork"):
+            os.register_at_fork(after_in_child=self._reset)
+
+    def _reset(self) -> None:
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
+
+    def prepare(self) -> None:
+        """In Python 3.9 a lock belongs to the default loop of the thread that made it. Async handlers need that loop."""
+        if sys.version_info < (3, 10) and self._loop is None and threading.current_thread() is threading.main_thread():
+            try:
+                self._loop = asyncio.get_event_loop()
+            except RuntimeError:
+                pass  # there is none, so no lock belongs to it
+
+    def __call__(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self._loop is None or self._thread is None and (self._loop.is_closed() or self._loop.is_running()):
+                self._loop = asyncio.new_event_loop()
+            if self._thread is None:
+                self._thread = threading.Thread(target=self._loop.run_forever, name="carillon-async", daemon=True)
+                self._thread.start()
+            return self._loop
+
+
+shared_loop = SharedLoop()

@@ -1,0 +1,164 @@
+"""Calls: what is sent, what is repeated, and what comes back."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import re
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import date, datetime, timedelta, timezone
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import carillon
+from carillon import AsyncClient, Client, Delivery, InvalidArgumentError, NewTimer, Refuse
+from carillon._call import Attempts, Call
+from carillon._contract import METHODS
+
+
+@contextmanager
+def scripted(*answers: tuple[int, object]) -> Iterator[tuple[str, list[Any]]]:
+    """A server that gives these answers, the last again and again. It yields its URL and the requests."""
+    requests: list[Any] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            requests.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            status, body = answers[min(len(requests), len(answers)) - 1]
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write((body if isinstance(body, str) else json.dumps(body)).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}", requests
+        finally:
+            server.shutdown()
+
+
+def test_call_acts_in_the_clients_namespace(carillon_client: Client) -> None:
+    """It once paused the timer of that ID in the namespace default."""
+    c = carillon_client
+    with Client(namespace="default") as other:
+        other.schedule("tea", after="1h", queue="q")
+        c.call("timers/scheduleBatch", items=[{"timer": {"id": "tea", "delay": 60, "queue": "q"}}])
+        c.call("timers/pause", id="tea")
+        assert (c.count(states=["paused"]), other.count(states=["paused"])) == (1, 0)
+        c.call("timers/cancel", id="tea", namespace="default")
+        assert (c.count(), other.count()) == (1, 0)
+
+
+def test_instants(carillon_client: Client) -> None:
+    """A Unix time was read as a delay of decades, and a datetime with a zone was refused."""
+    c, due = carillon_client, datetime(2050, 1, 31, 8, 0, 0, 500000, timezone.utc)
+    assert c.schedule("a", at=due.timestamp(), queue="q").due == due
+    assert c.schedule("b", at=datetime(2050, 1, 31, 9, 0, 0, 500000), zone="Europe/Berlin", queue="q").due == due
+    with pytest.warns(carillon.NaiveDatetimeWarning) as caught:
+        c.schedule("c", at=datetime(2050, 1, 31), queue="q")
+    assert caught[0].filename == __file__
+
+
+@pytest.mark.parametrize(("options", "argument"), [
+    ({"after": "soon"}, "after"), ({"at": 3600}, "at"), ({"after": 1, "backoff": "9d"}, "backoff"),
+    ({"after": 1, "expires": "never"}, "expires"), ({"after": 1, "bakoff": 1}, "bakoff"),
+    ({"after": 1, "count": 3}, "count"), ({"every": "1h", "max_late": "x"}, "max_late"),
+])
+def test_errors_name_the_callers_argument(carillon_client: Client, options: dict[str, Any], argument: str) -> None:
+    with pytest.raises(InvalidArgumentError, match=f"^{argument} ") as caught:
+        carillon_client.schedule("x", queue="q", **options)
+    assert caught.value.argument == argument
+
+
+def test_only_what_is_idempotent_is_repeated() -> None:
+    """An advance by a day was repeated, and moved the clock too far. A long receive was cut after 6 s."""
+    with scripted((502, "<html>"), (200, {})) as (url, requests), Client(url) as c:
+        with pytest.raises(carillon.OutcomeUnknownError):
+            c.call("clock/advance", by="1d")
+        assert len(requests) == 1
+    with scripted((502, "<html>"), (200, {})) as (url, requests), Client(url) as c:
+        c.call("timers/pause", id="x")
+        assert requests[0] == requests[1] and requests[0]["request_id"]
+    assert Attempts(Call("deliveries/receive", {"wait": "2m"}), "", 30, token_changes=False).timeout() > 120
+
+
+def test_a_quota_is_final_and_warnings_are_shown(caplog: pytest.LogCaptureFixture) -> None:
+    quota = {"details": [{"reason": "LIMIT_REACHED", "metadata": {"quota": "max_timers"}}]}
+    with scripted((429, quota), (200, {"due": "2050-01-01T00:00:00Z", "warnings": ["odd"]})) as (url, _), Client(url) as c:
+        with pytest.raises(carillon.QuotaExceededError):
+            c.schedule("x", after=1, queue="q")
+        assert c.schedule("x", after=1, queue="q").warnings == ("odd",)
+    assert "odd" in caplog.text
+
+
+def test_a_worker_outlives_a_gateways_answers(caplog: pytest.LogCaptureFixture) -> None:
+    with scripted((500, "<html>"), (404, "<html>"), (408, ""), (200, "<html>"), (503, {})) as (url, requests):
+        with Client([url] * 5).worker("q", print) as worker:
+            while len(requests) < 6 and worker.running:
+                time.sleep(0.01)
+    assert "HTTP 500" in caplog.text
+
+
+def test_batches(carillon_client: Client) -> None:
+    c = carillon_client
+    timers = [NewTimer(f"t{i}", after="soon" if i == 3 else "1h", queue="q") for i in [*range(1100), 0]]
+    failed = {i: type(result) for i, result in enumerate(c.schedule_batch(timers)) if isinstance(result, Exception)}
+    assert failed == {3: InvalidArgumentError, 1100: carillon.AlreadyExistsError}
+    cancelled, missing = c.cancel_batch(["t0", "t3"])
+    assert cancelled == "cancelled" and isinstance(missing, carillon.NotFoundError)
+    c.schedule_atomic([NewTimer("{o}/a", after="1h", queue="q")])
+    with pytest.raises(carillon.AlreadyExistsError):
+        c.schedule_atomic([NewTimer(id, after="1h", queue="q") for id in ("{o}/b", "{o}/a")])
+    assert (c.count("{o}"), c.cancel_atomic(["{o}/a"])) == (1, ["cancelled"])
+
+
+def test_timers_queues_calendars_and_jobs(carillon_client: Client) -> None:
+    c, now = carillon_client, carillon_client.now()
+    assert c.set_calendar("off", [date(2050, 1, 2)]).days == c.calendars()[0].days == ["2050-01-02"]
+    rule: dict[str, Any] = {"period": "1d", "start": "2050-01-01 09:00", "zone": "Europe/Berlin", "except_": "off"}
+    assert [time.due.day for time in c.preview(count=2, **rule).times] == [1, 3]
+    assert c.apply("daily", queue="q", backoff=2, expires="2051-01-01", **rule).effect == "made"
+    c.schedule("x", after="1h", queue="q")
+    assert c.reschedule("x", after="2h").due == now + timedelta(hours=2)
+    c.pause("x", freeze=True)
+    assert c.explain("x").timer.details.time_left == timedelta(hours=2)
+    c.resume("x")
+    assert c.plan_job("move", prefix="x", by="1h").count == 1
+    job = c.wait_job(c.start_job("move", prefix="x", by="1h").name)
+    assert c.wait_job(c.undo_job(job.name).name).undone == 1
+    assert c.pause_queue("q", for_="1h").paused and not c.resume_queue("q").paused
+    c.set_queue("q", concurrency=3)
+    assert [(queue.name, queue.settings and queue.settings.concurrency) for queue in c.queues()] == [("q", 3)]
+    assert (c.fire("x").due, c.cancel_outcome("x"), len(c.forecast().series)) == (now, "cancelled", 1)
+
+
+def test_dead_letters_and_the_test_clock(carillon_client: Client) -> None:
+    def refuse(delivery: Delivery) -> None:
+        raise Refuse("no")
+
+    async def main() -> None:
+        async with AsyncClient() as c:
+            await c.schedule("x", after="3d", queue="q")
+            with pytest.raises(carillon.StillWaitingError):
+                await c.advance_clock("4d", timeout=0.1)
+            async with c.worker("q", refuse):
+                await c.advance_clock(to=await c.now() + timedelta(days=1))
+            keys = [letter.key async for letter in c.dead_letters()]
+            assert [(await c.purge([])).count, (await c.redrive(keys)).count] == [0, 1]
+
+    asyncio.run(main())
+
+
+def test_each_call_of_the_contract_has_a_method() -> None:
+    """A new call needs a method in both clients, unless it is for operators, who have Client.call."""
+    source = "".join(path.read_text() for path in Path(inspect.getfile(carillon)).parent.rglob("_*/*.py"))
+    used = {*re.findall(r'"(\w+/\w+)"', source), "timers/touch", "timers/apply"}  # these two are schedule with if_exists
+    assert [path for path in METHODS if path not in used and not path.startswith(("admin/", "cluster/"))] == []
+    assert {name for name in vars(Client) if name[0] != "_"} == {name for name in vars(AsyncClient) if name[0] != "_"}
