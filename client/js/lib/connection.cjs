@@ -1,0 +1,90 @@
+// How a cluster is reached: its nodes, TLS and the token.
+"use strict";
+
+const { existsSync, readFileSync } = require("node:fs");
+const { join, resolve } = require("node:path");
+const { createSecureContext } = require("node:tls");
+const { invalid } = require("./errors.cjs");
+
+/**
+ * @typedef {object} Cluster Plain data, so a worker's thread can have a copy.
+ * @property {string[]} urls
+ * @property {string} tls
+ */
+
+/** @param {string | string[]} url @param {string} tls @returns {Cluster} */
+function clusterOf(url, tls) {
+  const urls = String(url).split(",").map((text) => {
+    const one = text.trim();
+    const full = (one.includes("://") ? one : `${tls ? "https" : "http"}://${one}`).replace(/\/+$/, "");
+    if (!/^https?:\/\/./.test(full) || !canParse(full)) {
+      throw new TypeError(`url "${one}" is not valid: that of a node's HTTP port, as http://127.0.0.1:7480`);
+    }
+    return full;
+  });
+  if (tls && !existsSync(join(tls, "ca.crt"))) throw new TypeError(`tls "${tls}" is not valid: a folder with ca.crt`);
+  return { urls, tls: tls && resolve(tls) };
+}
+
+/** @param {string} url */
+function canParse(url) {
+  try {
+    return Boolean(new URL(url));
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Reads a folder with ca.crt, and perhaps tls.crt and tls.key. Each new connection sees the files as they are then.
+ * @param {string} folder
+ */
+function tlsFiles(folder) {
+  const load = () => {
+    const ca = readFileSync(join(folder, "ca.crt"));
+    if (!existsSync(join(folder, "tls.crt"))) return createSecureContext({ ca });
+    const [cert, key] = ["tls.crt", "tls.key"].map((name) => readFileSync(join(folder, name)));
+    return createSecureContext({ ca, cert, key });
+  };
+  let context = load();
+  return () => {
+    try {
+      context = load();
+    } catch {
+      // A renewal is half written: the old files serve until the next connection.
+    }
+    return context;
+  };
+}
+
+/**
+ * Reads a token from a file that may change. While the file is being replaced, the last token serves.
+ * @param {string} file
+ */
+function tokenFile(file) {
+  const path = resolve(file);
+  let token = "";
+  const read = () => {
+    try {
+      token = readFileSync(path, "utf8").trim() || token;
+    } catch {
+      // The last token serves.
+    }
+    return token;
+  };
+  if (!read()) throw invalid("tokenFile", file, "a readable file with a token");
+  return read;
+}
+
+/**
+ * The header for a token. An error does not repeat the token, which is a secret.
+ * @param {unknown} token
+ */
+function authorization(token) {
+  if (typeof token !== "string" || /[^ -~]/.test(token.trim())) {
+    throw invalid("token", `a ${typeof token}`, "a string of printable ASCII characters");
+  }
+  return token.trim() ? { Authorization: `Bearer ${token.trim()}` } : {};
+}
+
+module.exports = { clusterOf, tlsFiles, tokenFile, authorization };

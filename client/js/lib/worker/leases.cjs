@@ -1,0 +1,146 @@
+// Extends the leases of deliveries from their arrival until they are settled.
+"use strict";
+
+const { ATTEMPT_MS } = require("../transport.cjs");
+
+/** @typedef {import("../api.js").Json} Json */
+
+/**
+ * @typedef {object} Held All times are by performance.now.
+ * @property {Json} delivery
+ * @property {number} length The timer's lease.
+ * @property {number} bound No extension is asked for after this.
+ * @property {number} nextExtension
+ * @property {number} wantedUntil The end that Client.extend has asked for.
+ * @property {boolean} handled
+ */
+
+const LONGEST_LEASE_MS = 24 * 3600 * 1000;
+const MAX_ITEMS = 1000;
+
+/** A lease is extended each time a third of it has passed, which leaves time to try other nodes. */
+class Leases {
+  #session;
+  #extendFor;
+  /** @type {Map<string, Held>} */
+  #held = new Map();
+  /** @type {NodeJS.Timeout | undefined} */
+  #alarm;
+  #alarmAt = Infinity;
+
+  /** @param {import("./session.cjs").Session} session @param {number} extendFor */
+  constructor(session, extendFor) {
+    this.#session = session;
+    this.#extendFor = extendFor;
+  }
+
+  /** @param {Json} delivery */
+  hold(delivery) {
+    if (this.#extendFor === 0) return;
+    const now = performance.now();
+    // Both are by the leader's clock, so the difference is right whatever our own clock says.
+    const length = Date.parse(delivery.leaseEnd) - Date.parse(delivery.handedOut);
+    const nextExtension = now + length / 3;
+    const bound = now + this.#extendFor;
+    this.#held.set(delivery.token, { delivery, length, bound, nextExtension, wantedUntil: 0, handled: false });
+    this.#wakeAt(nextExtension);
+  }
+
+  /** @param {string} token @param {number} lease */
+  extendedByHand(token, lease) {
+    const held = this.#held.get(token);
+    if (held) held.wantedUntil = performance.now() + lease;
+  }
+
+  /**
+   * The handler has ended. The lease is still needed until the answer is committed.
+   * @param {string} token
+   */
+  handled(token) {
+    const held = this.#held.get(token);
+    if (held) held.handled = true;
+  }
+
+  /** @param {string} token */
+  release(token) {
+    this.#held.delete(token);
+  }
+
+  close() {
+    this.#held.clear();
+    clearTimeout(this.#alarm);
+  }
+
+  /** @param {number} at */
+  #wakeAt(at) {
+    if (at >= this.#alarmAt || this.#held.size === 0) return;
+    clearTimeout(this.#alarm);
+    this.#alarmAt = at;
+    this.#alarm = setTimeout(() => this.#extendDue(), Math.max(at - performance.now(), 1));
+  }
+
+  #extendDue() {
+    const now = performance.now();
+    // One call for each shard: a call fails as a whole, and a shard without a leader must not cost the other leases.
+    /** @type {Map<number, Held[]>} */
+    const byShard = new Map();
+    let next = Infinity;
+    for (const held of this.#held.values()) {
+      if (held.nextExtension - held.length / 12 > now) { // those that are nearly due come along
+        next = Math.min(next, held.nextExtension);
+      } else if (now >= held.bound) {
+        this.#reachBound(held);
+      } else {
+        held.nextExtension = Infinity;
+        const batch = byShard.get(held.delivery.shard) ?? [];
+        batch.push(held);
+        byShard.set(held.delivery.shard, batch);
+      }
+    }
+    for (const batch of byShard.values()) {
+      while (batch.length > 0) this.#extend(batch.splice(0, MAX_ITEMS));
+    }
+    this.#alarmAt = Infinity;
+    this.#wakeAt(next);
+  }
+
+  /** @param {Held} held */
+  #reachBound({ delivery, handled }) {
+    this.release(delivery.token);
+    if (handled) return;
+    const what = `the handler of ${JSON.stringify(delivery.id)} has run for longer than extendFor (${this.#extendFor} ms)`;
+    this.#session.warn(what, "its lease is no longer extended");
+  }
+
+  /** @param {Held[]} batch */
+  async #extend(batch) {
+    const asked = performance.now();
+    const items = batch.map(({ delivery, length, wantedUntil }) => ({
+      token: delivery.token,
+      lease: `${Math.ceil(Math.min(Math.max(length, wantedUntil - asked), LONGEST_LEASE_MS))}ms`,
+    }));
+    const timeout = Math.min(Math.max(Math.min(...batch.map((held) => held.length)) / 4, 500), ATTEMPT_MS);
+    let results = [];
+    try {
+      results = (await this.#session.post("deliveries/extendLease", { items }, timeout)).results ?? [];
+    } catch (error) {
+      this.#session.logRetry("extending leases", error);
+    }
+    for (const [i, held] of batch.entries()) {
+      if (!results[i]) held.nextExtension = performance.now() + Math.min(held.length / 20, 500);
+      else if (results[i].leaseEnd) held.nextExtension = asked + held.length / 3;
+      else this.#lose(held);
+      this.#wakeAt(held.nextExtension);
+    }
+  }
+
+  /** @param {Held} held */
+  #lose({ delivery: { id, attempt, token }, handled }) {
+    if (!this.#held.delete(token) || handled) return;
+    const what = `the lease of ${JSON.stringify(id)} (attempt ${attempt}) is lost while its handler runs`;
+    this.#session.warn(what, "it has ended, the timer has changed, or the leader has died");
+    this.#session.send({ kind: "abort", token, why: what });
+  }
+}
+
+module.exports = { Leases };

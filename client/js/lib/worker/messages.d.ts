@@ -1,0 +1,28 @@
+// What the two sides of a worker tell each other.
+
+import type { ErrorDetails, Json } from "../api.js";
+
+export interface PumpSettings {
+  cluster: { urls: string[]; tls: string };
+  /** Without it the pump asks for one before each call. */
+  token?: string;
+  namespace: string;
+  timeout: number;
+  queues: string[];
+  concurrency: number;
+  extendFor: number;
+  drainTimeout: number;
+}
+
+export type ToPump =
+  | { kind: "finished"; token: string; nack?: Json }
+  | { kind: "extended"; token: string; lease: number }
+  | { kind: "token"; token?: string; error?: string }
+  | { kind: "stop" };
+
+export type FromPump =
+  | { kind: "deliveries"; deliveries: Json[] }
+  | { kind: "abort"; token: string; why: string }
+  | { kind: "needToken" }
+  | { kind: "warn"; message: string; detail: string }
+  | { kind: "ended"; error?: ErrorDetails & { message: string } };

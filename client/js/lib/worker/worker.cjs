@@ -1,0 +1,224 @@
+// The side of a worker that runs in the program's own thread: it starts handlers and reports their ends.
+//
+// A handler may block the event loop for longer than a lease. So the network side has a thread of its own (thread.cjs):
+//
+//   pump.cjs      takes as many deliveries as there are free slots
+//   leases.cjs    extends their leases until they are settled
+//   answers.cjs   sends acks and nacks, in batches
+//   session.cjs   makes the calls of these three
+//
+// The two sides share nothing but the messages of messages.d.ts.
+"use strict";
+
+const { Buffer } = require("node:buffer");
+const { existsSync } = require("node:fs");
+const { join } = require("node:path");
+const { setImmediate: nextTurn } = require("node:timers/promises");
+const { inspect, types } = require("node:util");
+const threads = require("node:worker_threads");
+const { Refuse, RetryAfter, errorOf, invalid } = require("../errors.cjs");
+const { deliveryOf } = require("../records.cjs");
+const { milliseconds, spanText } = require("../time.cjs");
+const { servePump } = require("./pump.cjs");
+
+/** @typedef {import("../api.js").Json} Json */
+/** @typedef {import("../api.js").Delivery} Delivery */
+/** @typedef {import("./messages.js").FromPump} FromPump */
+
+const WORKER_OPTIONS = ["concurrency", "extendFor", "drainTimeout"];
+const GENERATOR = "a handler must not be a generator: its body would never run";
+/** When handlers have taken so long to start, the event loop gets a turn before the next one. */
+const TURN_MS = 2;
+
+/** @type {WeakMap<Delivery, (lease: number) => void>} */
+const extensionListeners = new WeakMap();
+
+/**
+ * Tells the worker of a delivery about Client.extend, so that its own extensions do not shorten the lease.
+ * @param {Delivery} delivery @param {number} lease
+ */
+function noteExtension(delivery, lease) {
+  extensionListeners.get(delivery)?.(lease);
+}
+
+class Worker {
+  running = true;
+  #client;
+  #handler;
+  #port;
+  /** @type {Map<string, () => AbortController>} Of the deliveries whose handlers have not ended, by token. */
+  #controllers = new Map();
+
+  /**
+   * @param {import("../caller.cjs").Settings} client @param {string | string[]} queues
+   * @param {import("../api.js").Handler} handler @param {import("../api.js").WorkerOptions} options
+   */
+  constructor(client, queues, handler, options) {
+    if (typeof handler !== "function") throw new TypeError(`handler ${inspect(handler)} is not valid: a function`);
+    if (types.isGeneratorFunction(handler)) throw new TypeError(`handler ${inspect(handler)} is not valid: ${GENERATOR}`);
+    this.#client = client;
+    this.#handler = handler;
+    this.#port = startPump(settingsOf(client, queues, options), client.warn);
+    /** @type {Promise<void>} */
+    this.done = new Promise((resolve, reject) => {
+      this.#port.on("error", reject);
+      this.#port.on("exit", () => reject(new Error("the worker's thread has ended unexpectedly")));
+      this.#port.on("message", (/** @type {FromPump} */ message) => {
+        if (message.kind !== "ended") this.#receive(message);
+        else if (message.error) reject(errorOf(message.error.message, message.error));
+        else resolve(undefined);
+      });
+    }).finally(() => {
+      this.running = false;
+    });
+  }
+
+  stop() {
+    this.requestStop();
+    return this.done;
+  }
+
+  requestStop() {
+    this.#send({ kind: "stop" });
+  }
+
+  /** @param {import("./messages.js").ToPump} message */
+  #send(message) {
+    this.#port.postMessage(message);
+  }
+
+  /** @param {FromPump} message */
+  #receive(message) {
+    switch (message.kind) {
+      case "deliveries":
+        this.#startAll(message.deliveries);
+        break;
+      case "abort":
+        this.#controllers.get(message.token)?.().abort(new Error(message.why));
+        break;
+      case "needToken":
+        this.#sendToken();
+        break;
+      case "warn":
+        this.#client.warn(message.message, message.detail);
+        break;
+    }
+  }
+
+  async #sendToken() {
+    const { token } = this.#client;
+    try {
+      const secret = typeof token === "function" ? await token() : token;
+      if (typeof secret !== "string") throw new TypeError(`it returned ${typeof secret}, not a string`);
+      this.#send({ kind: "token", token: secret });
+    } catch (error) {
+      this.#send({ kind: "token", error: describe(error) });
+    }
+  }
+
+  /** @param {Json[]} batch */
+  async #startAll(batch) {
+    const deliveries = batch.map((raw) => this.#track(raw));
+    let turnAt = performance.now() + TURN_MS;
+    for (const delivery of deliveries) {
+      if (performance.now() >= turnAt) { // a handler has blocked: its answer leaves before the next one does the same
+        await nextTurn();
+        turnAt = performance.now() + TURN_MS;
+      }
+      this.#handle(delivery);
+    }
+  }
+
+  /** @param {Json} raw */
+  #track(raw) {
+    /** @type {AbortController | undefined} */
+    let controller;
+    const controllerOf = () => (controller ??= new AbortController());
+    const delivery = deliveryOf(raw, () => controllerOf().signal);
+    this.#controllers.set(raw.token, controllerOf);
+    extensionListeners.set(delivery, (lease) => this.#send({ kind: "extended", token: raw.token, lease }));
+    return delivery;
+  }
+
+  /** @param {Delivery} delivery */
+  async #handle(delivery) {
+    const { token } = delivery;
+    let nack;
+    try {
+      const result = await this.#handler.call(undefined, delivery);
+      if (types.isGeneratorObject(result)) throw new TypeError(GENERATOR);
+    } catch (error) {
+      nack = this.#nackOf(delivery, error);
+    }
+    this.#controllers.delete(token);
+    this.#send({ kind: "finished", token, nack });
+  }
+
+  /** @param {Delivery} delivery @param {unknown} error @returns {Json} */
+  #nackOf({ id, attempt }, error) {
+    const nack = { error: Buffer.from(describe(error)).toString("utf8", 0, 1024) };
+    if (error instanceof Refuse) return { ...nack, dead: true };
+    if (!(error instanceof RetryAfter)) {
+      this.#client.warn(`carillon: attempt ${attempt} of ${JSON.stringify(id)} has failed:`, error);
+      return nack;
+    }
+    try {
+      return { ...nack, delay: spanText("delay", error.delay) };
+    } catch (wrong) {
+      this.#client.warn(`carillon: the RetryAfter of ${JSON.stringify(id)} is refused, so its back-off counts:`, wrong);
+      return nack;
+    }
+  }
+}
+
+/**
+ * Anything can be thrown, also what has no toString.
+ * @param {unknown} error
+ */
+function describe(error) {
+  return typeof error === "string" || types.isNativeError(error) ? String(error) : inspect(error);
+}
+
+/**
+ * @param {import("../caller.cjs").Settings} client @param {string | string[]} queues
+ * @param {import("../api.js").WorkerOptions} options @returns {import("./messages.js").PumpSettings}
+ */
+function settingsOf(client, queues, { concurrency = 16, extendFor = "1h", drainTimeout = Infinity }) {
+  if (!Number.isInteger(concurrency) || concurrency < 1) {
+    throw new RangeError(`concurrency ${concurrency} is not valid: a whole number from 1 on`);
+  }
+  const names = [queues].flat();
+  if (names.length === 0 || names.some((name) => typeof name !== "string")) {
+    throw invalid("queues", queues, "the name of a queue, or an array of names");
+  }
+  return {
+    cluster: client.cluster,
+    token: typeof client.token === "function" ? undefined : client.token,
+    namespace: client.namespace(),
+    timeout: client.timeout,
+    queues: names,
+    concurrency,
+    extendFor: milliseconds("extendFor", extendFor),
+    drainTimeout: milliseconds("drainTimeout", drainTimeout),
+  };
+}
+
+/**
+ * Starts the pump in a thread. In a bundle the thread's file is missing; then the pump shares the program's thread.
+ * @param {import("./messages.js").PumpSettings} settings @param {(message: string, error: unknown) => void} warn
+ * @returns {import("node:events") & {postMessage(message: unknown): void}}
+ */
+function startPump(settings, warn) {
+  try {
+    const file = join(__dirname, "thread.cjs");
+    if (!existsSync(file)) throw new Error("thread.cjs is missing; keep the package carillon out of the bundle");
+    return new threads.Worker(file, { workerData: settings, execArgv: [] });
+  } catch (error) {
+    warn("carillon: no thread for the worker, so a handler that blocks can lose its lease:", describe(error));
+    const { port1, port2 } = new threads.MessageChannel();
+    servePump(port2, settings);
+    return port1;
+  }
+}
+
+module.exports = { Worker, WORKER_OPTIONS, noteExtension };

@@ -1,0 +1,210 @@
+// These tests start their own servers from $CARILLON_BIN: make clients.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { buffer } from "node:stream/consumers";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as carillon from "../carillon.mjs";
+
+const { Client, Refuse, RetryAfter } = carillon;
+const require = createRequire(import.meta.url);
+const SECRET = `whsec_${"A".repeat(32)}`;
+const folder = mkdtempSync(`${tmpdir()}/carillon-`);
+writeFileSync(`${folder}/secrets`, `shop ${SECRET}\n`);
+const server = await carillon.startDevServer({ args: [`--webhook-secrets=${folder}/secrets`] });
+after(() => server.stop().then(() => rmSync(folder, { recursive: true })));
+
+/**
+ * A server that gives these answers, the last again and again.
+ * @param {[number, unknown][]} answers
+ */
+async function scripted(...answers) {
+  /** @type {{headers: import("node:http").IncomingHttpHeaders, body: Buffer}[]} */
+  const requests = [];
+  const mock = createServer(async (request, response) => {
+    requests.push({ headers: request.headers, body: await buffer(request) });
+    const [status, body] = answers[Math.min(requests.length, answers.length) - 1];
+    response.writeHead(status, { Connection: "close" }).end(typeof body === "string" ? body : JSON.stringify(body));
+  });
+  await once(mock.listen(0, "127.0.0.1").unref(), "listening");
+  return { url: `http://127.0.0.1:${Object(mock.address()).port}`, requests };
+}
+
+/** @template T @param {AsyncIterable<T>} items */
+async function all(items) {
+  const found = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+test("import and require give the same classes, and each call of the contract has a method", () => {
+  assert.deepEqual({ ...carillon }, require("../carillon.cjs"));
+  const lib = new URL("../lib/", import.meta.url);
+  const names = ["client.cjs", "loops.cjs", ...readdirSync(new URL("worker", lib)).map((name) => `worker/${name}`)];
+  const source = names.map((name) => readFileSync(new URL(name, lib), "utf8")).join();
+  const paths = Object.keys(require("../lib/contract.cjs").METHODS).filter((path) => !/^(admin|cluster)\//.test(path));
+  assert.deepEqual(paths.filter((path) => !source.includes(`"${path}"`)), []);
+});
+
+// It once paused the timer of that ID in the namespace default.
+test("call acts in the client's namespace", async () => {
+  const [c, other] = [server.client(), server.client({ namespace: "default" })];
+  await other.schedule("tea", { after: "1h", queue: "q" });
+  await c.call("timers/scheduleBatch", { items: [{ timer: { id: "tea", delay: "1h", queue: "q" } }] });
+  await c.call("timers/pause", { id: "tea" });
+  assert.deepEqual([await c.count({ states: ["paused"] }), await other.count({ states: ["paused"] })], [1, 0]);
+});
+
+// Numbers in the contract's own fields were seconds.
+test("numbers are milliseconds everywhere, and errors name the caller's option", async () => {
+  const c = server.client();
+  const now = (await c.now()).getTime();
+  const { due } = await c.schedule("a", Object({ delay: 5000, retry: { initialBackoff: 2000 }, queue: "q" }));
+  assert.deepEqual([due.getTime() - now, (await c.get("a"))?.details.timer.retry?.initialBackoff], [5000, 2000]);
+  assert.equal((await c.schedule("b", { at: now + 7000, queue: "q" })).due.getTime(), now + 7000);
+  const wrong = { after: "60000", at: 3600, backoff: "9d", expires: "never", bakoff: 1, count: 3, maxAttempts: -1 };
+  for (const [argument, value] of Object.entries(wrong)) {
+    const timer = { ...(argument !== "at" && { after: 1 }), queue: "q", [argument]: value };
+    await assert.rejects(c.schedule("x", timer), { name: "InvalidArgumentError", argument });
+  }
+  await assert.rejects(c.work("q", () => {}, Object({ stop: true })), { argument: "stop" });
+});
+
+test("only what is idempotent is repeated, a quota is final, and warnings are shown", async () => {
+  const quota = { details: [{ reason: "LIMIT_REACHED", metadata: { quota: "max_timers" } }] };
+  const { url, requests } = await scripted([502, "<html>"], [429, quota], [502, "<html>"], [200, { warnings: ["odd"] }]);
+  /** @type {unknown[]} */
+  const warnings = [];
+  const c = new Client({ url, warn: (_, text) => warnings.push(text) });
+  await assert.rejects(c.call("clock/advance", { by: "1d" }), carillon.OutcomeUnknownError);
+  await assert.rejects(c.schedule("x", { after: 1, queue: "q" }), carillon.QuotaExceededError);
+  await c.call("timers/pause", { id: "x" });
+  assert.deepEqual([requests.length, requests[2].body, warnings], [4, requests[3].body, ["odd"]]);
+});
+
+test("a worker outlives a gateway's answers", async () => {
+  const { url, requests } = await scripted([500, "<html>"], [404, "<html>"], [408, ""], [200, "<html>"], [503, {}]);
+  let log = "";
+  const worker = new Client({ url: Array(5).fill(url), warn: (_, text) => (log += text) }).worker("q", () => {});
+  while (requests.length < 6 && worker.running) await sleep(10);
+  await worker.stop();
+  assert.match(log, /HTTP 500/);
+});
+
+// All handlers succeeded, and all timers became dead letters.
+test("handlers may block for longer than the lease", async () => {
+  const c = server.client({ token: async () => "" });
+  await c.scheduleBatch(["a", "b"].map((id) => ({ id, after: 0, queue: "q", lease: "1s", maxAttempts: 1 })));
+  const worker = c.worker("q", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1300));
+  await c.advanceClock(0).finally(() => worker.stop());
+  assert.deepEqual([(await c.get("a"))?.state, (await c.get("b"))?.state], ["fired", "fired"]);
+});
+
+test("a refused ack is logged, and a generator is refused", async () => {
+  let log = "";
+  const [c, stop] = [server.client({ warn: (message) => (log += message) }), new AbortController()];
+  await assert.rejects(c.work("q", function* () {}), /generator/);
+  await c.schedule("x", { after: 0, queue: "q", lease: 100, maxAttempts: 1 });
+  await c.work("q", async () => {
+    stop.abort();
+    while ((await all(c.deadLetters())).length === 0) await sleep(20);
+  }, { concurrency: 1, extendFor: 0, signal: stop.signal });
+  assert.match(log, /the ack of "x" \(attempt 1\) is refused/);
+});
+
+test("attempts share a deduplication key, and dead letters are redriven", async () => {
+  const c = server.client({ warn: () => {} });
+  /** @type {string[]} */
+  const keys = [];
+  await c.schedule("x", { every: "1h", count: 2, queue: "q" });
+  const worker = c.worker("q", (d) => {
+    keys.push(d.dedupKey);
+    throw d.attempt === 1 ? new RetryAfter("soon") : new Refuse(); // not a duration: the nack must arrive all the same
+  });
+  await c.advanceClock("3h").finally(() => worker.stop());
+  assert.deepEqual(keys.map((key) => keys.indexOf(key)), [0, 0, 2, 2]);
+  const [first] = await all(c.deadLetters());
+  const results = [await c.purge([]), await c.redrive([first.key]), await c.purge({ all: true })];
+  assert.deepEqual(results.map(({ count }) => count), [0, 1, 1]);
+});
+
+test("batches, timers, queues, calendars and jobs", async () => {
+  const c = server.client();
+  const timers = ["a", "b", "a"].map((id) => ({ id, after: id === "b" ? "soon" : "1h", queue: "q" }));
+  const results = (await c.scheduleBatch(timers)).map((result) => result instanceof Error && result.name);
+  assert.deepEqual(results, [false, "InvalidArgumentError", "AlreadyExistsError"]);
+  await c.scheduleAtomic([{ id: "{o}/a", after: "1h", queue: "q" }]);
+  assert.deepEqual(await c.cancelAtomic(["{o}/a"]), ["cancelled"]);
+  await c.setCalendar("off", { days: "2050-01-02" });
+  const rule = { period: "1d", start: "2050-01-01 09:00", zone: "Europe/Berlin", except: ["off"] };
+  assert.deepEqual((await c.preview({ ...rule, count: 2 })).times.map(({ due }) => due.getUTCDate()), [1, 3]);
+  await c.reschedule("a", { after: "2h" });
+  await c.pause("a", { freeze: true });
+  assert.equal((await c.explain("a")).timer.details.timeLeft, 7_200_000);
+  await c.resume("a");
+  assert.equal((await c.waitJob((await c.startJob("move", { prefix: "a", by: "1h" })).name)).changed, 1);
+  await c.setQueue("q", { concurrency: 3 });
+  assert.equal((await all(c.queues()))[0].settings?.concurrency, 3);
+  assert.deepEqual([(await c.fire("a")).due, await c.cancelBatch(["a"])], [await c.now(), ["cancelled"]]);
+});
+
+test("a real post passes verifyWebhook; a changed, old or wrongly signed one does not", async () => {
+  const [c, { url, requests }] = [server.client({ namespace: "shop" }), await scripted([200, ""])];
+  await c.schedule("grün 1", { after: 0, webhook: url, payload: { n: 1 } });
+  await c.advanceClock(0);
+  const [{ headers, body }] = requests;
+  const post = carillon.verifyWebhook(SECRET, headers, body);
+  assert.deepEqual([post.id, post.namespace, post.json()], ["grün 1", "shop", { n: 1 }]);
+  const refused = carillon.WebhookVerificationError;
+  assert.throws(() => carillon.verifyWebhook(`whsec_${"B".repeat(32)}`, headers, body), refused);
+  assert.throws(() => carillon.verifyWebhook(SECRET, headers, `${body} `), refused);
+  assert.throws(() => carillon.verifyWebhook(SECRET, headers, body, { now: Date.now() + 600_000 }), refused);
+});
+
+// The worker's listener swallowed the signal, and a program with a server never ended.
+test("SIGTERM still ends a program that has other work", async () => {
+  const c = server.client();
+  await c.schedule("x", { after: 0, queue: "q" });
+  const program = `const { Client } = require(${JSON.stringify(require.resolve("../carillon.cjs"))});
+    setInterval(() => {}, 1000);
+    new Client().work("q", () => process.kill(process.pid, "SIGTERM"));`;
+  const env = { CARILLON_URL: server.url, CARILLON_NAMESPACE: c.namespace };
+  const child = spawn(process.execPath, ["-e", program], { env, timeout: 40_000, killSignal: "SIGKILL" });
+  const ended = await once(child, "exit");
+  assert.deepEqual([ended, (await c.get("x"))?.state], [[null, "SIGTERM"], "fired"]);
+});
+
+// The files were read once, so a worker ended when a node restarted with a new authority.
+test("renewed certificates are read", async () => {
+  const [binary, certs] = [String(process.env.CARILLON_BIN), `${folder}/certs`];
+  const port = Number(process.env.CARILLON_TEST_PORT) + 90;
+  const args = ["server", "--id=n1", `--dir=${folder}/n1`, "--bootstrap-expect=1", "--shards=1", "--tls-clients"];
+  args.push(...["http", "client", "peer", "gossip"].map((name, i) => `--${name}=127.0.0.1:${port + i}`));
+  const renewAndStart = () => {
+    rmSync(certs, { recursive: true, force: true });
+    execFileSync(binary, ["cert", certs, "--nodes=n1", "--clients=shop"], { stdio: "ignore" });
+    return spawn(binary, [...args, `--tls=${certs}/n1`], { env: {}, stdio: "ignore" });
+  };
+  let node = renewAndStart();
+  const c = new Client({ url: `127.0.0.1:${port}`, tls: `${certs}/shop`, warn: () => {} });
+  const worker = c.worker("q", () => {});
+  const deliver = async (/** @type {string} */ id) => {
+    await c.schedule(id, { after: 0, queue: "q" });
+    while (worker.running && (await c.get(id))?.state !== "fired") await sleep(20);
+  };
+  try {
+    await deliver("before");
+    node.kill();
+    await once(node, "exit");
+    node = renewAndStart();
+    await deliver("after");
+  } finally {
+    await worker.stop().finally(() => node.kill("SIGKILL"));
+  }
+});
