@@ -24,7 +24,7 @@ BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN) timeout 300
 # Helm brings all types of Kubernetes along: without optimizing they compile much sooner.
 TOOLS      := CGO_ENABLED=0 GOFLAGS="-trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false'"
 
-.PHONY: lint types clients page screenshots dist tools shipping
+.PHONY: lint clients page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -58,18 +58,19 @@ fresh: proto
 race: ## run all tests with the race detector
 	go test -race -parallel $(PARALLEL) ./...
 
-lint: types ## lint and type-check the Python, JavaScript and shell; this and the next four need what .ci/tools installs
-	git diff --exit-code client/js/carillon.d.mts
+lint: ## lint and type-check the Python, JavaScript and shell; this and the next four need what .ci/tools installs
 	tsc -p .ci/tsconfig.json
+	tsc -p client/js/tsconfig.json
 	flake8 --max-line-length 125 client node/web
 	mypy --strict --python-version 3.9 --cache-dir /dev/null client/python
 	shellcheck .ci/run .ci/tools deploy/*.sh deploy/package/*.sh
 
-types:
-	tsc client/js/carillon.mjs --allowJs --strict --declaration --emitDeclarationOnly --target es2022 --moduleResolution node
-
 clients: build ## test the Python and JavaScript clients against three servers with TLS and tokens
 	BASE_PORT=17950 $(BESIDE) sh -c '$(PYTHON) -m unittest discover client/python && node --test client/js/carillon.test.mjs'
+	export CARILLON_BIN=$(abspath $(BIN)) PYTHONPATH=$(CURDIR)/client/python; \
+	CARILLON_TEST_PORT=18300 timeout 300 node --test client/js/test/sdk.test.mjs & js=$$!; \
+	CARILLON_TEST_PORT=18100 timeout 300 $(PYTHON) -m pytest -q -p no:cacheprovider client/python/tests; python=$$?; \
+	wait $$js && exit $$python
 
 page: build ## test the web page in headless Chromium
 	$(BESIDE) $(PYTHON) -m unittest discover node/web
@@ -138,7 +139,7 @@ roots: ## embed the newest certificate roots for https webhooks
 roots-age: ## fail if the embedded certificate roots are older than half a year
 	go run ./deploy/roots -age
 
-proto: ## generate the protobuf code
+proto: ## generate the protobuf code, and the SDKs' tables and types
 	cd proto/gen && go run .
 
 clean: ## remove what was built

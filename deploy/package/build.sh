@@ -23,7 +23,9 @@ bin/carillon man "$files/man"
 gzip -9n "$files"/man/*
 for shell in bash zsh fish; do bin/carillon completion $shell >"$files/completions/carillon.$shell"; done
 cp README.md deploy/package/node.env "$files"
-cp client/python/carillon.py client/js/carillon.{mjs,d.mts} deploy/monitoring/{alerts.yaml,dashboard.json} "$files/extras"
+cp -r client/python/carillon client/js/{carillon.{mjs,cjs,d.mts,d.cts},lib} deploy/monitoring/{alerts.yaml,dashboard.json} "$files/extras"
+find "$files/extras" -name __pycache__ -prune -exec rm -r {} +
+deploy/package/sdks.sh "$out"
 cp deploy/package/{installed,removing}.sh "$work"
 
 for ARCH; do
