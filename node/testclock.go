@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"sync"
 	"time"
 
@@ -122,7 +123,7 @@ func (c *testClocks) travel(ctx context.Context, namespace string, to int64) (un
 	var last *raftfsm.Outlook
 	for poll := advancePoll; ; {
 		now := c.n.timeOf(namespace)
-		o, err := c.look(namespace)
+		o, err := c.look(ctx, namespace)
 		switch {
 		case err != nil:
 			return "", err
@@ -143,15 +144,32 @@ func (c *testClocks) travel(ctx context.Context, namespace string, to int64) (un
 	}
 }
 
-func (c *testClocks) look(namespace string) (o raftfsm.Outlook, _ error) {
-	state := c.n.state()
+func (c *testClocks) look(ctx context.Context, namespace string) (o raftfsm.Outlook, _ error) {
+	state, room := c.n.state(), c.n.quotaRoom(context.WithoutCancel(ctx), namespace)
 	opens := func(queue string) int64 { return state.Tenancy.queues[ownedName{namespace, queue}].GetPausedUntilMs() }
 	for s := range max(1, state.count()) {
 		open := c.n.replicas.opened(s)
 		if !state.formed() || open == nil || open.Epoch() == 0 {
 			return o, errNotFormed
 		}
-		open.Look(namespace, opens, &o)
+		open.Look(namespace, opens, room, &o)
 	}
 	return o, nil
+}
+
+// quotaRoom is what the quotas of a namespace leave for more timers.
+func (n *Node) quotaRoom(ctx context.Context, namespace string) raftfsm.Usage {
+	room := raftfsm.Usage{Timers: math.MaxInt64, Bytes: math.MaxInt64}
+	ns := n.state().Tenancy.namespaces[namespace]
+	if ns.GetMaxTimers() == 0 && ns.GetMaxBytes() == 0 {
+		return room
+	}
+	used, _ := n.usage(ctx, namespace) // all shards are on this node
+	if ns.MaxTimers > 0 {
+		room.Timers = ns.MaxTimers - used[namespace].Timers
+	}
+	if ns.MaxBytes > 0 {
+		room.Bytes = max(0, ns.MaxBytes-used[namespace].Bytes)
+	}
+	return room
 }

@@ -10,6 +10,9 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 	if r := f.undelivered(t, m.Revision, m.Attempt); r != nil {
 		return *r
 	}
+	if m.Rearm != nil {
+		return f.applyRearm(t, m.Rearm)
+	}
 	e := s.edit(t)
 	if e.extra.Repeat == nil && !e.extra.Paused && m.Next != nil && s.table.glance(&t.record).leeway() > 0 {
 		return f.correct(t, e, m.Next)
@@ -68,6 +71,10 @@ func (f *FSM) spawn(parent *target, e *edit, due int64) {
 	}
 	x := e.body.settings()
 	x.WindowMs = 0 // it is used up
+	if limit := lateLimit(e.extra.Repeat); limit > 0 && s.level >= recurringLevel && !e.firedByHand() {
+		// The run may still wait for a consumer, so the misfire policy goes with it. Its place in the window is no lateness.
+		x.LateLimitMs = limit + e.body.due - e.extra.Repeat.TickMs
+	}
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, due, s.now(), "", encodeExtra(x)
 	f.addLike(&t, e, &b, x, due)

@@ -108,6 +108,7 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		Expiry: x.GetExpiryMs(), AtMostOnce: x.GetAtMostOnce(), Priority: uint8(x.GetPriority()), Repeats: x.GetRepeat() != nil, Retained: x.GetRetention() != nil,
 		Spawns: x.GetRepeat().GetOverlap() == overlapAllow, Fired: x.GetRepeat().GetFired() > 0,
 		local: x.GetLocal() != nil, slack: x.GetTouched().GetSlackMs(), tokenRevision: x.GetTokenRevision(),
+		lateLimit: x.GetLateLimitMs(),
 	}
 	switch {
 	case want != *p:

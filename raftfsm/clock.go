@@ -13,6 +13,7 @@ const stillMillis = 1000
 func (f *FSM) tell(now int64) {
 	last := max(f.lead.clock, f.s.told)
 	f.lead.now, f.lead.clock = now, now
+	f.latest = max(f.latest, now)
 	if now < last && last-now <= stillMillis {
 		f.lead.clock = last
 	}

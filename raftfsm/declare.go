@@ -12,86 +12,83 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// An apply declares a repeat: its settings become those of the command, and what has become of it stays. All methods here are called with mu held.
+// An apply declares a recurring timer: its settings become those of the command, and its progress stays. The leader's part is
+// in stamp_apply.go; retime.go decides about the next run.
+//
+// All methods here are called with mu held.
 
-// stampApply notes what a timer needs whose rule changes.
-func (f *FSM) stampApply(m *logv1.Schedule) {
-	t := f.s.find(space(m.Namespace), m.Id)
-	if m.OutRevision = f.outRevision(&t); m.Extra.GetRepeat() != nil && f.o.Repeats != nil {
-		m.Apply.NextMs = f.nextByRule(&t, m, f.lead.now)
-	}
-}
+// recurringLevel is the feature level from which an apply places, ends and thaws as retime says, a leader re-arms recurring
+// timers (rearm.go), and a run that became a timer keeps its limit of lateness (advance.go).
+const recurringLevel = 4
 
-// nextByRule is when the repeat of an apply is due next, on the grid that the timer has if that stays; 0 if never. A rule that comes back has missed
-// the due time that it had, if nothing has fired meanwhile.
-func (f *FSM) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
-	r := proto.CloneOf(m.Extra.Repeat)
-	if t.pending {
-		old := f.s.edit(t).extra.Repeat
-		if m.Apply.Floating && sameGrid(old, r) {
-			r.StartMs = old.StartMs
-		}
-		if had := old.GetDisplacedMs(); had != 0 && had <= now {
-			if due, ok := f.o.Repeats.Next(r, had-1); ok && due == had {
-				return had
-			}
-		}
-	}
-	if due, ok := f.firstOf(r, now); ok {
-		return due
-	}
-	return 0
-}
+// AnswerEnded is that of an apply whose schedule has no run left. It follows the others in the order of carillon.v1.Effect.
+const AnswerEnded = AnswerUnchanged + 1
 
-// sameGrid says that a repeat without a start goes on from that of the one before.
-func sameGrid(old, r *logv1.Repeat) bool {
-	return old != nil && r.Cron == "" && old.Cron == "" && old.EveryMs == r.EveryMs
-}
-
-// plan is what an apply would answer.
-func (f *FSM) plan(t *target, m *logv1.Schedule, now int64) *Result {
-	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
-		return invalid("repeat", "an apply has one")
-	}
-	next := f.nextByRule(t, m, now)
-	if !t.pending {
-		return &Result{Due: next, Answer: AnswerMade}
-	}
-	e := f.s.edit(t)
-	r := f.s.redeclare(e, m, now, next)
-	r.Revision, r.Due = t.record.revision, e.record.nextDue
-	return &r
-}
+// Values of Repeat.start_by.
+const (
+	startByClient = 1
+	startByLeader = 2
+)
 
 func (f *FSM) declare(t *target, c *command, m *logv1.Schedule) Result {
 	s := f.s
-	if !t.pending {
+	switch {
+	case !t.pending && m.Apply.Ended:
+		return Result{Answer: AnswerEnded}
+	case !t.pending:
 		return Result{Revision: f.create(t, c, m), Due: m.DueMs, Answer: AnswerMade}
 	}
-	e, token, note := s.edit(t), s.table.tokenRevision(&t.record), f.lead.notes.at(t.slot)
+	e := s.edit(t)
 	queue, priority, key := e.profile.queue, e.extra.Priority, e.extra.Key
 	r := s.redeclare(e, m, s.now(), m.Apply.NextMs)
 	switch repeat := e.extra.Repeat; {
+	case r.Answer == AnswerEnded:
+		r.Revision = f.end(t, e, e.endState(), false, life{}).Revision
+		return r
 	case r.Answer != AnswerChanged:
 		r.Revision = t.record.revision
-	case repeat.MaxCount > 0 && repeat.Fired >= repeat.MaxCount:
+	case countReached(repeat): // below level 4
 		r.Revision = f.end(t, e, Fired, false, life{}).Revision
-	case e.extra.Paused || e.record.nextDue != t.record.nextDue || t.record.nextDue > s.now()+stillMillis,
-		m.OutRevision != token && (queue != e.profile.queue || priority != e.extra.Priority || key != e.extra.Key || repeat.Overlap == overlapAllow):
-		r.Revision = f.put(t, e).Revision
-	default: // it may be ready or out, and stays so
-		e.extra.TokenRevision = token
-		handed := f.pending(t.slot, &t.record).HandedAt
-		r.Revision = f.put(t, e).Revision
-		if f.lead.notes.set(t.slot, note); note != 0 {
-			f.lead.notes.handedAt(t.slot, handed)
+	default:
+		rerouted := queue != e.profile.queue || priority != e.extra.Priority || key != e.extra.Key || repeat.Overlap == overlapAllow
+		waits := m.OutRevision != s.table.tokenRevision(&t.record)
+		notDue := e.extra.Paused || e.record.nextDue != t.record.nextDue || t.record.nextDue > s.now()+stillMillis
+		if notDue || waits && rerouted {
+			r.Revision = f.put(t, e).Revision
+		} else {
+			r.Revision = f.putUnderToken(t, e)
 		}
+		*f.applied.of(t.slot) = appliedNote{revision: r.Revision}
 	}
 	r.Due = e.record.nextDue
 	return r
 }
 
-// appliedRule is the hash of a repeat whose tokens have outlived an apply, else 0: what the leader computes for a delivery fits only the rule that it saw.
+// putUnderToken is put for a timer that may be ready or in flight, and stays so: its token stays valid.
+func (f *FSM) putUnderToken(t *target, e *edit) (revision uint64) {
+	e.extra.TokenRevision = f.s.table.tokenRevision(&t.record)
+	note, handed := f.lead.notes.at(t.slot), f.pending(t.slot, &t.record).HandedAt
+	revision = f.put(t, e).Revision
+	f.lead.notes.set(t.slot, note)
+	if note != 0 {
+		f.lead.notes.handedAt(t.slot, handed)
+	}
+	return revision
+}
+
+// countReached says that a recurring timer has had all its runs.
+func countReached(r *logv1.Repeat) bool { return r.MaxCount > 0 && r.Fired >= r.MaxCount }
+
+// endState is how a recurring timer ends to which an apply has left no run.
+func (e *edit) endState() State {
+	if expiry := e.extra.ExpiryMs; expiry != 0 && e.extra.Repeat.TickMs >= expiry {
+		return Expired
+	}
+	return Fired
+}
+
+// appliedRule is the hash of a repeat whose tokens have outlived an apply, else 0: what the leader computes for a delivery
+// fits only the rule that it saw.
 func (s *state) appliedRule(t *target) uint64 {
 	if s.table.glance(&t.record).tokenRevision == 0 {
 		return 0
@@ -105,46 +102,93 @@ func (s *state) redeclare(e *edit, m *logv1.Schedule, now, next int64) Result {
 	if old == nil {
 		return *invalid("id", "a timer that fires once has it; cancel that first")
 	}
-	keepsGrid := m.Apply.Floating && sameGrid(old, r)
+	keepsGrid := s.keepsGrid(old, m, now)
 	if keepsGrid {
-		r.StartMs = old.StartMs
+		keepStart(r, old)
 	}
-	rule := differing(
-		setting{"every", old.EveryMs == r.EveryMs}, setting{"cron", old.Cron == r.Cron}, setting{"period", old.Period == r.Period},
-		setting{"zone", old.Zone == r.Zone}, setting{"except", old.Except == r.Except},
-		setting{"start", old.StartMs == r.StartMs || m.Apply.Floating && (old.Cron == "" || r.Cron == "")})
-	all := slices.Concat(rule, s.differences(&e.record, &e.body, e.extra, m), differing(
-		setting{"end", old.EndMs == r.EndMs}, setting{"fixed_delay", old.FixedDelay == r.FixedDelay}, setting{"max_count", old.MaxCount == r.MaxCount},
-		setting{"misfire", old.Misfire == r.Misfire && old.MaxCatchUp == r.MaxCatchUp}, setting{"max_lateness", old.MaxLateMs == r.MaxLateMs},
-		setting{"overlap", old.Overlap == r.Overlap}))
+	sameStart := old.StartMs == r.StartMs && old.SkippedStartMs == r.SkippedStartMs ||
+		m.Apply.Floating && (old.Cron == "" || r.Cron == "") && !s.dropsStart(old, m, now)
+	rule := ruleDifferences(old, r, sameStart)
+	all := slices.Concat(rule, s.differences(&e.record, &e.body, e.extra, m), policyDifferences(old, r))
 	if len(all) == 0 {
 		return Result{Answer: AnswerUnchanged}
 	}
-	r.TickMs, r.Fired, r.BacklogMs, r.Skipped, r.SinceMs, r.DisplacedMs = old.TickMs, old.Fired, old.BacklogMs, old.Skipped, old.SinceMs, old.DisplacedMs
-	if r.MaxCount > 0 && e.body.due <= now {
-		r.MaxCount = max(r.MaxCount, r.Fired+1) // a due time that has come is the last
+	change := timeChange{
+		old:       old,
+		rule:      len(rule) > 0,
+		window:    e.extra.WindowMs != m.Extra.WindowMs,
+		newPeriod: r.EveryMs > 0 && m.Apply.Floating && !keepsGrid,
+		next:      next,
+		offset:    m.Apply.OffsetMs,
+	}
+	hasCome := e.body.due <= now
+	if s.level >= recurringLevel {
+		hasCome = e.runHasCome(now) || e.firedByHand()
+	}
+	keepProgress(r, old)
+	if r.MaxCount > 0 && hasCome {
+		r.MaxCount = max(r.MaxCount, r.Fired+1) // a run that has come is the last
 	}
 	s.adopt(e, m)
 	e.extra.Repeat = r
-	newPeriod := r.EveryMs > 0 && m.Apply.Floating && !keepsGrid
-	switch {
-	case len(rule) == 0 && (!r.HasEnd || r.TickMs <= r.EndMs):
-	case e.body.due <= now: // it has come, and is not taken away
-		if newPeriod {
-			r.StartMs = r.TickMs
+	result := Result{Answer: AnswerChanged, Detail: strings.Join(all, ", ")}
+	if s.level < recurringLevel {
+		if !e.retimeBeforeLevel4(change, now) {
+			return *invalid("repeat", "no due time after now, %d", now)
 		}
-	case next == 0:
-		return *invalid("repeat", "no due time after now, %d", now)
-	default:
-		// A period counts from the last due time: else programs that apply different ones in turn would put it off for ever.
-		if r.SinceMs = cmp.Or(r.SinceMs, min(now, old.TickMs-old.EveryMs)); newPeriod {
-			next = max(now, r.SinceMs+r.EveryMs)
-			r.StartMs = next
-		}
-		r.DisplacedMs = min(cmp.Or(r.DisplacedMs, old.TickMs), old.TickMs)
-		r.TickMs, r.BacklogMs, e.record.nextDue, e.body.due = next, 0, next, next
+	} else if countReached(r) || !e.retime(change, now) {
+		result.Answer = AnswerEnded
 	}
-	return Result{Answer: AnswerChanged, Detail: strings.Join(all, ", ")}
+	return result
+}
+
+// keepsGrid says that the period of an apply, which names no start, goes on from the start that the timer has.
+func (s *state) keepsGrid(old *logv1.Repeat, m *logv1.Schedule, now int64) bool {
+	r := m.Extra.Repeat
+	samePeriod := old != nil && r.Cron == "" && old.Cron == "" && old.EveryMs == r.EveryMs
+	return m.Apply.Floating && samePeriod && !s.dropsStart(old, m, now)
+}
+
+// dropsStart says that an apply takes away a start which the client gave and which still keeps the timer waiting. A start
+// that has passed is only the anchor of the grid, and stays.
+func (s *state) dropsStart(old *logv1.Repeat, m *logv1.Schedule, now int64) bool {
+	return s.level >= recurringLevel && m.Apply.Floating && old.StartBy == startByClient && old.StartMs > now
+}
+
+func keepStart(r, old *logv1.Repeat) {
+	r.StartMs, r.SkippedStartMs, r.StartBy = old.StartMs, old.SkippedStartMs, old.StartBy
+}
+
+// keepProgress gives a declared rule all that has become of the timer.
+func keepProgress(r, old *logv1.Repeat) {
+	r.TickMs, r.BacklogMs = old.TickMs, old.BacklogMs
+	r.Fired, r.DeadRuns, r.Skipped = old.Fired, old.DeadRuns, old.Skipped
+	r.SinceMs, r.DisplacedMs = old.SinceMs, old.DisplacedMs
+	r.Armed, r.RewoundMs = old.Armed, old.RewoundMs
+}
+
+// ruleDifferences names the settings that differ among those which say when the runs are due.
+func ruleDifferences(old, r *logv1.Repeat, sameStart bool) []string {
+	return differing(
+		setting{"every", old.EveryMs == r.EveryMs},
+		setting{"cron", old.Cron == r.Cron && old.CronStarStep == r.CronStarStep},
+		setting{"period", old.Period == r.Period},
+		setting{"zone", old.Zone == r.Zone},
+		setting{"except", old.Except == r.Except},
+		setting{"start", sameStart},
+	)
+}
+
+// policyDifferences names the other settings of a repeat that differ.
+func policyDifferences(old, r *logv1.Repeat) []string {
+	return differing(
+		setting{"end", old.EndMs == r.EndMs},
+		setting{"fixed_delay", old.FixedDelay == r.FixedDelay},
+		setting{"max_count", old.MaxCount == r.MaxCount},
+		setting{"misfire", old.Misfire == r.Misfire && old.MaxCatchUp == r.MaxCatchUp},
+		setting{"max_lateness", old.MaxLateMs == r.MaxLateMs},
+		setting{"overlap", old.Overlap == r.Overlap},
+	)
 }
 
 // setting is one of a timer, and whether a command has the same.

@@ -82,6 +82,7 @@ func (c *body) settings() *logv1.Extra {
 // Glance is what is looked at of an Extra for each delivery.
 type Glance struct {
 	// Expiry is when the timer expires, Unix milliseconds: at that instant and later it is not handed out. 0 means never.
+	// Until its first attempt has failed, a timer with a limit of lateness expires at that limit.
 	Expiry     int64
 	AtMostOnce bool
 	Priority   uint8
@@ -94,7 +95,12 @@ type Glance struct {
 	local         bool
 	slack         int64
 	tokenRevision uint64
+	// lateLimit is that of the Extra.
+	lateLimit int64
 }
+
+// lateLimitField is the number of Extra.late_limit_ms.
+const lateLimitField = 30
 
 // glanceAt reads a few fields without making messages.
 func glanceAt(b []byte) (g Glance) {
@@ -128,6 +134,8 @@ func glanceAt(b []byte) (g Glance) {
 			})
 		case 21:
 			g.tokenRevision = value
+		case lateLimitField:
+			g.lateLimit = int64(value)
 		}
 	})
 	return g
@@ -154,7 +162,17 @@ func (v *view) glance(r *record) Glance {
 		return Glance{}
 	}
 	c := v.body(r)
-	return glanceAt(c.extra)
+	return glanceOf(r, &c)
+}
+
+// glanceOf is glance for a record whose body is at hand.
+func glanceOf(r *record, c *body) Glance {
+	g := glanceAt(c.extra)
+	if g.lateLimit > 0 && r.attempt == 0 {
+		tooLate := r.nextDue + g.lateLimit + 1
+		g.Expiry = min(cmp.Or(g.Expiry, tooLate), tooLate)
+	}
+	return g
 }
 
 // tokenRevision is the revision in the tokens of a record, and the one that the executor knows it by.
@@ -215,12 +233,12 @@ func validTarget(queue, webhook string) *Result {
 
 // validExtra checks the client's part of what few timers have, in a schedule.
 func (s *state) validExtra(m *logv1.Schedule) *Result {
-	x := m.Extra
+	x, ended := m.Extra, m.Apply.GetEnded() // a schedule that has ended has no due time to check
 	switch {
 	case x.Paused || x.Frozen || x.LeftMs != 0 || x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.PausedMs != 0 || x.Event != nil,
-		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil:
+		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0:
 		return invalid("extra", "it has fields that a schedule cannot set")
-	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs:
+	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs && !ended:
 		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)
 	case x.ExpiryMs-s.now() > MaxAheadMillis+1:
 		return invalid("expiry", "more than %d ms ahead", int64(MaxAheadMillis))
@@ -247,7 +265,7 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 		return invalid("repeat", "it has fields that a schedule cannot set")
 	case r.TickMs < minDueMillis || r.TickMs > m.DueMs:
 		return invalid("repeat", "its due time %d is after %d, or before the year 1", r.TickMs, m.DueMs)
-	case r.HasEnd && r.EndMs < r.TickMs:
+	case r.HasEnd && r.EndMs < r.TickMs && !ended:
 		return invalid("repeat.end", "%d is before the first due time %d", r.EndMs, r.TickMs)
 	}
 	return nil

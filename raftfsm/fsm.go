@@ -20,6 +20,11 @@ type Options struct {
 	Feed Feed
 	// Repeats computes due times while this replica leads; without it Stamp refuses timers that repeat.
 	Repeats Repeats
+	// Rules is asked about calendars that are not loaded yet, and when timers are re-armed; may be nil.
+	Rules Rules
+	// AdmitRuns says whether runs of a recurring timer may become timers now (stamp_runs.go). It is called under the table's
+	// lock. May be nil: all may.
+	AdmitRuns func(RunRequest) bool
 	// ClocksApart is how far the clock of the leader before may have been ahead of this one's, in milliseconds; default DefaultApartMillis.
 	ClocksApart int64
 	// Skips counts what is dropped while this replica leads; may be nil.
@@ -73,6 +78,10 @@ type FSM struct {
 	s *state
 	// lead is what the leader's side notes. Guarded by mu.
 	lead leadership
+	// applied is what the leader notes of applies. Guarded by mu.
+	applied appliedNotes
+	// latest is the latest clock by which commands were stamped, since it last went back. Guarded by mu.
+	latest int64
 	// returned are deliveries that came back lately. Guarded by mu.
 	returned map[timerKey]Returned
 	// poison is the error after which nothing is applied any more. Guarded by mu.

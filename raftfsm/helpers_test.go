@@ -67,6 +67,9 @@ func (r *recorder) checkArmed(f *FSM) error {
 		if expiry := record.Extra.GetExpiryMs(); expiry != 0 {
 			want = min(want, expiry)
 		}
+		if limit := record.Extra.GetLateLimitMs(); limit != 0 && record.Attempt == 0 {
+			want = min(want, record.NextDue+limit+1)
+		}
 		if int64(op.When) != want {
 			return fmt.Errorf("slot %d (%s) is armed at %d, due at %d, want %d", slot, record.ID, op.When, record.NextDue, want)
 		}

@@ -320,7 +320,7 @@ func (f *FSM) verdict(r *record, now int64) Verdict {
 		now = f.o.TestClock(p.namespace)
 	}
 	c := f.s.table.body(r)
-	switch g := glanceAt(c.extra); {
+	switch g := glanceOf(r, &c); {
 	case g.Expiry != 0 && now >= g.Expiry:
 		return PastExpiry
 	case g.Repeats && (g.Spawns || r.attempt == 0 && f.missed(&c, now)):

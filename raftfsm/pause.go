@@ -152,6 +152,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 			return *r
 		}
 		f.skip(e, n)
+		s.markArmed(repeat, n.TickMs)
 		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
 	}
 	if ended {

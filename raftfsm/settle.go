@@ -80,10 +80,15 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 // known refuses a command about a repeat whose leader did not know where it goes on: its table was behind.
 func (s *state) known(t *target, n *logv1.Next) *Result {
 	if n == nil || n.Rule != s.appliedRule(t) {
-		return &Result{Code: StaleEpoch, Detail: "the leader did not know that the timer repeats: nothing was changed"}
+		return &Result{Code: StaleEpoch, Detail: unknownRule}
 	}
 	return validNext(n)
 }
+
+const unknownRule = "the leader did not know that the timer repeats: nothing was changed"
+
+// NeedsRestamp says that a command was stamped for a rule which its timer no longer has, and is to be proposed again.
+func (r *Result) NeedsRestamp() bool { return r.Code == StaleEpoch && r.Detail == unknownRule }
 
 // goOn moves a repeat on, or ends it if nothing follows.
 func (f *FSM) goOn(t *target, e *edit, n *logv1.Next, l life) Result {
@@ -106,6 +111,7 @@ func (e *edit) lasts(n *logv1.Next) bool {
 // move gives a repeat its next due time. A paused one stays paused.
 func (f *FSM) move(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
+	f.s.markArmed(r, n.TickMs)
 	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
 	f.s.accept(e, n.DueMs)
 	e.renew()
@@ -169,7 +175,7 @@ func (f *FSM) expire(t *target, m *logv1.Expire) Result {
 		return *r
 	}
 	e := f.s.edit(t)
-	if x := e.extra; x.ExpiryMs == 0 || f.s.now() < x.ExpiryMs || x.Paused {
+	if expiry := f.s.table.glance(&t.record).Expiry; expiry == 0 || f.s.now() < expiry || e.extra.Paused {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has not expired"}
 	}
 	return f.end(t, e, Expired, false, life{})

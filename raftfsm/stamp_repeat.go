@@ -13,8 +13,13 @@ func (f *FSM) stampSchedule(epoch uint64, c *logv1.Schedule) *Result {
 		f.stampTouch(epoch, c)
 	}
 	if c.Apply != nil {
-		f.stampApply(c)
+		return f.stampApply(epoch, c)
 	}
+	return f.stampSettings(c)
+}
+
+// stampSettings finds the first run of a recurring timer, and places a due time in its window.
+func (f *FSM) stampSettings(c *logv1.Schedule) *Result {
 	x := c.Extra
 	if x == nil {
 		return nil
@@ -39,12 +44,22 @@ func (f *FSM) stampFirst(c *logv1.Schedule, r *logv1.Repeat) *Result {
 	if refused := validRule(c.Id, r); refused != nil {
 		return refused
 	}
+	marks := f.s.level >= recurringLevel
+	if marks && r.StartBy == 0 && r.Cron == "" { // else an earlier leader has stamped it
+		r.StartBy = startByClient
+		if r.StartMs == 0 {
+			r.StartBy = startByLeader
+		}
+	}
 	if c.First {
 		due, ok := f.firstOf(r, f.lead.now)
 		if !ok {
 			return invalid("repeat", "no due time after now, %d", f.lead.now)
 		}
 		c.DueMs, c.First = due, false
+		if marks {
+			r.Armed = armedAt(due, f.lead.now)
+		}
 	}
 	if r.TickMs = c.DueMs; r.Cron == "" && r.StartMs == 0 {
 		if r.StartMs = r.TickMs; r.StartMs == 0 {
@@ -77,11 +92,14 @@ func (f *FSM) repeats(t *target, revision uint64, attempt uint32) bool {
 func (f *FSM) nextOf(t *target) *logv1.Next {
 	e := f.s.edit(t)
 	r, clock := e.extra.Repeat, f.lead.now
+	if returned(r, clock) && !r.FixedDelay {
+		return f.afterReturn(t, e)
+	}
 	if r.FixedDelay {
 		due := f.later(clock, r.EveryMs)
 		return f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 	}
-	due, ok := r.TickMs, true
+	due, ok := r.TickMs, !r.HasEnd || r.TickMs <= r.EndMs
 	if e.body.due >= r.TickMs {
 		due, ok = f.o.Repeats.Next(r, r.TickMs)
 	} // else it was fired ahead of its time, which is still to come
@@ -121,6 +139,9 @@ func (f *FSM) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
 
 // caughtUp is what follows from due times that have passed by an instant: those to fire, one after the other, or the next one.
 func (f *FSM) caughtUp(t *target, e *edit, now int64) *logv1.Next {
+	if returned(e.extra.Repeat, f.lead.now) {
+		return f.afterReturn(t, e)
+	}
 	if r := e.extra.Repeat; r.FixedDelay {
 		if r.TickMs <= now && !tooLate(r, now) {
 			return &logv1.Next{TickMs: r.TickMs, DueMs: r.TickMs, BacklogMs: r.TickMs}
@@ -173,14 +194,19 @@ func (e *edit) lateness(now int64) int64 {
 }
 
 // missed says that a repeat which falls due is not to be fired as it stands, but by its misfire policy. Due times of a backlog, and
-// one that was fired ahead of its time, have been decided about.
+// one that was fired ahead of its time, have been decided about; but a calendar counts until the last moment.
 func (f *FSM) missed(c *body, now int64) bool {
 	if f.o.Repeats == nil {
 		return false
 	}
 	e := edit{body: *c, extra: c.more()}
 	r := e.extra.Repeat
-	if e.stands(now) {
+	switch {
+	case e.firedByHand() || e.body.due > now:
+		return false
+	case !f.ready(r) || f.excluded(r, r.TickMs) || returned(r, now):
+		return true
+	case inBacklog(r, r.TickMs):
 		return false
 	}
 	if r.FixedDelay {
@@ -194,12 +220,17 @@ func (f *FSM) missed(c *body, now int64) bool {
 // onTimeMillis is how late a due time may be under misfire none, unless it has a bound of its own. It is that of shard/recur.
 const onTimeMillis = 1000
 
+// lateLimit is how late a run may be taken up, in milliseconds; 0 means any lateness.
+func lateLimit(r *logv1.Repeat) int64 {
+	if r.MaxLateMs == 0 && r.Misfire == misfireNone {
+		return onTimeMillis
+	}
+	return r.MaxLateMs
+}
+
 // tooLate says that the misfire policy drops the due time of a repeat with a fixed delay, which never misses more than one.
 func tooLate(r *logv1.Repeat, now int64) bool {
-	limit := r.MaxLateMs
-	if limit == 0 && r.Misfire == misfireNone {
-		limit = onTimeMillis
-	}
+	limit := lateLimit(r)
 	return limit > 0 && now-r.TickMs > limit
 }
 
@@ -209,28 +240,21 @@ func (f *FSM) stampAdvance(epoch uint64, c *logv1.Advance) *Result {
 	if r := f.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
 		return r
 	}
-	c.Next, c.SpawnMs = nil, nil
+	if c.Rearm != nil {
+		return f.stampRearm(epoch, &t, c)
+	}
+	admitted := int(c.Admitted)
+	c.Next, c.SpawnMs, c.Admitted = nil, nil, 0
 	if f.repeats(&t, c.Revision, c.Attempt) {
 		e := f.s.edit(&t)
-		r, now := e.extra.Repeat, e.lateness(f.lead.now)
-		switch {
-		case r.Overlap != overlapAllow:
-			c.Next = f.caughtUp(&t, e, now)
-		case e.body.due < r.TickMs: // fired ahead of its time, which is still to come
-			c.SpawnMs = []int64{e.body.due}
-			c.Next = f.nextAt(&t, e, r.TickMs, true)
+		switch r := e.extra.Repeat; {
+		case !f.ready(r):
+			return &Result{Code: StaleEpoch, Detail: "its calendars are not loaded yet"}
+		case r.Overlap != overlapAllow || returned(r, f.lead.now):
+			c.Next = f.caughtUp(&t, e, e.lateness(f.lead.now))
 		default:
-			turn := f.o.Repeats.Turn(r, now)
-			n := f.lead.spawns.take(&e.body, len(turn.Fire))
-			if c.SpawnMs = turn.Fire[:n]; n < len(turn.Fire) {
-				c.Next = &logv1.Next{TickMs: turn.Fire[n], DueMs: turn.Fire[n]} // it is due, and goes on there in the next entry
-			} else {
-				c.Next = f.nextAt(&t, e, turn.Next, !turn.Ended)
-			}
-			if len(turn.Fire) > 0 {
-				c.Next.Skipped = f.dropped(r, turn.Fire[0], now)
-			} else {
-				c.Next.Skipped = f.dropped(r, end(c.Next, now), now)
+			if refused := f.stampRuns(&t, e, c, admitted); refused != nil {
+				return refused
 			}
 		}
 		c.Next.Rule = f.s.appliedRule(&t)
@@ -239,17 +263,4 @@ func (f *FSM) stampAdvance(epoch uint64, c *logv1.Advance) *Result {
 	}
 	c.Hold = f.hold(epoch, &t)
 	return nil
-}
-
-// spawns is what the due times of one entry that become timers take.
-type spawns struct{ timers, bytes int }
-
-// take is how many of so many due times may become timers in this entry: together no more than a batch may have, but of each repeat
-// one at least.
-func (s *spawns) take(c *body, most int) int {
-	size := 1 + len(c.payload) + len(c.headers) + len(c.labels)
-	n := min(most, max(1, min(MaxBatchItems-s.timers, (MaxBatchBytes-s.bytes)/size)))
-	s.timers += n
-	s.bytes += n * size
-	return n
 }

@@ -47,8 +47,9 @@ type Outlook struct {
 }
 
 // Look has the executor look at the timers of a namespace that are due by its test clock, and adds what it finds to an outlook. None is due before
-// its queue opens. It takes as long as the namespace is large.
-func (f *FSM) Look(namespace string, opens func(queue string) int64, o *Outlook) {
+// its queue opens, and the clock does not wait for runs that the room left by the quotas has no place for. It takes as long as
+// the namespace is large.
+func (f *FSM) Look(namespace string, opens func(queue string) int64, room Usage, o *Outlook) {
 	for f.orderStep() {
 	}
 	f.mu.Lock()
@@ -61,12 +62,17 @@ func (f *FSM) Look(namespace string, opens func(queue string) int64, o *Outlook)
 			return p.namespace == namespace
 		}
 		g := t.glance(&r)
-		due := min(max(f.trueDue(slot, &r, g), opens(p.queue)), cmp.Or(g.Expiry, maxDueMillis))
-		if o.Sum += r.revision * r.accepted; o.ID == "" || due < o.Due {
-			o.ID, o.Due = string(t.id(&r)), due
-		}
+		expiry := cmp.Or(g.Expiry, maxDueMillis)
+		due := min(max(f.trueDue(slot, &r, g), opens(p.queue)), expiry)
 		if due <= now && f.lead.notes.at(slot) == 0 {
 			f.arm(slot, &r)
+		}
+		if g.Spawns && (room.Timers < 1 || room.Bytes < int64(len(t.body(&r).payload))) {
+			due = expiry
+		}
+		o.Sum += r.revision * r.accepted
+		if o.ID == "" || due < o.Due {
+			o.ID, o.Due = string(t.id(&r)), due
 		}
 		return true
 	})

@@ -30,7 +30,7 @@ func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Resul
 		case m.GetTouch() != nil && m.IsDelay:
 			answers[i] = f.absorb(&t, m, now)
 		case m.GetApply() != nil:
-			if r := f.plan(&t, m, now); r.Answer == AnswerUnchanged {
+			if r := f.plan(&t, m, now); r.Answer == AnswerUnchanged || r.Answer == AnswerEnded && !t.pending {
 				answers[i] = r
 			}
 		}
@@ -60,13 +60,14 @@ func (f *FSM) remembers(c *command) (ok bool) {
 const yieldMillis = 25
 
 // Yields says that commands should wait a moment: a touch holds its timer, and one after the other would keep it from firing at its bound.
+// The same goes for applies.
 func (f *FSM) Yields(now int64, cmds []*Command) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.o.TestClock == nil && slices.ContainsFunc(cmds, func(c *Command) bool {
 		m := c.GetSchedule()
 		if m.GetTouch() == nil {
-			return false
+			return m.GetApply() != nil && f.applyYields(m, now)
 		}
 		t := f.s.find(space(m.Namespace), m.Id)
 		if !t.pending || t.record.nextDue > now {

@@ -54,6 +54,6 @@ func (s *Shard) Depths(namespace string, of func(executor.Queue) *logv1.QueueDep
 }
 
 // Look is that of raftfsm.FSM.
-func (s *Shard) Look(namespace string, opens func(queue string) int64, o *raftfsm.Outlook) {
-	s.fsm.Look(namespace, opens, o)
+func (s *Shard) Look(namespace string, opens func(queue string) int64, room raftfsm.Usage, o *raftfsm.Outlook) {
+	s.fsm.Look(namespace, opens, room, o)
 }

@@ -1,0 +1,299 @@
+package raftfsm
+
+import (
+	"slices"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// The next run of a recurring timer is computed once, when the run before it is settled. Two things can outdate it: a calendar
+// that changes, and a clock that was ahead and has been set back. After either, the leader looks through its table (Outdated)
+// and proposes an Advance with a Rearm for each timer whose next run is not what its rule says now.
+//
+// A client may have moved a run on purpose, and that must stay. So a run that follows from the rule is marked (Repeat.armed),
+// and no other is ever brought forward.
+//
+// All unexported methods here are called with mu held.
+
+const (
+	// ClockBackMillis is how far a clock must go back before timers are re-armed. They wait out a smaller step.
+	ClockBackMillis = 10_000
+	// clockCorrectionMillis is the step beyond which even runs that have fired are due again: a timer would otherwise be
+	// silent for that long.
+	clockCorrectionMillis = 3 * 3600 * 1000
+	// outdatedStep is how many slots one call of Outdated looks at under the lock.
+	outdatedStep = 256
+)
+
+// Rules answers the questions about rules that only re-arming and calendars raise. It is asked as Repeats is.
+type Rules interface {
+	// Ready says that the calendars which a rule names are loaded. Until then none of its runs is fired or re-armed.
+	Ready(r *logv1.Repeat) bool
+	// Anchor is a start, no later than an instant, from which a period has the same due times as from its own.
+	Anchor(r *logv1.Repeat, notAfter int64) int64
+}
+
+// ready is Rules.Ready.
+func (f *FSM) ready(r *logv1.Repeat) bool {
+	return r.Except == "" || f.o.Rules == nil || f.o.Rules.Ready(r)
+}
+
+// excluded says that an instant is on a day which a rule leaves out.
+func (f *FSM) excluded(r *logv1.Repeat, at int64) bool {
+	return r.Except != "" && f.o.Repeats.Count(r, at, at) == 0
+}
+
+// armedAt marks a run as the first that the rule has after an instant.
+func armedAt(tick, after int64) *logv1.Armed {
+	return &logv1.Armed{TickMs: tick, AfterMs: min(after, tick-1)}
+}
+
+// markArmed is called before a recurring timer moves on to a tick that the leader has computed by the rule. After a run fired
+// by hand the tick stays, and so does its mark.
+func (s *state) markArmed(r *logv1.Repeat, tick int64) {
+	if s.level >= recurringLevel && tick != r.TickMs {
+		r.Armed = armedAt(tick, max(s.now(), r.TickMs))
+	}
+}
+
+// armedOf is the mark of the next run; nil if a client has chosen that run.
+func armedOf(r *logv1.Repeat) *logv1.Armed {
+	if r.Armed == nil || r.Armed.TickMs != r.TickMs {
+		return nil
+	}
+	return r.Armed
+}
+
+// ClockWentBack says, once for each step, that the clock is far behind a time by which this replica has armed timers.
+func (f *FSM) ClockWentBack(now int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.latest-now <= ClockBackMillis {
+		return false
+	}
+	f.latest = now
+	return true
+}
+
+// OutdatedPage is what one call of Outdated has found.
+type OutdatedPage struct {
+	// Commands re-arm timers.
+	Commands []*Command
+	// Postponed says that a timer is outdated, or may be, but cannot be re-armed now: its delivery is in flight, a command
+	// holds it, or its calendars are not loaded.
+	Postponed bool
+	// Next is the slot at which the next page begins, if there is More.
+	Next uint32
+	More bool
+}
+
+// Outdated looks for timers to re-arm, from a slot on, at an instant of the leader's clock.
+func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	table := &f.s.table
+	if f.s.level < recurringLevel || f.s.owns.Closed || f.o.Repeats == nil {
+		return OutdatedPage{Postponed: true}
+	}
+	if from == 0 && !slices.ContainsFunc(table.profiles, func(p profile) bool { return p.extra }) {
+		return OutdatedPage{} // all timers are plain
+	}
+	page.Next = min(from+outdatedStep, table.length)
+	page.More = page.Next < table.length
+	for slot := from; slot < page.Next; slot++ {
+		t := target{slot: slot, pending: true, record: table.at(slot)}
+		if t.record.where != 0 && f.mayBeOutdated(&t.record) {
+			f.noteOutdated(&t, now, &page)
+		}
+	}
+	return page
+}
+
+// mayBeOutdated says that a record is a timer which recurs or backs off.
+func (f *FSM) mayBeOutdated(r *record) bool {
+	p := &f.s.table.profiles[r.profile]
+	if !p.extra || p.isDead() || p.isReceipt() {
+		return false
+	}
+	return (r.attempt > 0 || f.s.table.glance(r).Repeats) && f.owns(r)
+}
+
+func (f *FSM) noteOutdated(t *target, now int64, page *OutdatedPage) {
+	e := f.s.edit(t)
+	if f.o.TestClock != nil {
+		now = f.o.TestClock(e.profile.namespace)
+	}
+	switch r := e.extra.Repeat; {
+	case r != nil && !f.ready(r):
+		page.Postponed = true
+	case !f.rearmEdit(e, now, func(tick, _ int64) int64 { return tick }):
+	case f.lead.notes.at(t.slot)&(noteHanded|noteHeld) != 0:
+		page.Postponed = true
+	default:
+		page.Commands = append(page.Commands, &Command{Kind: &logv1.Command_Advance{Advance: &logv1.Advance{
+			Namespace: e.profile.namespace,
+			Id:        string(f.s.table.id(&t.record)),
+			Revision:  f.s.table.tokenRevision(&t.record),
+			Attempt:   t.record.attempt,
+			Rearm:     &logv1.Rearm{},
+		}}})
+	}
+}
+
+// stampRearm computes the new times of a timer, or refuses the command if the timer needs none.
+func (f *FSM) stampRearm(epoch uint64, t *target, c *logv1.Advance) *Result {
+	if !t.pending || epoch != f.s.epoch || f.s.level < recurringLevel || f.o.Repeats == nil {
+		return stale(t)
+	}
+	e := f.s.edit(t)
+	place := func(first, last int64) int64 { return f.s.place(first, last-first, 0, t.hashOf(t.record.revision)) }
+	if r := e.extra.Repeat; r != nil && !f.ready(r) || !f.rearmEdit(e, f.lead.now, place) {
+		return stale(t)
+	}
+	c.Rearm = &logv1.Rearm{
+		Revision:  t.record.revision,
+		Repeat:    e.extra.Repeat,
+		DueMs:     e.body.due,
+		NextDueMs: e.record.nextDue,
+		LeftMs:    e.extra.LeftMs,
+	}
+	c.Hold = f.hold(epoch, t)
+	return nil
+}
+
+// applyRearm gives a timer the times that the leader has computed.
+func (f *FSM) applyRearm(t *target, m *logv1.Rearm) Result {
+	e := f.s.edit(t)
+	if m.Revision != t.record.revision || (m.Repeat == nil) != (e.extra.Repeat == nil) {
+		return *stale(t)
+	}
+	if r := validNext(&logv1.Next{TickMs: m.DueMs, DueMs: m.NextDueMs}); r != nil {
+		return *r
+	}
+	e.extra.Repeat, e.extra.LeftMs = m.Repeat, m.LeftMs
+	e.body.due, e.record.nextDue = m.DueMs, m.NextDueMs
+	if failure := e.lastFailure(); failure != nil {
+		failure.AtMs = min(failure.AtMs, f.s.now()) // so the back-off is corrected only once
+	}
+	return f.put(t, e)
+}
+
+func (e *edit) lastFailure() *logv1.Failure {
+	if n := len(e.extra.Failures); n > 0 {
+		return e.extra.Failures[n-1]
+	}
+	return nil
+}
+
+// placer chooses a due time from first to last.
+type placer func(first, last int64) int64
+
+// rearmEdit corrects the times of an edited timer, and says whether anything was outdated.
+func (f *FSM) rearmEdit(e *edit, now int64, place placer) bool {
+	changed := e.rewindBackoff(now)
+	if e.extra.Repeat == nil {
+		return changed
+	}
+	return f.rewindRuns(e, now, place) || f.followCalendars(e, now, place) || changed
+}
+
+// rewindBackoff has a back-off that began by a clock which was ahead count from now.
+func (e *edit) rewindBackoff(now int64) bool {
+	failure := e.lastFailure()
+	if failure == nil || failure.AtMs <= now+ClockBackMillis || e.body.due > now || e.extra.Frozen {
+		return false
+	}
+	e.record.nextDue = now + max(0, e.record.nextDue-failure.AtMs)
+	return true
+}
+
+// rewindRuns re-arms a timer that was armed by a clock which was ahead.
+func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
+	r := e.extra.Repeat
+	armed := armedOf(r)
+	if armed == nil || armed.ChosenMs != 0 || !e.needsRewind(armed.AfterMs, now) {
+		return false
+	}
+	start := r.StartMs
+	if r.StartBy == startByLeader && r.StartMs > now && f.o.Rules != nil {
+		r.StartMs = f.o.Rules.Anchor(r, now)
+	}
+	tick, ok := f.o.Repeats.Next(r, now)
+	if !ok || tick >= r.TickMs || e.extra.Frozen { // the time left of a frozen timer is right by any clock
+		return r.StartMs != start
+	}
+	busy := e.record.attempt > 0 || e.firedByHand()
+	r.RewoundMs = armed.AfterMs
+	if e.record.attempt > 0 && !e.firedByHand() {
+		r.RewoundMs = r.TickMs
+	}
+	r.TickMs, r.Armed = tick, armedAt(tick, now)
+	r.BacklogMs, r.SinceMs, r.DisplacedMs = 0, 0, 0
+	if r.Skipped != nil {
+		r.Skipped.LastMs = min(r.Skipped.LastMs, now)
+	}
+	switch {
+	case !busy:
+		e.setDue(place(tick, e.lastInWindow()))
+	case e.body.due > now: // the run that has begun goes on now, as if it had been fired by hand
+		e.setDue(now)
+	}
+	return true
+}
+
+// needsRewind says that the clock has gone back from the instant up to which the runs are settled, and that the timer is not to
+// wait for that instant. It waits if it has fired all the runs in between, and they span no more than clockCorrectionMillis.
+func (e *edit) needsRewind(settled, now int64) bool {
+	r, ahead := e.extra.Repeat, now+ClockBackMillis
+	if settled <= ahead {
+		return false
+	}
+	unfired := e.body.created > ahead || r.Skipped.GetLastMs() > ahead || r.SinceMs != 0
+	return unfired || r.FixedDelay || settled > now+clockCorrectionMillis
+}
+
+// returned says that the clock has jumped forward again over runs that were settled before it went back. That happens when
+// the step back was the mistake, as after a boot without a clock.
+func returned(r *logv1.Repeat, now int64) bool {
+	return r.RewoundMs != 0 && r.TickMs <= r.RewoundMs && r.RewoundMs <= now && !inBacklog(r, r.TickMs)
+}
+
+// afterReturn is where such a timer goes on: at the run that it waited for before the clock went back.
+func (f *FSM) afterReturn(t *target, e *edit) *logv1.Next {
+	tick, ok := f.o.Repeats.Next(e.extra.Repeat, e.extra.Repeat.RewoundMs)
+	return f.nextAt(t, e, tick, ok)
+}
+
+// followCalendars moves a run that is still to come off a day that is now excluded, or back to a day that no longer is. It never
+// ends a timer, since the calendar may be corrected in time. What is overdue is judged when it is handed out.
+func (f *FSM) followCalendars(e *edit, now int64, place placer) bool {
+	r, from := e.extra.Repeat, e.ruleTime(now)
+	if r.Except == "" || max(r.TickMs, e.body.due) <= from {
+		return false
+	}
+	armed, excluded := armedOf(r), !e.extra.Frozen && f.excluded(r, r.TickMs)
+	switch {
+	case armed == nil && !excluded:
+		return false
+	case armed == nil:
+		armed = &logv1.Armed{AfterMs: from, ChosenMs: r.TickMs}
+	}
+	chosen := armed.ChosenMs
+	restored := chosen > from && !f.excluded(r, chosen)
+	tick, ok := chosen, true
+	if !restored {
+		tick, ok = f.o.Repeats.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))
+	}
+	if expiry := e.extra.ExpiryMs; !ok || !excluded && tick >= r.TickMs || expiry != 0 && tick >= expiry {
+		return false
+	}
+	byHand := e.firedByHand()
+	r.TickMs, r.Armed = tick, &logv1.Armed{TickMs: tick, AfterMs: armed.AfterMs, ChosenMs: chosen}
+	if restored {
+		r.Armed = nil
+	}
+	if !byHand {
+		e.setDue(place(max(tick, from), max(from, e.lastInWindow())))
+	}
+	return true
+}

@@ -1,0 +1,144 @@
+package raftfsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// What a leader computes for an apply (declare.go), and how it keeps applies and deliveries out of each other's way.
+//
+// All unexported methods here are called with mu held.
+
+// stampApply notes what the timer needs if its rule changes, and holds the timer.
+//
+// An apply that changes the queue, the priority or the key gives a run that waits a new token, so that the executor files
+// it anew. Without the hold the run could be handed out between Stamp and Apply. Its ack would then be stale, and the run
+// would be delivered twice.
+func (f *FSM) stampApply(epoch uint64, m *logv1.Schedule) *Result {
+	t, now := f.s.find(space(m.Namespace), m.Id), f.lead.now
+	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
+		return f.stampSettings(m) // it is refused there, or by Apply
+	}
+	m.Apply.NextMs = f.nextByRule(&t, m, now)
+	if f.s.level >= recurringLevel && f.hasEnded(m, now) {
+		m.Apply.Ended, m.First, m.DueMs = true, false, now // there is no first run to look for
+	}
+	if r := f.stampSettings(m); r != nil {
+		return r
+	}
+	if f.s.level >= recurringLevel {
+		m.Apply.OffsetMs = f.offsetAfter(&t, m, now)
+	}
+	m.OutRevision = f.outRevision(&t)
+	m.Hold = f.hold(epoch, &t)
+	return nil
+}
+
+// hasEnded says that a timer created by an apply would have no run before its end or its expiry.
+func (f *FSM) hasEnded(m *logv1.Schedule, now int64) bool {
+	r, first, ok := m.Extra.Repeat, m.DueMs, true
+	switch {
+	case m.Apply.Ended: // an earlier leader has stamped it
+		return true
+	case m.First:
+		first, ok = f.firstOf(proto.CloneOf(r), now)
+	case m.IsDelay:
+		first = f.later(now, m.DelayMs)
+	}
+	first = max(first, now)
+	return !ok || r.HasEnd && first > r.EndMs || m.Extra.ExpiryMs != 0 && first >= m.Extra.ExpiryMs
+}
+
+// offsetAfter is where in its window the next run lies best once the apply has changed the timer.
+func (f *FSM) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
+	x := m.Extra
+	if !t.pending || x.WindowMs <= 0 || x.WindowMs > MaxWindowMillis {
+		return 0
+	}
+	e := f.s.edit(t)
+	if f.s.redeclare(e, m, now, m.Apply.NextMs).Answer != AnswerChanged {
+		return 0
+	}
+	tick := e.extra.Repeat.TickMs
+	return f.s.place(tick, x.WindowMs, x.ExpiryMs, t.hashOf(t.record.revision)) - tick
+}
+
+// nextByRule is when the rule of an apply is due next, on the timer's grid if that stays; 0 if never. A rule that comes back
+// has missed the due time that it had, if nothing has fired meanwhile.
+func (f *FSM) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
+	r := proto.CloneOf(m.Extra.Repeat)
+	if t.pending {
+		e := f.s.edit(t)
+		old := e.extra.Repeat
+		if f.s.keepsGrid(old, m, now) {
+			keepStart(r, old)
+		}
+		if f.s.level >= recurringLevel {
+			now = e.ruleTime(now)
+		}
+		if had := old.GetDisplacedMs(); had != 0 && had <= now {
+			if due, ok := f.o.Repeats.Next(r, had-1); ok && due == had {
+				return had
+			}
+		}
+	}
+	if due, ok := f.firstOf(r, now); ok {
+		return due
+	}
+	return 0
+}
+
+// plan is what an apply would answer.
+func (f *FSM) plan(t *target, m *logv1.Schedule, now int64) *Result {
+	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
+		return invalid("repeat", "an apply has one")
+	}
+	if !t.pending && f.hasEnded(m, now) {
+		return &Result{Answer: AnswerEnded}
+	}
+	next := f.nextByRule(t, m, now)
+	if !t.pending {
+		return &Result{Due: next, Answer: AnswerMade}
+	}
+	e := f.s.edit(t)
+	r := f.s.redeclare(e, m, now, next)
+	r.Revision = t.record.revision
+	if r.Answer != AnswerEnded {
+		r.Due = e.record.nextDue
+	}
+	return &r
+}
+
+// appliedNotes remembers timers that an apply has changed lately, by their slot. Two that share a place cost a short wait,
+// or spare one. It is the leader's alone.
+type appliedNotes [64]appliedNote
+
+type appliedNote struct {
+	// revision is the one that the apply gave the timer; seen is when the next apply first found it so.
+	revision uint64
+	seen     int64
+}
+
+func (n *appliedNotes) of(slot uint32) *appliedNote { return &n[slot%uint32(len(n))] }
+
+// applyYields says that an apply should wait a moment. Each holds its timer, so an unbroken series of them would keep a run
+// that is due from its consumers.
+func (f *FSM) applyYields(m *logv1.Schedule, now int64) bool {
+	t := f.s.find(space(m.Namespace), m.Id)
+	if !t.pending || t.record.nextDue > now || f.s.table.profiles[t.record.profile].parked {
+		return false
+	}
+	note, last := f.lead.notes.at(t.slot), f.applied.of(t.slot)
+	switch {
+	case note&noteHanded != 0:
+		return false
+	case note&noteHeld != 0:
+		return true
+	case last.revision != t.record.revision:
+		return false
+	case last.seen == 0:
+		last.seen = now
+	}
+	return now < last.seen+yieldMillis
+}
