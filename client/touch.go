@@ -23,6 +23,8 @@ const (
 	// Changed: Apply found settings that differ. Unchanged: it found none.
 	Changed   = Effect(carillonv1.Effect_EFFECT_CHANGED)
 	Unchanged = Effect(carillonv1.Effect_EFFECT_UNCHANGED)
+	// Ended: the schedule that Apply was given has no run left before its end or expiry, so no such timer is pending now.
+	Ended = Effect(carillonv1.Effect_EFFECT_ENDED)
 )
 
 func (e Effect) String() string { return enumWord(carillonv1.Effect(e), "EFFECT_", "effect") }

@@ -28,11 +28,14 @@ func scheduleCommand(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command,
 	if err := readImported(s, r); err != nil {
 		return nil, err
 	}
+	if err := readApply(s, r); err != nil {
+		return nil, err
+	}
 	if err := readTimer(s, r.Timer, l.in(r.Timer.Namespace)); err != nil {
 		return nil, err
 	}
 	placeImported(s, r)
-	return &all.command, cmp.Or(readTouch(s, r), readApply(s, r))
+	return &all.command, readTouch(s, r)
 }
 
 func cancelCommand(r *carillonv1.CancelRequest) (*raftfsm.Command, error) {

@@ -205,6 +205,8 @@ func readWhen(s *logv1.Schedule, t *carillonv1.Timer, l limits) (earliest int64,
 	}
 	extraOf(s).Repeat = r.log
 	switch {
+	case s.Apply != nil && (s.First || s.IsDelay):
+		return max(0, r.series.Start), nil // the leader says whether the schedule has ended, which is no error
 	case s.First:
 		return r.first(l)
 	case s.Imported.GetPlaced(): // a window, a back-off or a move may have taken it outside

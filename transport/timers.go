@@ -51,6 +51,10 @@ func (t *timers) scheduled(resp *carillonv1.ScheduleResponse, timer *carillonv1.
 	if r.Answer >= raftfsm.AnswerMade {
 		resp.Effect, resp.Changes = carillonv1.Effect_EFFECT_MADE+carillonv1.Effect(r.Answer-raftfsm.AnswerMade), r.Detail
 	}
+	if r.Answer == raftfsm.AnswerEnded {
+		resp.Due = nil
+		return resp
+	}
 	if zone := t.zoneOf(timer); zone != nil && !resp.Kept {
 		resp.Zone, resp.Local = zone.Name(), zone.Show(r.Due)
 	}

@@ -39,7 +39,8 @@ func newApplyCommand() *cobra.Command {
 		Use:   "apply (ID (--every TIME | --cron EXPRESSION | --period PERIOD) (--queue QUEUE | --webhook URL) | -f FILE)",
 		Short: "Make a schedule, or change what differs: for schedules that live in code",
 		Long: `Make a timer that repeats, or change at once what differs. The rest stays: a due time that nobody took yet, a pause, the grid of a
-period, the count. --in and --at count only when it is made.
+period, the count. --in and --at count only when it is made. A schedule that has no run left before its --end or --expires
+is reported as ended, which is no error.
 
 A file has schedules in YAML, by ID, with the names of the options. All are checked before the first is applied.
 
