@@ -8,23 +8,25 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// ExtendLease asks the leader of each token's shard. A repetition does no harm. A token of a shard that there is not is stale.
-func (r *router) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases []int64) ([]int64, error) {
+// ExtendLease asks the leader of each timer's shard, which after a split may be another than the token names. A repetition does no harm.
+func (r *router) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases []int64) (ends []int64, err error) {
+	err = r.located(ctx, func(l layout) error {
+		ends, err = r.extendLeases(ctx, l, tokens, leases)
+		return err
+	})
+	return ends, err
+}
+
+func (r *router) extendLeases(ctx context.Context, l layout, tokens []raftfsm.Token, leases []int64) ([]int64, error) {
 	type part struct {
 		places []int // in tokens
 		tokens []raftfsm.Token
 		leases []int64
 	}
-	l := r.layout()
-	if r.splits() { // the new shard may fire before this node hears of it
-		l.count = max(l.count, r.recorded().count+1)
-	}
 	parts := make([]part, l.count)
 	for i, t := range tokens {
-		if int(t.Shard) < len(parts) {
-			p := &parts[t.Shard]
-			p.places, p.tokens, p.leases = append(p.places, i), append(p.tokens, t), append(p.leases, leases[i])
-		}
+		p := &parts[l.shardOf(t.Namespace, t.ID)]
+		p.places, p.tokens, p.leases = append(p.places, i), append(p.tokens, t), append(p.leases, leases[i])
 	}
 	ends := make([]int64, len(tokens))
 	err := l.each(ctx, raftfsm.ListQuery{}, func(ctx context.Context, s int) error {

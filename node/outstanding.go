@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
@@ -56,7 +57,12 @@ func (n *Node) onHandedOver(_ context.Context, _ string, group uint32, body []by
 }
 
 func encodeOutstanding(o shard.Outstanding) ([]byte, error) {
-	message := &logv1.HandedOver{Epoch: o.Epoch}
+	message := &logv1.HandedOver{Epoch: o.Epoch, FromParent: o.FromParent}
+	for _, p := range o.Permits {
+		message.Permits = append(message.Permits, &logv1.HeldPermit{
+			Namespace: p.Namespace, Id: p.ID, Revision: p.Revision, Queue: p.Queue, Key: uint64(p.Key), LeftMs: p.Left,
+		})
+	}
 	for i := range o.Out {
 		message.Tokens = append(message.Tokens, o.Out[i].Token.Append(nil))
 		message.LeftMs = append(message.LeftMs, o.Out[i].Left)
@@ -76,7 +82,11 @@ func decodeOutstanding(body []byte) (o shard.Outstanding, err error) {
 	if err != nil {
 		return o, err
 	}
-	o.Epoch = message.Epoch
+	o.Epoch, o.FromParent = message.Epoch, message.FromParent
+	for _, p := range message.Permits {
+		answer := executor.Answer{Namespace: p.Namespace, ID: p.Id, Revision: p.Revision}
+		o.Permits = append(o.Permits, executor.HeldPermit{Answer: answer, Queue: p.Queue, Key: raftfsm.Key(p.Key), Left: p.LeftMs})
+	}
 	for i, token := range tokens {
 		o.Out = append(o.Out, executor.Out{Token: token, Left: message.LeftMs[i]})
 	}
@@ -96,13 +106,12 @@ func (n *Node) keepOutstanding() error {
 			continue
 		}
 		o := open.Leave()
-		if len(o.Out) == 0 {
+		if o.Empty() {
 			continue
 		}
 		body, err := encodeOutstanding(o)
 		if err == nil {
-			sum := binary.LittleEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli))
-			err = writeFileSync(filepath.Join(n.identity.folder(uint32(r.id)), outstandingFile), append(sum, body...))
+			err = writeForNextStart(filepath.Join(n.identity.folder(uint32(r.id)), outstandingFile), body)
 		}
 		errs = append(errs, err)
 	}
@@ -116,23 +125,56 @@ func (n *Node) recallOutstanding(id int, open *shard.Shard) {
 	if err != nil {
 		return
 	}
-	raw, err := os.ReadFile(path)
-	err = errors.Join(err, os.Remove(path))
-	if err == nil && (len(raw) < 4 || binary.LittleEndian.Uint32(raw) != crc32.Checksum(raw[4:], castagnoli)) {
-		err = errors.New("wrong checksum")
-	}
+	body, err := readOnce(path)
 	var o shard.Outstanding
 	if err == nil {
-		o, err = decodeOutstanding(raw[4:])
+		o, err = decodeOutstanding(body)
 	}
 	if err != nil {
 		n.log.Warn("what was out at the last stop is not known; it is handed out again", "shard", id, "error", err)
 		return
 	}
 	o.Final = true
-	passed := max(0, n.now().Sub(info.ModTime()).Milliseconds())
-	for i := range o.Out {
-		o.Out[i].Left = max(0, o.Out[i].Left-passed)
-	}
+	o.Age(max(0, n.now().Sub(info.ModTime()).Milliseconds()))
 	open.Expect(o)
+}
+
+// writeForNextStart writes a file of a CRC32C (little endian) and a body.
+func writeForNextStart(path string, body []byte) error {
+	sum := binary.LittleEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli))
+	return writeFileSync(path, append(sum, body...))
+}
+
+// readOnce returns the body of such a file, and deletes the file for good: what it says must not count twice.
+func readOnce(path string) ([]byte, error) {
+	raw, err := os.ReadFile(path)
+	err = errors.Join(err, os.Remove(path), syncDir(filepath.Dir(path)))
+	if err != nil {
+		return nil, err
+	}
+	if len(raw) < 4 || binary.LittleEndian.Uint32(raw) != crc32.Checksum(raw[4:], castagnoli) {
+		return nil, errors.New("wrong checksum")
+	}
+	return raw[4:], nil
+}
+
+// tellNewShard tells the replicas of a split's new shard what is in flight of its half. Any of them may lead when it opens. One that
+// is not told delivers those timers again.
+func (n *Node) tellNewShard(ctx context.Context, id int, o shard.Outstanding) error {
+	body, err := encodeOutstanding(o)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.config.ElectionTimeout)
+	defer cancel()
+	_, errs := askAll(n.state().replicas(id), func(node string) ([]byte, error) {
+		switch {
+		case node == n.config.ID:
+			return n.onHandedOver(ctx, node, uint32(id), body)
+		case n.alive(node):
+			return n.mux.Call(ctx, node, methodHandedOver, uint32(id), body)
+		}
+		return nil, nil
+	})
+	return errors.Join(slices.Collect(maps.Values(errs))...)
 }

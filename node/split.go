@@ -168,6 +168,7 @@ const maxCatchUps = 8
 
 func (s *split) run(ctx context.Context) error {
 	defer s.keep(nil)
+	defer s.parent.ReleaseHalf(s.half)
 	adopted, err := s.toChild(ctx, s.gate(raftfsm.GateAdopt))
 	if s.copy = adopted.Revision; err == nil && s.copy != 0 {
 		err = s.move(ctx)
@@ -206,7 +207,7 @@ func (s *split) move(ctx context.Context) error {
 		}
 	}
 	began := s.n.mono()
-	if err := s.toParent(ctx, s.gate(raftfsm.GateCut)); err != nil {
+	if err := s.cut(ctx); err != nil {
 		return err
 	}
 	if err := s.catchUp(ctx); err != nil {
@@ -214,9 +215,23 @@ func (s *split) move(ctx context.Context) error {
 	}
 	_, err := s.toChild(ctx, gateOf(&logv1.Gate{Step: raftfsm.GateOpen, Copy: s.copy, Epoch: s.copied.Epoch(), Revision: s.copied.Revision()}))
 	if err == nil {
+		s.parent.ReleaseHalf(s.half)
 		s.n.log.Info("a shard was split", "new", s.half.Shard, "half_stood_still", s.n.mono().Sub(began))
 	}
 	return err
+}
+
+// cut cuts the half off, and hands its deliveries in flight over to the new shard.
+func (s *split) cut(ctx context.Context) error {
+	outstanding, err := s.parent.Cut(ctx, s.gate(raftfsm.GateCut), s.half)
+	if err != nil || outstanding.Empty() {
+		return err
+	}
+	if err := s.n.tellNewShard(ctx, int(s.half.Shard), outstanding); err != nil {
+		s.n.log.Warn("deliveries in flight were not handed over to a new shard; they may be delivered again",
+			"shard", s.half.Shard, "count", len(outstanding.Out), "error", err)
+	}
+	return nil
 }
 
 func (s *split) catchUp(ctx context.Context) error {

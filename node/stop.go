@@ -41,7 +41,7 @@ func (n *Node) stop(r running) error {
 	r.seeds.cancel()
 	stop(r.background...)
 	n.handOver(ctx, n.stayingReplica) // what came back
-	failed = errors.Join(failed, n.keepOutstanding())
+	failed = errors.Join(failed, n.keepOutstanding(), n.handOverUnsent(ctx))
 	stop(r.loops...)
 	stop(r.replicas)
 	stop(r.directory)

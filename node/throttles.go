@@ -33,8 +33,9 @@ type limiter struct {
 type throttles struct {
 	n      *Node
 	wanted chan struct{}
-	// all holds all queues while the state is older than rules, and it is not yet rulesEnd.
-	all      *executor.Throttle
+	// unsent has the at-most-once timers that are completed and held back.
+	unsent *executor.Unsent
+	// All queues are held while the state is older than rules, and it is not yet rulesEnd.
 	rules    uint64
 	rulesEnd time.Time
 	// late says that the last round ran out of time. Touched by run alone.
@@ -43,12 +44,14 @@ type throttles struct {
 	mu      sync.Mutex
 	version uint64                           // of the state that byName follows; guarded by mu
 	byName  map[ownedName]*executor.Throttle // guarded by mu; replaced, never changed
+	// early are the throttles of that time. They become those of byName, so that deliveries which were in flight at the last stop
+	// count against the limits. Guarded by mu.
+	early map[ownedName]*executor.Throttle
 }
 
 func newThrottles(n *Node) *throttles {
 	t := &throttles{n: n, wanted: make(chan struct{}, 1), rules: n.identity.get().RulesVersion, rulesEnd: n.mono().Add(rulesWait)}
-	t.all = executor.NewThrottle(n.mono, nil)
-	t.all.Set(executor.Limits{Paused: func() time.Duration { return claimAgain }})
+	t.unsent = newUnsent(n, t)
 	return t
 }
 
@@ -66,13 +69,37 @@ func (n *Node) rememberRules(state *clusterState) error {
 
 // Throttle implements executor.Limiter.
 func (t *throttles) Throttle(q executor.Queue) *executor.Throttle {
+	name := ownedName{q.Namespace, q.Name}
 	switch state := t.n.state(); {
-	case state.Version < t.rules && t.n.mono().Before(t.rulesEnd):
-		return t.all
+	case t.awaitsRules(state):
+		return t.earlyThrottle(name)
 	case len(state.Tenancy.queues) == 0:
 		return nil
 	}
-	return t.current()[ownedName{q.Namespace, q.Name}]
+	return t.current()[name]
+}
+
+// Unsent implements executor.Limiter.
+func (t *throttles) Unsent() *executor.Unsent { return t.unsent }
+
+func (t *throttles) awaitsRules(state *clusterState) bool {
+	return state.Version < t.rules && t.n.mono().Before(t.rulesEnd)
+}
+
+// earlyThrottle holds a queue whose settings are not known yet.
+func (t *throttles) earlyThrottle(name ownedName) *executor.Throttle {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if known := cmp.Or(t.byName[name], t.early[name]); known != nil {
+		return known
+	}
+	throttle := executor.NewThrottle(t.n.mono, t.want)
+	throttle.Set(executor.Limits{Paused: func() time.Duration { return claimAgain }})
+	if t.early == nil {
+		t.early = map[ownedName]*executor.Throttle{}
+	}
+	t.early[name] = throttle
+	return throttle
 }
 
 // current are the throttles by the latest state.
@@ -80,7 +107,7 @@ func (t *throttles) current() map[ownedName]*executor.Throttle {
 	state := t.n.state()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if state.Version <= t.version {
+	if state.Version <= t.version || t.awaitsRules(state) {
 		return t.byName
 	}
 	next := map[ownedName]*executor.Throttle{}
@@ -92,7 +119,7 @@ func (t *throttles) current() map[ownedName]*executor.Throttle {
 				return span(min(q.PausedUntilMs-t.n.timeOf(q.Namespace), raftfsm.MaxAheadMillis))
 			}
 		}
-		next[name] = cmp.Or(t.byName[name], executor.NewThrottle(t.n.mono, t.want))
+		next[name] = cmp.Or(t.byName[name], t.early[name], executor.NewThrottle(t.n.mono, t.want))
 		next[name].Set(limits)
 	}
 	for name, gone := range t.byName {
@@ -100,7 +127,7 @@ func (t *throttles) current() map[ownedName]*executor.Throttle {
 			gone.Set(executor.Limits{})
 		}
 	}
-	t.version, t.byName = state.Version, next
+	t.version, t.byName, t.early = state.Version, next, nil
 	return next
 }
 
@@ -112,8 +139,10 @@ func (t *throttles) want() {
 }
 
 func (t *throttles) run(ctx context.Context) error {
+	t.n.recallUnsent()
 	for swept := (time.Time{}); ctx.Err() == nil; {
 		_, changed := t.n.fsm.look()
+		t.unsent.Review()
 		sweep := t.n.mono().Sub(swept) >= claimEvery
 		if sweep {
 			swept = t.n.mono()
@@ -123,7 +152,7 @@ func (t *throttles) run(ctx context.Context) error {
 			continue
 		}
 		var tick <-chan time.Time
-		if len(t.current()) > 0 {
+		if len(t.current()) > 0 || t.unsent.Stats().Waiting > 0 {
 			tick = time.After(claimEvery - t.n.mono().Sub(swept))
 		}
 		select {

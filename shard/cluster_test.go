@@ -150,7 +150,7 @@ func (n *node) open() {
 		HandOver: func(_ context.Context, _ string, o Outstanding) error {
 			for _, other := range n.c.nodes {
 				if other != n {
-					other.current.Load().Expect(Outstanding{Epoch: o.Epoch, Out: slices.Clone(o.Out)})
+					other.current.Load().Expect(Outstanding{Epoch: o.Epoch, InFlight: executor.InFlight{Out: slices.Clone(o.Out), Permits: slices.Clone(o.Permits)}})
 				}
 			}
 			return nil
@@ -295,17 +295,24 @@ func (s *sink) Ready(src executor.Source, q executor.Queue) {
 	s.mu.Unlock()
 	for !closed {
 		taken := src.Take(q, 64)
-		if len(taken) == 0 {
+		if taken.Count() == 0 {
 			return
 		}
-		s.mu.Lock()
-		for _, d := range taken {
-			s.got = append(s.got, delivery{d, time.Now(), src})
-			if ack := s.ack; ack != nil && !s.stopped {
-				s.wg.Go(func() { ack(d) })
-			}
+		s.receive(src, taken.Deliveries)
+		if c := taken.Completion; c != nil {
+			c.OnDone(func() { s.receive(src, c.Collect()) })
 		}
-		s.mu.Unlock()
+	}
+}
+
+func (s *sink) receive(src executor.Source, deliveries []executor.Delivery) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, d := range deliveries {
+		s.got = append(s.got, delivery{d, time.Now(), src})
+		if ack := s.ack; ack != nil && !s.stopped {
+			s.wg.Go(func() { ack(d) })
+		}
 	}
 }
 

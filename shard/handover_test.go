@@ -152,7 +152,7 @@ func TestWordOfAHandOverThatFailedGrowsOld(t *testing.T) {
 		first := c.leader()
 		c.propose(with(after("a", time.Second), func(s *logv1.Schedule) { s.Retry.MaxAttempts = 1 }))
 		time.Sleep(2 * time.Second)
-		told := Outstanding{Epoch: first.shard.Status().Epoch, Out: first.shard.exec.Freeze()}
+		told := Outstanding{Epoch: first.shard.Status().Epoch, InFlight: first.shard.exec.Freeze()}
 		first.shard.exec.Thaw()
 		for _, n := range c.nodes {
 			n.shard.Expect(told)

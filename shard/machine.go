@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -76,13 +77,11 @@ func (m machine) Room(adds int) error {
 }
 
 // settleOwn takes commands from the executor, see executor.Options.Settle. It never waits; what cannot be taken comes again.
-func (s *Shard) settleOwn(cmds []*raftfsm.Command, done func([]raftfsm.Result)) bool {
+func (s *Shard) settleOwn(cmds []*raftfsm.Command, done func(executor.Outcome)) bool {
 	var ended func([]raftfsm.Result, error)
 	if done != nil {
 		ended = func(results []raftfsm.Result, err error) {
-			if err == nil {
-				done(results)
-			}
+			done(executor.Outcome{Results: results, Unknown: errors.Is(err, ErrUnknown)})
 		}
 	} else if s.kept.Load() >= int64(s.c.MaxPending) {
 		// Repeats that make timers of their due times wait, as everything else that would add timers.
@@ -102,6 +101,10 @@ const entryOverhead = 64
 // Form implements group.Machine: it answers commands that are malformed or whose token is stale, and stamps the others with the clock.
 func (m machine) Form(e *group.Entry[*raftfsm.Command, raftfsm.Result]) (data, extensions []byte) {
 	s := m.s
+	if s.expectsFromParent() { // an answer must not slip in between the opening and the take-over, or its permit would stay
+		s.applying.Lock()
+		defer s.applying.Unlock()
+	}
 	e.Refuse(func(i int) *raftfsm.Result { return malformed(e.Commands[i]) })
 	for i := 0; i < len(e.Commands) && s.exec.Throttled(); i++ {
 		if ack := e.Commands[i].GetComplete(); ack != nil {
@@ -136,7 +139,7 @@ func (m machine) Apply(entry *raft.Log) error {
 	s := m.s
 	s.checkpoints.pass(entry.Index, s.fsm)
 	s.applying.Lock()
-	a, err := s.fsm.Apply(entry.Index, entry.Data)
+	a, err := s.applyAndAdopt(entry)
 	s.applying.Unlock()
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -12,7 +11,9 @@ import (
 type Outstanding struct {
 	// Epoch is the one that ends.
 	Epoch uint64
-	Out   []executor.Out
+	executor.InFlight
+	// FromParent says that it is of the half that a split gives to this shard. It counts when the shard opens, however late.
+	FromParent bool
 	// Final says that the leader ended with it: no lease was moved since, so it does not grow old.
 	Final bool
 	// at is when it was told, on the monotonic clock.
@@ -23,7 +24,26 @@ type Outstanding struct {
 // between, or none in the time that a hand-over takes and it is not Final, it is forgotten.
 func (s *Shard) Expect(o Outstanding) {
 	o.at = s.d.Monotonic()
+	if o.FromParent && (!s.awaitsSplit() || s.expectsFromParent()) {
+		return // a later attempt of the split knows less than the one that made the cut
+	}
 	s.expected.Store(&o)
+}
+
+// Transfer is that of the Group. It first lets what the executor has proposed come to its end.
+func (s *Shard) Transfer(ctx context.Context, to string) error {
+	resume := s.quiesce(ctx)
+	defer resume()
+	return s.Group.Transfer(ctx, to)
+}
+
+// quiesce stops handing out until resume is called, and waits for the outcome of what was handed out last.
+func (s *Shard) quiesce(ctx context.Context) (resume func()) {
+	resume = s.exec.Suspend()
+	ctx, cancel := context.WithTimeout(ctx, s.c.ElectionTimeout)
+	defer cancel()
+	s.exec.AwaitProposals(ctx)
+	return resume
 }
 
 // Leave lists what is out for a replica that is about to stop while it leads, with nobody to lead after it: whoever leads next may be told
@@ -33,39 +53,37 @@ func (s *Shard) Leave() Outstanding {
 	if epoch == 0 {
 		return Outstanding{}
 	}
-	return Outstanding{Epoch: epoch, Out: s.exec.Freeze(), Final: true}
+	resume := s.quiesce(context.Background())
+	defer resume()
+	return Outstanding{Epoch: epoch, InFlight: s.exec.Freeze(), Final: true}
 }
 
 // outstanding is what is out as this replica begins to lead, after the table does.
-func (s *Shard) outstanding() []executor.Out {
-	o := s.expected.Swap(nil)
-	if o == nil {
-		return nil
+func (s *Shard) outstanding() executor.InFlight {
+	o := s.expected.Load()
+	if o == nil || o.FromParent || !s.expected.CompareAndSwap(o, nil) {
+		return executor.InFlight{}
 	}
 	passed := s.d.Monotonic().Sub(o.at)
 	if !o.Final && passed > 2*s.TransferLimit() {
-		return nil // that hand-over has failed, and leases have been moved since
+		return executor.InFlight{} // that hand-over has failed, and leases have been moved since
 	}
-	tokens := make([]raftfsm.Token, len(o.Out))
-	for i := range o.Out {
-		tokens[i] = o.Out[i].Token
-		o.Out[i].Left = max(0, o.Out[i].Left-passed.Milliseconds())
+	if !s.fsm.TakeOver(o.Epoch, o.Tokens()) {
+		return executor.InFlight{}
 	}
-	if !s.fsm.TakeOver(o.Epoch, tokens) {
-		return nil
-	}
-	return o.Out
+	o.Age(passed.Milliseconds())
+	return o.InFlight
 }
 
 // Pause implements group.State: nothing more is handed out, and the other replicas are told what is out.
 func (m machine) Pause(epoch uint64, to string) (tell func(context.Context)) {
 	out := m.s.exec.Freeze()
-	if len(out) == 0 || m.s.d.HandOver == nil {
+	if out.Empty() || m.s.d.HandOver == nil {
 		return nil
 	}
 	return func(ctx context.Context) {
-		if err := m.s.d.HandOver(ctx, to, Outstanding{Epoch: epoch, Out: out}); err != nil {
-			m.s.log.Info("shard: the next leader does not know what is out, and hands it out again", "to", to, "count", len(out), "error", err)
+		if err := m.s.d.HandOver(ctx, to, Outstanding{Epoch: epoch, InFlight: out}); err != nil {
+			m.s.log.Info("shard: the next leader does not know what is out, and hands it out again", "to", to, "count", len(out.Out), "error", err)
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 }
 
 // ExtendLease moves the ends of leases to so many milliseconds from now; 0 means the timer's own lease. It returns the new ends,
-// Unix milliseconds, in the order of the tokens: 0 for a token that is stale. The tokens are of this shard. Only the leader
+// Unix milliseconds, in the order of the tokens: 0 for a token that is stale. The timers are of this shard (*MovedError). Only the leader
 // answers (*NotLeaderError). Nothing is written: after a leader's death the delivery is repeated all the same.
 func (s *Shard) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases []int64) ([]int64, error) {
 	switch {
@@ -80,6 +80,13 @@ func (s *Shard) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases 
 	ends := s.exec.Extend(tokens, leases)
 	if ends == nil && len(tokens) > 0 { // the leadership is being handed over
 		return nil, &NotLeaderError{}
+	}
+	owns := s.fsm.Ownership()
+	part := raftfsm.Part{Shard: s.c.ID, Modulus: owns.Modulus}
+	for _, t := range tokens {
+		if owns.Adopting || !part.Has(t.Namespace, t.ID) {
+			return nil, &MovedError{int(owns.Shards)}
+		}
 	}
 	return ends, nil
 }

@@ -23,14 +23,14 @@ type endlessSource struct {
 
 func (s *endlessSource) Shard() uint32 { return 0 }
 
-func (s *endlessSource) Take(_ executor.Queue, limit int) []executor.Delivery {
+func (s *endlessSource) Take(_ executor.Queue, limit int) executor.Taken {
 	out := make([]executor.Delivery, limit)
 	first := s.next.Add(uint64(limit)) - uint64(limit)
 	for i := range out {
 		out[i] = executor.Delivery{Record: s.record, LeaseEnd: 1 << 50, Token: raftfsm.Token{
 			Epoch: 1, Revision: first + uint64(i), Namespace: s.record.Namespace, ID: s.record.ID}}
 	}
-	return out
+	return executor.Taken{Deliveries: out}
 }
 
 // nothingBackend says OK to all.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/tracing"
@@ -59,6 +60,8 @@ type Config struct {
 	// Peers are the other members that live; CutOff says that this one hears of no majority. Both may be nil, and must not wait.
 	Peers  func() []string
 	CutOff func() bool
+	// Unsent counts the at-most-once timers that are lost on the way to their consumers; may be nil.
+	Unsent *executor.Unsent
 	// Monitor answers Vitals and SetLogLevel.
 	Monitor Monitor
 	Tracer  *tracing.Tracer // nil for none

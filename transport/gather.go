@@ -27,7 +27,7 @@ const (
 	lookTimeout = 300 * time.Millisecond
 	// watchAgain is how soon a node is watched that has joined, or could not be reached.
 	watchAgain = 250 * time.Millisecond
-	// commitWait is waited at least for what was ready and did not come: an at-most-once timer comes a commit after it was asked for.
+	// commitWait is waited at least for what was ready and did not come: it may wait for a permit that its node must claim first.
 	commitWait = 100 * time.Millisecond
 )
 

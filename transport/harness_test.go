@@ -198,7 +198,7 @@ func newSource(shard uint32) *fakeSource {
 
 func (s *fakeSource) Shard() uint32 { return s.shard }
 
-func (s *fakeSource) Take(q executor.Queue, limit int) []executor.Delivery {
+func (s *fakeSource) Take(q executor.Queue, limit int) executor.Taken {
 	s.mu.Lock()
 	s.inside++
 	s.asked++
@@ -218,7 +218,7 @@ func (s *fakeSource) Take(q executor.Queue, limit int) []executor.Delivery {
 	s.mu.Lock()
 	s.inside--
 	s.mu.Unlock()
-	return out
+	return executor.Taken{Deliveries: out}
 }
 
 // Waiting implements peeker.

@@ -18,6 +18,9 @@ const sourceTurns = 64
 // nothing lies between the ready list and the wire but what one sender holds, at most 64 deliveries, and a consumer that
 // hangs keeps nothing from the others. One subscriber at a time asks a source for a queue, which keeps the source's
 // order.
+//
+// An at-most-once timer is completed in the log before it is sent. It uses its subscriber's credit from the take on, and that
+// subscriber gets it by a later take, when the completion is committed (executor.Completion).
 type Hub struct {
 	mu      sync.Mutex
 	queues  map[executor.Queue]*hubQueue // those that have subscribers or ready sources; guarded by mu
@@ -40,6 +43,10 @@ type subscriber struct {
 	credits         int  // what it may still take
 	waits           bool // it is in queue.waiting
 	gone, withdrawn bool // after unsubscribe, and after withdraw
+	// completing counts the at-most-once timers that were taken for it and not collected yet, completingBytes their size.
+	completing, completingBytes int
+	// completed are the completions of these whose outcome is known, in order.
+	completed []*executor.Completion
 }
 
 // NewHub returns a hub without queues.
@@ -60,6 +67,7 @@ func (h *Hub) Forget(shard uint32) {
 	defer h.mu.Unlock()
 	for _, q := range h.queues {
 		q.ready.Forget(shard)
+		q.wakeOne()
 		h.tidy(q)
 	}
 }
@@ -80,6 +88,7 @@ func (h *Hub) subscribeAt(name executor.Queue, wake chan struct{}) *subscriber {
 
 // unsubscribe takes the subscriber out: take gives it nothing more. What it had been woken for goes to the next.
 func (h *Hub) unsubscribe(s *subscriber) {
+	defer h.abandonCompleted(s)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.gone {
@@ -95,8 +104,9 @@ func (h *Hub) unsubscribe(s *subscriber) {
 	h.tidy(q)
 }
 
-// withdraw takes back what the subscriber has not used. What is being taken for it still comes.
+// withdraw takes back what the subscriber has not used. What is being taken for it still comes, unless it is at-most-once.
 func (h *Hub) withdraw(s *subscriber) {
+	defer h.abandonCompleted(s)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.withdrawn = true
@@ -127,41 +137,62 @@ func (h *Hub) add(s *subscriber, credits int) {
 	}
 }
 
-// outstanding is what the subscriber may still take.
+// outstanding is what the subscriber may still get.
 func (h *Hub) outstanding(s *subscriber) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return s.credits
+	return s.credits + s.completing
 }
 
-// take appends up to 64 deliveries to out, as many as the subscriber has credit for, from the ready sources in turn.
+// take appends up to 64 deliveries to out: at-most-once timers that were completed for the subscriber, then as many as it has
+// credit for, from the ready sources in turn.
 func (h *Hub) take(s *subscriber, out []executor.Delivery) []executor.Delivery {
 	h.mu.Lock()
-	defer h.mu.Unlock()
+	had := len(out)
+	out = h.collect(s, out)
+	out, completions := h.takeReady(s, takeMax-(len(out)-had), out)
+	h.mu.Unlock()
+	for _, c := range completions {
+		c.OnDone(func() { h.onCompleted(s, c) })
+	}
+	return out
+}
+
+// takeReady uses up to so much of the subscriber's credit; h.mu is held, but not while a source is asked.
+func (h *Hub) takeReady(s *subscriber, most int, out []executor.Delivery) ([]executor.Delivery, []*executor.Completion) {
 	q := s.queue
 	s.leave()
 	if s.gone {
-		return out
+		return out, nil
 	}
-	room := min(s.credits, takeMax)
+	var completions []*executor.Completion
+	room := min(s.credits, most)
 	h.add(s, -room)
 	for turn := 0; room > 0 && turn < sourceTurns && q.ready.Waiting(); turn++ {
-		got := q.ready.Take(&h.mu, room)
-		room -= len(got)
-		out = append(out, got...)
+		taken := q.ready.Take(&h.mu, room)
+		room -= taken.Count()
+		out = append(out, taken.Deliveries...)
+		if c := taken.Completion; c != nil {
+			s.completing += c.Count
+			s.completingBytes += c.Bytes
+			completions = append(completions, c)
+		}
 	}
 	h.add(s, room) // what was not used
 	q.wakeOne()    // there may be more, for another
 	h.tidy(q)
-	return out
+	return out, completions
 }
 
 // await puts the subscriber into the line of those that wait. False means that it must not wait: take again.
 func (h *Hub) await(s *subscriber) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if len(s.completed) > 0 {
+		return false
+	}
 	if s.gone || s.credits == 0 {
-		return true // only new credit, or the end, can help it
+		return true // only new credit, a completion, or the end can help it
 	}
 	if s.queue.ready.Waiting() {
 		return false

@@ -27,6 +27,8 @@ const (
 	shareBytes = maxMessageBytes / 2
 	// largestDelivery has all that a timer may have.
 	largestDelivery = raftfsm.DefaultPayloadBytes + 16<<10
+	// completionWait bounds the wait for the commit of at-most-once timers, so that a node answers before the asking one gives up.
+	completionWait = settleTimeout / 2
 )
 
 // partKey is the header by which a node asks another for its part of a Receive: to say when it has something, or to hand it out.
@@ -84,6 +86,7 @@ func waitOf(request any) time.Duration {
 
 // unreceive gives back what has not reached its caller.
 func (s *Server) unreceive(taken []*carillonv1.Delivery) {
+	s.loseUnreceived(taken)
 	s.giveBack("a caller of Receive", commandsFor(taken, func(t raftfsm.Token) *raftfsm.Command {
 		return returnCommand(t, "the caller of Receive had gone away")
 	}))
@@ -110,7 +113,7 @@ func (s *Server) receivePart(ctx context.Context, part string, r *carillonv1.Rec
 	subs, leave := s.subscribeAll(r)
 	defer leave()
 	if part == partTake {
-		return &carillonv1.ReceiveResponse{Deliveries: s.takeNow(subs, int(r.Max))}, nil
+		return &carillonv1.ReceiveResponse{Deliveries: s.takeNow(ctx, subs, int(r.Max))}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, waitOf(r))
 	defer cancel()
@@ -145,13 +148,11 @@ func (s *Server) awaitAny(ctx context.Context, subs []*subscriber) bool {
 	return true
 }
 
-// takeNow takes what is ready, from the queues in turn, and never more than is sure to fit.
-func (s *Server) takeNow(subs []*subscriber, most int) (taken []*carillonv1.Delivery) {
-	turns, signer := slices.Clone(subs), s.signer()
-	for size := 0; len(turns) > 0 && len(taken) < most && size < shareBytes; turns = turns[1:] {
-		room := min((most-len(taken)-1)/len(turns), (shareBytes-size)/largestDelivery) + 1
-		s.hub.grant(turns[0], room)
-		batch := s.hub.take(turns[0], nil)
+// takeNow takes what is ready, from the queues in turn, and never more than is sure to fit. It waits for the at-most-once timers
+// among them to be completed.
+func (s *Server) takeNow(ctx context.Context, subs []*subscriber, most int) (taken []*carillonv1.Delivery) {
+	size, signer := 0, s.signer()
+	add := func(batch []executor.Delivery) {
 		for _, d := range batch {
 			one := &carillonv1.Delivery{}
 			deliveryOf(one, d)
@@ -159,10 +160,23 @@ func (s *Server) takeNow(subs []*subscriber, most int) (taken []*carillonv1.Deli
 			one.Token = signer.Sign(one.Token)
 			taken, size = append(taken, one), size+one.SizeVT()
 		}
-		if len(batch) == room {
+	}
+	for turns := slices.Clone(subs); len(turns) > 0; turns = turns[1:] {
+		completing, completingBytes := s.hub.completing(subs)
+		wanted, space := most-len(taken)-completing, shareBytes-size-completingBytes
+		if wanted <= 0 || space <= 0 {
+			break
+		}
+		room := min((wanted-1)/len(turns), space/largestDelivery) + 1
+		batch, used := s.hub.takeOnce(turns[0], room)
+		add(batch)
+		if used == room {
 			turns = append(turns, turns[0])
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, completionWait)
+	defer cancel()
+	add(s.hub.awaitCompleted(ctx, subs))
 	s.count(&s.counts.Sent, len(taken))
 	return taken
 }

@@ -273,6 +273,7 @@ func (w *work) send() error {
 		if len(batch) > 0 || len(settled) > 0 || due {
 			if sent, err := w.sendAll(batch, settled, due); err != nil {
 				w.unsent = batch[sent:]
+				w.server.loseUnsent(w.unsent)
 				return err
 			}
 			due = false

@@ -99,7 +99,7 @@ func pushAndWait(t *testing.T, s Sleeper) {
 	table := newFakeTable()
 	out := make(chan string, 100)
 	e := loop.Add(Options{Table: table, Deliverer: readyFunc(func(src Source, q Queue) {
-		for got := src.Take(q, 10); len(got) > 0; got = src.Take(q, 10) {
+		for got := src.Take(q, 10).Deliveries; len(got) > 0; got = src.Take(q, 10).Deliveries {
 			for _, d := range got {
 				table.remove(d.Record.ID, d.Token.Revision)
 				out <- d.Record.ID
@@ -145,7 +145,7 @@ func TestNoPushIsLostAsTheBatonIsLaidDown(t *testing.T) {
 	table := newFakeTable()
 	gone, waited := make(chan struct{}, 1), make(chan struct{}, 1)
 	e := loop.Add(Options{Table: table, Deliverer: readyFunc(func(src Source, q Queue) {
-		for _, d := range src.Take(q, 1) {
+		for _, d := range src.Take(q, 1).Deliveries {
 			table.remove(d.Record.ID, d.Token.Revision)
 			if q.Name == "go" {
 				gone <- struct{}{}

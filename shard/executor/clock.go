@@ -35,6 +35,14 @@ type reading struct {
 	since time.Duration
 }
 
+// sinceAt is what since was at another instant, given in Unix milliseconds.
+func (r reading) sinceAt(millis int64) time.Duration {
+	return r.since - time.Unix(0, r.nanos).Sub(time.UnixMilli(millis))
+}
+
+// instant is the time of the monotonic clock at so long after the loop was made.
+func (c *clock) instant(since time.Duration) time.Time { return c.start.Add(since) }
+
 func newClock(now, monotonic func() time.Time) *clock {
 	c := &clock{now: now, monotonic: monotonic, start: monotonic(), sleepMax: sleepMax}
 	c.service.Store(floorMillis(now().UnixNano()))

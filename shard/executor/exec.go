@@ -30,8 +30,8 @@ type Exec struct {
 	// retryAt is when the baton holder is to tell the Deliverer of all that is ready, because a hand-out was refused for a
 	// reason that passes by itself, or the Deliverer panicked; on the loop's monotonic clock, 0 for not.
 	retryAt atomic.Int64
-	// unsent counts the at-most-once timers that are completed and were not handed out yet.
-	unsent atomic.Int64
+	// keyTurns are the lines whose turn at their key has come, on their way from a Throttle to the baton holder.
+	keyTurns mpsc.Queue[keyTurn]
 	// permitted is how many permits there are, below, and awaited how many of them others may wait for.
 	permitted, awaited atomic.Int64
 
@@ -45,6 +45,10 @@ type Exec struct {
 	// frozen says that nothing is handed out because what is out was listed. inherited are slots that a leader before has handed out.
 	frozen    bool
 	inherited map[uint32]before
+	// suspended counts the calls of Suspend that have not resumed.
+	suspended int
+	// tookOver is when the timers became this Exec's to fire, on the loop's monotonic clock.
+	tookOver time.Duration
 	// limit is the due time from which nothing is handed out yet: 0 unless leading, then, while a new leader takes out of
 	// its wheel what is overdue, how far it has come, and never afterwards. A Restore begins it anew.
 	limit int64
@@ -59,8 +63,12 @@ type Exec struct {
 	rearm []uint32
 	// asking counts the slots for which a command was proposed because of a verdict.
 	asking int
-	// ahead is what queues have of at-most-once timers, news the queues of which the Deliverer is to be told.
-	ahead map[Queue]*aheadList
+	// proposing counts the Takes whose commands have no outcome yet. proposed is closed when none is left; nil if nobody waits.
+	proposing int
+	proposed  chan struct{}
+	// limited are the lists for which Take has said Limited, and of which the Deliverer has not been told since.
+	limited map[Queue]bool
+	// news are the queues of which the Deliverer is to be told.
 	news  []Queue
 	taken taken
 	// permits are what deliveries count for in their queues' limits; permitOf finds that of one that is handed out.
@@ -92,6 +100,7 @@ type hand struct {
 
 	due   [fireSlice]wheel.Due
 	slot  []uint32
+	turns []keyTurn
 	infos []raftfsm.DueInfo
 }
 
@@ -116,8 +125,6 @@ type ExecStats struct {
 	// Ready counts the timers in ready lists, Held those that a command in flight keeps back, Out those that are handed out
 	// and whose lease has not been settled.
 	Ready, Held, Out int
-	// Unsent counts at-most-once timers that are completed and wait for their consumer.
-	Unsent int
 	// Overdue counts what is due and was not handed out: ready and held. CatchingUp says that a new leader is still taking
 	// out of its wheel what fell due before; that is not counted yet.
 	Overdue    int
@@ -142,7 +149,7 @@ func newExec(l *Loop, o Options, start int64) *Exec {
 	e := &Exec{
 		o: o.withDefaults(), loop: l,
 		slots: new(slotTable), lists: make(map[Queue]*readyList), calls: make(map[Queue]bool),
-		ahead: make(map[Queue]*aheadList), permits: make(map[raftfsm.Ref]permit), permitOf: make(map[Answer]raftfsm.Ref),
+		limited: make(map[Queue]bool), permits: make(map[raftfsm.Ref]permit), permitOf: make(map[Answer]raftfsm.Ref),
 	}
 	e.hand.newWheel(start)
 	e.hand.next = never
@@ -160,22 +167,22 @@ func (e *Exec) Shard() uint32 { return e.o.Shard }
 
 // Lead starts to fire under an epoch, after the table leads under it. All that was ready or out under an earlier epoch is
 // due again, and goes out in order with the rest: nothing is handed out before all that was due earlier has left the wheel.
-func (e *Exec) Lead(epoch uint64) { e.changeRole(epoch, true, nil) }
+func (e *Exec) Lead(epoch uint64) { e.changeRole(epoch, true, InFlight{}) }
 
 // LeadOn is Lead for a leader that was told by the one before what is out, and whose table has that as handed out: it stays out until
 // its leases end.
-func (e *Exec) LeadOn(epoch uint64, out []Out) { e.changeRole(epoch, true, out) }
+func (e *Exec) LeadOn(epoch uint64, f InFlight) { e.changeRole(epoch, true, f) }
 
 // Follow stops firing: when it returns nothing more is handed out.
-func (e *Exec) Follow() { e.changeRole(0, false, nil) }
+func (e *Exec) Follow() { e.changeRole(0, false, InFlight{}) }
 
-func (e *Exec) changeRole(epoch uint64, leading bool, out []Out) {
+func (e *Exec) changeRole(epoch uint64, leading bool, f InFlight) {
 	e.firing.Store(false)
 	e.mu.Lock()
 	e.epoch, e.leading = epoch, leading
 	e.leads.Store(leading)
 	e.beginTerm()
-	e.takeOver(out)
+	e.takeOver(f)
 	e.mu.Unlock()
 	e.wake()
 }
@@ -185,13 +192,16 @@ func (e *Exec) beginTerm() {
 	e.firing.Store(false)
 	e.limit = 0
 	e.term++
-	e.rearm, e.frozen = nil, false
-	e.unaskAll()
-	e.releaseAll()
+	if e.frozen {
+		e.releaseAll(handedOver)
+	} else {
+		e.releaseAll(used)
+	}
+	e.rearm, e.frozen, e.asking = nil, false, 0
+	e.dropAllLists()
 	if e.slots.len() > 0 {
 		e.former = append(e.former, e.slots)
 		e.slots = new(slotTable)
-		e.lists = make(map[Queue]*readyList)
 	}
 	e.retryAt.Store(0)
 }
@@ -200,8 +210,8 @@ func (e *Exec) beginTerm() {
 func (e *Exec) Waiting(q Queue) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l, a := e.lists[q], e.ahead[q]
-	return l != nil && l.len() > l.stale || a != nil && len(a.unsent) > 0
+	l := e.lists[q]
+	return l != nil && l.len() > l.stale
 }
 
 // wake makes the baton holder look at this shard. It is called under the table's lock, too.
@@ -230,7 +240,7 @@ func (e *Exec) Stats() ExecStats {
 		Armed: int(e.stats.armed.Load()), OpsWaiting: int(e.stats.backlog.Load()),
 		Fired: e.stats.fired.Load(), Redelivered: e.stats.redelivered.Load(), Lapsed: e.stats.lapsed.Load(),
 		Dropped: e.stats.dropped.Load(), Refused: e.stats.refused.Load(),
-		Missed: e.stats.missed.Load(), Expired: e.stats.expired.Load(), Unsent: int(e.unsent.Load()),
+		Missed: e.stats.missed.Load(), Expired: e.stats.expired.Load(),
 		WheelLate: e.stats.wheelLate.Snapshot(), HandOutLate: e.stats.handOutLate.Snapshot(),
 	}
 	e.mu.Lock()
@@ -323,6 +333,25 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 	l.stale++
 	l.dropStale(e.live)
 	if l.len() == 0 {
-		delete(e.lists, l.queue)
+		e.dropList(l)
+	}
+}
+
+// dropList forgets a ready list. The caller holds mu.
+func (e *Exec) dropList(l *readyList) {
+	for _, waiting := range l.lines {
+		waiting.throttle.leave(waiting.key, execList{exec: e, queue: l.queue})
+	}
+	delete(e.lists, l.queue)
+}
+
+// dropAllLists forgets all ready lists. Other shards may wait for the word that a limit is over, so that is still given. The caller
+// holds mu.
+func (e *Exec) dropAllLists() {
+	for _, l := range e.lists {
+		e.dropList(l)
+	}
+	for q := range e.limited {
+		e.news = append(e.news, q)
 	}
 }

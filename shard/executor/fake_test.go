@@ -31,7 +31,8 @@ type fakeTable struct {
 	held    map[uint32]bool
 	parked  map[uint32]bool
 	history []raftfsm.Record // what was handed out, in order
-	keep    bool             // whether to keep the history
+	keyUses map[string]int64
+	keep    bool // whether to keep the history
 }
 
 // handedOut is how long the history is.
@@ -42,7 +43,8 @@ func (f *fakeTable) handedOut() int {
 }
 
 func newFakeTable() *fakeTable {
-	return &fakeTable{ids: map[string]uint32{}, handed: map[uint32]uint64{}, held: map[uint32]bool{}, parked: map[uint32]bool{}}
+	return &fakeTable{ids: map[string]uint32{}, handed: map[uint32]uint64{}, held: map[uint32]bool{}, parked: map[uint32]bool{},
+		keyUses: map[string]int64{}}
 }
 
 func (f *fakeTable) push(ops ...raftfsm.Op) { f.feed.PushN(ops) }
@@ -302,7 +304,7 @@ type bench struct {
 
 type settleCall struct {
 	cmds []*raftfsm.Command
-	done func([]raftfsm.Result)
+	done func(Outcome)
 }
 
 // apply applies what was proposed, a call as a whole, and drops what lost says is lost.
@@ -311,6 +313,9 @@ func (b *bench) apply(lost func(settleCall) bool) {
 	b.calls, b.settled = nil, nil
 	for _, call := range calls {
 		if lost(call) {
+			if call.done != nil {
+				call.done(Outcome{})
+			}
 			continue
 		}
 		results := make([]raftfsm.Result, len(call.cmds))
@@ -320,7 +325,7 @@ func (b *bench) apply(lost func(settleCall) bool) {
 			}
 		}
 		if call.done != nil {
-			call.done(results)
+			call.done(Outcome{Results: results})
 		}
 	}
 }
@@ -331,6 +336,9 @@ func (b *bench) applyOne(c *raftfsm.Command) bool {
 		return b.table.retry(k.Retry.Id, k.Retry.Revision, b.millis())
 	case *logv1.Command_Advance:
 		return b.table.advance(k.Advance.Id, k.Advance.Revision, b.millis())
+	case *logv1.Command_KeyUse:
+		b.table.keyUses[k.KeyUse.Key] = k.KeyUse.AtMs
+		return true
 	case *logv1.Command_Expire:
 		return b.table.remove(k.Expire.Id, k.Expire.Revision)
 	case *logv1.Command_Complete:
@@ -360,7 +368,7 @@ func (b *bench) add(shard uint32) (*Exec, *fakeTable) {
 			}
 			return b.lease
 		},
-		Settle: func(cmds []*raftfsm.Command, done func([]raftfsm.Result)) bool {
+		Settle: func(cmds []*raftfsm.Command, done func(Outcome)) bool {
 			if b.full {
 				return false
 			}
@@ -421,7 +429,7 @@ func (b *bench) check() error {
 	if got := e.hand.wheel.Len(); got != len(f.ids)-len(f.parked) {
 		return fmt.Errorf("%d slots are armed, %d timers are pending, %d of them parked", got, len(f.ids), len(f.parked))
 	}
-	ahead, asking := map[Queue]int{}, 0
+	asking := 0
 	entries, stale, listed := 0, 0, 0
 	for _, l := range e.lists {
 		entries, stale = entries+l.len(), stale+l.stale
@@ -440,9 +448,6 @@ func (b *bench) check() error {
 		if s != nil && s.asked {
 			asking++
 		}
-		if s != nil && s.ahead {
-			ahead[Queue{Namespace: r.Namespace, Name: r.Queue}]++
-		}
 		if !e.hand.wheel.Armed(uint32(slot)) {
 			return fmt.Errorf("timer %s in slot %d is not armed", r.ID, slot)
 		}
@@ -455,17 +460,6 @@ func (b *bench) check() error {
 	}
 	if asking != e.asking {
 		return fmt.Errorf("%d slots are asked for, %d by count", asking, e.asking)
-	}
-	unsent := 0
-	for queue, l := range e.ahead {
-		unsent += len(l.unsent)
-		if ahead[queue] != l.asked || l.asked == 0 && len(l.unsent) == 0 {
-			return fmt.Errorf("%v has asked for %d completions, by its slots for %d; %d are unsent", queue, l.asked, ahead[queue], len(l.unsent))
-		}
-		delete(ahead, queue)
-	}
-	if len(ahead) > 0 || unsent != int(e.unsent.Load()) {
-		return fmt.Errorf("%d unsent, %d by count; %v is not listed", unsent, e.unsent.Load(), ahead)
 	}
 	if entries-stale != listed || listed != e.slots.count[stateReady] {
 		return fmt.Errorf("lists hold %d entries, %d stale; %d slots are ready, %d by count",
@@ -485,4 +479,10 @@ func (f *fakeTable) Key(slot uint32) raftfsm.Key {
 		return raftfsm.KeyOf(r.ID, r.Extra.GetKey())
 	}
 	return 0
+}
+
+func (f *fakeTable) KeyUsedAt(slot uint32) int64 { return f.keyUses[f.Record(slot).Extra.GetKey()] }
+
+func (f *fakeTable) KeyUse(r *raftfsm.Record, at, _ int64) *raftfsm.Command {
+	return &raftfsm.Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{Key: r.Extra.GetKey(), AtMs: at}}}
 }

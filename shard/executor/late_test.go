@@ -54,6 +54,10 @@ func (l *leanTable) HandOut(_ uint64, _ int64, refs []raftfsm.Ref, out []raftfsm
 	return out
 }
 
+func (l *leanTable) KeyUsedAt(uint32) int64 { return 0 }
+
+func (l *leanTable) KeyUse(*raftfsm.Record, int64, int64) *raftfsm.Command { return nil }
+
 func (l *leanTable) Record(uint32) *raftfsm.Record { return nil }
 
 func (l *leanTable) Locate([]raftfsm.Token, []raftfsm.Ref) []raftfsm.Ref { return nil }
@@ -106,7 +110,7 @@ func (l *lateness) take(src Source, q Queue, table *leanTable) {
 }
 
 func (l *lateness) takeSome(src Source, q Queue, table *leanTable, credit int) int {
-	ds := src.Take(q, credit)
+	ds := src.Take(q, credit).Deliveries
 	now := time.Now().UnixNano()
 	for _, d := range ds {
 		i := l.n.Add(1) - 1
@@ -291,7 +295,7 @@ func BenchmarkPile(b *testing.B) {
 		e.Lead(1)
 		ready := turns(func() bool { return e.slots.count[stateReady] == pile && e.limit == never })
 		begin := cpuTime()
-		for got := e.Take(Queue{Namespace: "default", Name: leanQueue}, 1000); len(got) > 0; got = e.Take(Queue{Namespace: "default", Name: leanQueue}, 1000) {
+		for got := e.Take(Queue{Namespace: "default", Name: leanQueue}, 1000).Deliveries; len(got) > 0; got = e.Take(Queue{Namespace: "default", Name: leanQueue}, 1000).Deliveries {
 			table.complete(got)
 		}
 		take := float64(cpuTime()-begin) / pile

@@ -16,6 +16,7 @@ type oneThrottle struct{ throttle *Throttle }
 
 func (oneThrottle) Allow(string) (int, bool)   { return 0, false }
 func (oneThrottle) Spend(string, int)          {}
+func (oneThrottle) Unsent() *Unsent            { return nil }
 func (o oneThrottle) Throttle(Queue) *Throttle { return o.throttle }
 
 func inBubbles(t *testing.T, run func(*testing.T, *rand.Rand)) {
@@ -49,7 +50,7 @@ func (b *throttled) run(d time.Duration) {
 	for b.settle(); len(b.told) > 0; b.settle() {
 		clear(b.told)
 		for more := true; more; {
-			taken := b.exec.Take(q("q"), 3)
+			taken := b.exec.Take(q("q"), 3).Deliveries
 			for _, d := range taken {
 				b.judge(d.Record.ID, d.Record.Extra.Key)
 				b.revisions[d.Record.ID] = d.Token.Revision
@@ -146,7 +147,7 @@ func TestEqualRevisionsHaveTheirOwnPermits(t *testing.T) {
 	}
 	b.lead(1)
 	b.settle()
-	if got := len(b.exec.Take(q("q"), 3)); got != 2 {
+	if got := len(b.exec.Take(q("q"), 3).Deliveries); got != 2 {
 		t.Errorf("%d are out, want 2", got)
 	}
 }
@@ -162,9 +163,10 @@ func TestARateGoesByTheTimeOfTheHandOut(t *testing.T) {
 		b.table.scheduleWith(id, "q", b.millis(), 3_600_000, b.millis(), &logv1.Extra{Key: "k"})
 	}
 	b.lead(1)
+	b.pass(20 * time.Millisecond) // a new leader waits for one gap
 	b.settle()
 	for i, want := range []int{1, 0, 1} {
-		if got := len(b.exec.Take(q("q"), 1)); got != want {
+		if got := len(b.exec.Take(q("q"), 1).Deliveries); got != want {
 			t.Errorf("after %d0 ms %d are handed out, want %d", i, got, want)
 		}
 		heldUp = 12 * time.Millisecond
@@ -193,11 +195,11 @@ func TestClaimsNeverExceedTheLimit(t *testing.T) {
 			case what == 0:
 				time.Sleep(time.Duration(rng.Int64N(int64(ClaimLasts * 3 / 2))))
 			case what < 35:
-				if verdict, _ := n.admit(0, e, time.Now()); verdict == passes {
+				if verdict, _ := n.admit(applicant{list: execList{exec: e}}, time.Now()); verdict == passes {
 					n.given++
 				}
 			case what < 50 && n.out > 0:
-				n.release(0, false)
+				n.release(0, used)
 			case n.claim == nil:
 				n.claim, n.began, n.unasked, n.others = n.Claim(3, rng.IntN(2) == 0), time.Now(), rng.Perm(2), 0
 			case len(n.unasked) > 0:

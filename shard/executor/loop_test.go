@@ -39,14 +39,14 @@ func TestPileDoesNotHoldUpOthers(t *testing.T) {
 		b.turn()
 		b.pass(time.Millisecond)
 		b.turn()
-		if got := other.Take(q("fresh"), 10); len(got) != 1 {
+		if got := other.Take(q("fresh"), 10).Deliveries; len(got) != 1 {
 			t.Fatalf("turn %d: %d fresh timers are ready while a pile of %d drains", i, len(got), pile)
 		}
 		if n := b.exec.Stats().Ready - before; n > 2*fireSlice {
 			t.Fatalf("%d slots in two turns", n)
 		}
 	}
-	if got := len(b.exec.Take(q("q"), pile)); got != pile {
+	if got := len(b.exec.Take(q("q"), pile).Deliveries); got != pile {
 		t.Fatalf("took %d of the pile of %d", got, pile)
 	}
 }
@@ -85,7 +85,7 @@ func TestFarDeadlinesDoNotFire(t *testing.T) {
 	var got []string
 	for range 20 {
 		b.settle()
-		got = append(got, ids(b.exec.Take(q("q"), 100))...)
+		got = append(got, ids(b.exec.Take(q("q"), 100).Deliveries)...)
 		b.pass(time.Second)
 	}
 	// 1<<40 is in the year 2004: overdue.
@@ -105,7 +105,7 @@ func TestClockJumps(t *testing.T) {
 	b.settle()
 	b.pass(599 * 10 * time.Second)
 	b.settle()
-	got := b.exec.Take(q("q"), 1000)
+	got := b.exec.Take(q("q"), 1000).Deliveries
 	if len(got) != 600 {
 		t.Fatalf("%d of 600 fired after the clock jumped ahead", len(got))
 	}
@@ -124,7 +124,7 @@ func TestClockJumps(t *testing.T) {
 	if n := b.loop.Stats().ClockSteps; n != 1 {
 		t.Fatalf("%d clock steps counted, want 1", n)
 	}
-	if early := b.exec.Take(q("q"), 10); len(early) != 0 {
+	if early := b.exec.Take(q("q"), 10).Deliveries; len(early) != 0 {
 		t.Fatalf("handed out early by the wall clock: %v", ids(early))
 	}
 	told := b.told[q("q")]
@@ -133,12 +133,12 @@ func TestClockJumps(t *testing.T) {
 	if b.told[q("q")] == told {
 		t.Fatal("the deliverer was not told again after a hand-out was refused as early")
 	}
-	if got := ids(b.exec.Take(q("q"), 10)); !slices.Equal(got, []string{"emitted"}) {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); !slices.Equal(got, []string{"emitted"}) {
 		t.Fatalf("took %v", got)
 	}
 	b.pass(5 * time.Second)
 	b.settle()
-	if got := ids(b.exec.Take(q("q"), 10)); !slices.Equal(got, []string{"a"}) {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); !slices.Equal(got, []string{"a"}) {
 		t.Fatalf("took %v", got)
 	}
 }
@@ -155,7 +155,7 @@ func TestClockIsSetBack(t *testing.T) {
 		b.table.schedule(fmt.Sprint("far", i), "other", b.millis()+int64(i), 10_000, b.millis())
 	}
 	b.settle()
-	if got := ids(b.exec.Take(q("q"), 10)); !slices.Equal(got, []string{"out"}) {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); !slices.Equal(got, []string{"out"}) {
 		t.Fatalf("took %v", got)
 	}
 	b.pass(-time.Hour)
@@ -165,17 +165,17 @@ func TestClockIsSetBack(t *testing.T) {
 	b.settle()
 	b.pass(998 * time.Millisecond)
 	b.settle()
-	if got := ids(b.exec.Take(q("q"), 10)); len(got) != 0 {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); len(got) != 0 {
 		t.Fatalf("early: %v", got)
 	}
 	b.pass(2 * time.Millisecond)
 	b.settle()
-	if got := ids(b.exec.Take(q("q"), 10)); !slices.Equal(got, []string{"a", "b"}) {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); !slices.Equal(got, []string{"a", "b"}) {
 		t.Fatalf("took %v", got)
 	}
 	b.pass(time.Hour + 2*time.Second)
 	b.settle()
-	if got := len(b.exec.Take(q("other"), 5000)); got != 3000 {
+	if got := len(b.exec.Take(q("other"), 5000).Deliveries); got != 3000 {
 		t.Fatalf("%d of 3000 fired when their time came", got)
 	}
 }
@@ -206,7 +206,7 @@ func TestLeaseOfTheLeader(t *testing.T) {
 	b.table.schedule("b", "q", b.millis()+1, 60_000, b.millis())
 	b.pass(time.Second)
 	b.settle()
-	if got := b.exec.Take(q("q"), 10); got != nil {
+	if got := b.exec.Take(q("q"), 10).Deliveries; got != nil {
 		t.Fatalf("handed out without the lease: %v", ids(got))
 	}
 	b.told = map[Queue]int{}
@@ -216,7 +216,7 @@ func TestLeaseOfTheLeader(t *testing.T) {
 	if b.told[q("q")] == 0 {
 		t.Fatal("the deliverer was not told")
 	}
-	if got := ids(b.exec.Take(q("q"), 10)); !slices.Equal(got, []string{"a", "b"}) {
+	if got := ids(b.exec.Take(q("q"), 10).Deliveries); !slices.Equal(got, []string{"a", "b"}) {
 		t.Fatalf("took %v", got)
 	}
 }
@@ -239,18 +239,18 @@ func TestCatchUpIsProgressive(t *testing.T) {
 	if s := b.exec.Stats(); !s.CatchingUp || s.Ready != fireSlice {
 		t.Fatalf("after a turn: %+v", s)
 	}
-	got := b.exec.Take(q("q"), 1000)
+	got := b.exec.Take(q("q"), 1000).Deliveries
 	if len(got) != fireSlice/100*100 {
 		t.Fatalf("took %d while the wheel still holds timers of tick %d", len(got), fireSlice/100)
 	}
-	if early := b.exec.Take(q("other"), 1); len(early) != 0 || b.told[q("other")] != 1 {
+	if early := b.exec.Take(q("other"), 1).Deliveries; len(early) != 0 || b.told[q("other")] != 1 {
 		t.Fatalf("took %v, told %d times", ids(early), b.told[q("other")])
 	}
 	b.settle()
 	if b.told[q("other")] != 2 {
 		t.Fatal("the deliverer was not told of what waited for its tick to be complete")
 	}
-	got = append(got, b.exec.Take(q("q"), 1000)...)
+	got = append(got, b.exec.Take(q("q"), 1000).Deliveries...)
 	for i, d := range got {
 		if i >= fireSlice-1 {
 			i++
@@ -376,7 +376,7 @@ func TestRemove(t *testing.T) {
 	b.table.schedule("b", "q", b.millis(), 60_000, b.millis())
 	told := b.told[q("q")]
 	b.settle()
-	if got := b.exec.Take(q("q"), 10); got != nil || b.told[q("q")] != told {
+	if got := b.exec.Take(q("q"), 10).Deliveries; got != nil || b.told[q("q")] != told {
 		t.Fatalf("a removed shard hands out %v", ids(got))
 	}
 }
@@ -443,12 +443,12 @@ func TestSlotUsedAgain(t *testing.T) {
 	b.table.remove("old", 0)
 	b.table.schedule("new", "q", b.millis()-1, 60_000, b.millis())
 	b.settle()
-	if got := ids(b.exec.Take(q("q"), 1)); !slices.Equal(got, []string{"new"}) {
+	if got := ids(b.exec.Take(q("q"), 1).Deliveries); !slices.Equal(got, []string{"new"}) {
 		t.Fatalf("took %v", got)
 	}
 	feed.PushN(late.ops)
 	b.settle()
-	if got := b.exec.Take(q("q"), 1); len(got) != 0 {
+	if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 {
 		t.Fatalf("handed out again: %v", ids(got))
 	}
 	if s := b.exec.Stats(); s.Out != 1 || s.Armed != 1 {
@@ -469,7 +469,7 @@ func TestQueuesAreApart(t *testing.T) {
 	}
 	b.settle()
 	for i := range 3 {
-		if got := b.exec.Take(q(strings.Repeat("x", i+1)), 1000); len(got) != 100 {
+		if got := b.exec.Take(q(strings.Repeat("x", i+1)), 1000).Deliveries; len(got) != 100 {
 			t.Fatalf("queue %d: %d timers", i, len(got))
 		}
 	}

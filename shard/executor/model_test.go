@@ -165,40 +165,46 @@ func (m *model) take() {
 	queue, n := fmt.Sprint(m.r.IntN(3)), 1+m.r.IntN(30)
 	var want []string
 	room := n
-	if l := m.exec.ahead[q(queue)]; l != nil {
-		for _, o := range l.unsent[:min(n, len(l.unsent))] {
-			want = append(want, o.Record.ID)
-		}
-		room -= len(want) + l.asked
-	}
+	completing := 0
 	for _, r := range m.eligible(queue) {
 		if !m.leading || room <= 0 {
 			break
 		}
 		switch verdict(r, m.millis()) {
 		case raftfsm.Ahead:
+			completing++
 			room--
 		case raftfsm.Give:
 			want = append(want, r.ID)
 			room--
 		}
 	}
-	got := m.exec.Take(q(queue), n)
+	taken := m.exec.Take(q(queue), n)
+	got := taken.Deliveries
+	if taken.Count()-len(got) != completing {
+		m.t.Fatalf("take %d of queue %s: %d are being completed, want %d", n, queue, taken.Count()-len(got), completing)
+	}
+	if c := taken.Completion; c != nil {
+		c.OnDone(func() { m.completed(c.Collect()) })
+	}
 	if !slices.Equal(ids(got), want) {
 		m.t.Fatalf("take %d of queue %s: got %v, want %v", n, queue, ids(got), want)
 	}
 	for _, d := range got {
-		if d.Record.Extra.GetAtMostOnce() {
-			if m.once[d.Record.ID] || d.LeaseEnd != 0 || m.table.ids[d.Record.ID] != 0 {
-				m.t.Fatalf("an at-most-once timer, handed out before %t: %+v", m.once[d.Record.ID], d)
-			}
-			m.once[d.Record.ID] = true
-			continue
-		}
 		if d.Record.NextDue > m.millis() || d.HandedOut != m.millis() || d.LeaseEnd != m.millis()+d.Record.Retry.Lease {
 			m.t.Fatalf("handed out at %d: %+v", m.millis(), d)
 		}
 		m.out = append(m.out, d.Token)
+	}
+}
+
+// completed judges at-most-once timers: each comes once, after it has left the table.
+func (m *model) completed(deliveries []Delivery) {
+	for _, d := range deliveries {
+		if m.once[d.Record.ID] || d.LeaseEnd != 0 || m.table.ids[d.Record.ID] != 0 {
+			m.t.Fatalf("an at-most-once timer, handed out before %t: %+v", m.once[d.Record.ID], d)
+		}
+		m.once[d.Record.ID] = true
 	}
 }
 
@@ -255,11 +261,8 @@ func (m *model) flip() {
 	if m.r.IntN(2) == 0 {
 		m.exec.Follow()
 		m.leading = false
-		for _, d := range m.exec.Take(q("0"), 1) {
-			if !d.Record.Extra.GetAtMostOnce() || m.once[d.Record.ID] {
-				m.t.Fatalf("a follower handed out %v", d.Record)
-			}
-			m.once[d.Record.ID] = true // it is completed, and unsent
+		if taken := m.exec.Take(q("0"), 1); taken.Count() > 0 {
+			m.t.Fatalf("a follower handed out %+v", taken)
 		}
 		return
 	}
@@ -321,7 +324,7 @@ func TestFlipsStrandNothing(t *testing.T) {
 		}
 		m.settle()
 		for queue := range 3 {
-			for _, d := range m.exec.Take(q(fmt.Sprint(queue)), 50) {
+			for _, d := range m.exec.Take(q(fmt.Sprint(queue)), 50).Deliveries {
 				m.table.remove(d.Record.ID, d.Token.Revision)
 			}
 		}

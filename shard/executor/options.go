@@ -53,6 +53,10 @@ type Table interface {
 	Record(slot uint32) *raftfsm.Record
 	// Key is that of the timer in a slot.
 	Key(slot uint32) raftfsm.Key
+	// KeyUsedAt is when the log says that a delivery of that key last began, Unix milliseconds; 0 if it does not.
+	KeyUsedAt(slot uint32) int64
+	// KeyUse makes the command that records such a delivery; nil if the log has none yet.
+	KeyUse(r *raftfsm.Record, at, gap int64) *raftfsm.Command
 	// Locate appends a ref for each token: the slot of its timer, with revision 0 if the delivery is settled.
 	Locate(tokens []raftfsm.Token, out []raftfsm.Ref) []raftfsm.Ref
 }
@@ -88,10 +92,18 @@ type Options struct {
 	Limiter Limiter
 	// Meter counts it by queue; may be nil.
 	Meter *Meter
-	// Settle takes commands to be proposed: the Retry of leases that lapsed, and what follows from verdicts of the table (Advance,
-	// Expire, Complete ahead). It never blocks, and says whether it took them. If they are lost they come again. done, if it is
-	// not nil, is called under no lock with their results when all of them are applied here, or never. Default: dropped.
-	Settle func(cmds []*raftfsm.Command, done func([]raftfsm.Result)) bool
+	// Settle takes commands to be proposed: the Retry of leases that lapsed, what follows from verdicts of the table (Advance,
+	// Expire, Complete ahead), and KeyUse. It never blocks, and says whether it took them. If it did, it calls done once, under no
+	// lock, unless that is nil. Default: it takes none.
+	Settle func(cmds []*raftfsm.Command, done func(Outcome)) bool
+}
+
+// Outcome is what became of the commands of one call of Settle.
+type Outcome struct {
+	// Results has one for each command if all were applied, else none.
+	Results []raftfsm.Result
+	// Unknown says that they may have been applied, though there are no results.
+	Unknown bool
 }
 
 // Limiter bounds the deliveries of namespaces and queues. It must be quick, and call nothing of an Exec.
@@ -101,6 +113,8 @@ type Limiter interface {
 	Spend(namespace string, deliveries int)
 	// Throttle is that of a queue; nil if it has no limits.
 	Throttle(stream Queue) *Throttle
+	// Unsent holds back the at-most-once timers that are completed and cannot be sent; may be nil.
+	Unsent() *Unsent
 }
 
 func (o LoopOptions) withDefaults() LoopOptions {
@@ -128,7 +142,7 @@ func (o Options) withDefaults() Options {
 		o.LeaseHeld = func() bool { return true }
 	}
 	if o.Settle == nil {
-		o.Settle = func([]*raftfsm.Command, func([]raftfsm.Result)) bool { return false }
+		o.Settle = func([]*raftfsm.Command, func(Outcome)) bool { return false }
 	}
 	return o
 }

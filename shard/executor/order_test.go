@@ -29,7 +29,7 @@ func startRig(t *testing.T, deliver func(r *rig, src Source, q Queue)) *rig {
 	}
 	r.exec = r.loop.Add(Options{
 		Table: r.table, Deliverer: readyFunc(func(src Source, q Queue) { deliver(r, src, q) }),
-		Settle: func(cmds []*raftfsm.Command, _ func([]raftfsm.Result)) bool {
+		Settle: func(cmds []*raftfsm.Command, _ func(Outcome)) bool {
 			for _, c := range cmds {
 				r.table.retry(c.GetRetry().GetId(), c.GetRetry().GetRevision(), time.Now().UnixMilli()+1000)
 			}
@@ -49,7 +49,7 @@ func startRig(t *testing.T, deliver func(r *rig, src Source, q Queue)) *rig {
 }
 
 func (r *rig) consume(src Source, q Queue) {
-	for got := src.Take(q, 100); len(got) > 0; got = src.Take(q, 100) {
+	for got := src.Take(q, 100).Deliveries; len(got) > 0; got = src.Take(q, 100).Deliveries {
 		r.mu.Lock()
 		r.got = append(r.got, got...)
 		r.mu.Unlock()
@@ -96,7 +96,7 @@ func TestLeaseLapses(t *testing.T) {
 		r := startRig(t, func(r *rig, src Source, q Queue) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			handed = append(handed, src.Take(q, 1)...)
+			handed = append(handed, src.Take(q, 1).Deliveries...)
 		})
 		r.table.lead(1)
 		r.exec.Lead(1)
@@ -123,7 +123,7 @@ func TestLeaseAfterLongWait(t *testing.T) {
 		b.pass(time.Minute)
 	}
 	b.settle()
-	if got := b.exec.Take(q("q"), 1); len(got) != 1 {
+	if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 1 {
 		t.Fatalf("took %d", len(got))
 	}
 	b.settle()
@@ -176,7 +176,7 @@ func TestOrderWithManyTakers(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			for ctx.Err() == nil {
-				if len(e.Take(q("0"), 2))+len(e.Take(q("1"), 5)) == 0 {
+				if len(e.Take(q("0"), 2).Deliveries)+len(e.Take(q("1"), 5).Deliveries) == 0 {
 					<-time.After(time.Millisecond)
 				}
 			}
@@ -253,7 +253,7 @@ func TestHeldComesBack(t *testing.T) {
 		b.table.schedule("a", "q", b.millis(), 60_000, b.millis())
 		b.settle()
 		b.table.hold("a")
-		if got := b.exec.Take(q("q"), 1); len(got) != 0 {
+		if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 {
 			t.Fatalf("handed out %v", ids(got))
 		}
 		if s := b.exec.Stats(); s.Held != 1 || s.Ready != 0 || s.Overdue != 1 || s.Refused != 1 || b.exec.Waiting(q("q")) {
@@ -268,7 +268,7 @@ func TestHeldComesBack(t *testing.T) {
 		if !b.exec.Waiting(q("q")) {
 			t.Fatalf("after %s the queue has nothing", lift)
 		}
-		if got := b.exec.Take(q("q"), 1); len(got) != 1 {
+		if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 1 {
 			t.Fatalf("after %s took %v", lift, ids(got))
 		}
 	}
@@ -290,7 +290,7 @@ func TestFollowInATurn(t *testing.T) {
 	b.onLease = nil
 	b.lead(2)
 	b.settle()
-	if got := b.exec.Take(q("q"), 1); len(got) != 1 {
+	if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 1 {
 		t.Fatalf("took %v", ids(got))
 	}
 }

@@ -17,10 +17,10 @@ type countedSource struct {
 
 func (s *countedSource) Shard() uint32 { return s.shard }
 
-func (s *countedSource) Take(q Queue, most int) []Delivery {
+func (s *countedSource) Take(q Queue, most int) Taken {
 	n := min(most, s.ready[q.Priority])
 	s.ready[q.Priority] -= n
-	return make([]Delivery, n)
+	return Taken{Deliveries: make([]Delivery, n)}
 }
 
 // A higher priority goes first, whatever shard it is on; but no list that has something waits for more deliveries than its share allows, however
@@ -65,7 +65,7 @@ func TestTurnsByPriority(t *testing.T) {
 					}
 				}
 			}
-			got := len(turns.Take(&mu, 1+r.IntN(64)))
+			got := len(turns.Take(&mu, 1+r.IntN(64)).Deliveries)
 			taken += got
 			for i, s := range sources {
 				for p := range s.ready {
@@ -101,7 +101,7 @@ func TestHighestPriorityFirst(t *testing.T) {
 	mu.Lock()
 	var left [][10]int
 	for turns.Waiting() {
-		if len(turns.Take(&mu, 2)) > 0 {
+		if len(turns.Take(&mu, 2).Deliveries) > 0 {
 			left = append(left, s.ready)
 		}
 	}
@@ -123,7 +123,7 @@ func TestShareOfLowerPriorities(t *testing.T) {
 		mu.Lock()
 		taken := 0
 		for taken < 16_000 {
-			taken += len(turns.Take(&mu, most))
+			taken += len(turns.Take(&mu, most).Deliveries)
 		}
 		if low := 100_000 - s.ready[0]; low < taken/16-most || low > taken/16 {
 			t.Errorf("%d at a time: %d of %d went to the lower priority", most, low, taken)
@@ -139,7 +139,7 @@ type busySource struct {
 
 func (s *busySource) Shard() uint32 { return 0 }
 
-func (s *busySource) Take(q Queue, most int) []Delivery {
+func (s *busySource) Take(q Queue, most int) Taken {
 	s.whileBusy()
 	left := &s.low
 	if q.Priority > 0 {
@@ -147,7 +147,7 @@ func (s *busySource) Take(q Queue, most int) []Delivery {
 	}
 	n := min(int64(most), left.Load())
 	left.Add(-n) // there is one taker at a time
-	return make([]Delivery, n)
+	return Taken{Deliveries: make([]Delivery, n)}
 }
 
 // While one consumer asked the list of the highest priority, the others took from those below: with eight, half of all deliveries passed it.

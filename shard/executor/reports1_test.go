@@ -43,7 +43,7 @@ func TestShortChainGoesOn(t *testing.T) {
 		const rounds = 3000
 		var answers sync.WaitGroup
 		r := startRig(t, func(r *rig, src Source, q Queue) {
-			for _, d := range src.Take(q, 100) {
+			for _, d := range src.Take(q, 100).Deliveries {
 				r.table.remove(d.Record.ID, d.Token.Revision)
 				r.mu.Lock()
 				n := len(r.got) + 1

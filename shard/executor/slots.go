@@ -12,7 +12,7 @@ type slotState struct {
 	revision uint64
 	// at is, in ready and held, the tick at which the slot comes out of the wheel again; in out, the end of the lease.
 	at int64
-	// record is what was handed out (state out), or will be (ahead).
+	// record is what was handed out (state out).
 	record *raftfsm.Record
 	// list is where the slot waits (state ready).
 	list *readyList
@@ -20,12 +20,20 @@ type slotState struct {
 	span  uint32
 	state stateKind
 	// lapsed: its lease is over, and its Retry was proposed (state out). asked: another command was, and until at it is left alone
-	// (state held); ahead: that is its completion.
-	lapsed, asked, ahead bool
+	// (state held).
+	lapsed, asked bool
 }
 
 // handed is when the slot was handed out, Unix milliseconds (state out).
 func (s *slotState) handed() int64 { return s.at - int64(s.span) }
+
+// leaseLeft is how many milliseconds of the lease are left at an instant (state out).
+func (s *slotState) leaseLeft(now int64) int64 {
+	if s.lapsed {
+		return 0
+	}
+	return max(0, s.at-now)
+}
 
 // moveEnd moves the end of the lease (state out).
 func (s *slotState) moveEnd(at int64) {

@@ -48,6 +48,13 @@ func (e *Exec) look(w *work) (term uint64, leading bool, earlier []uint32) {
 		w.ready = append(w.ready, task{exec: e, queue: q})
 	}
 	e.news = e.news[:0]
+	h.turns = e.keyTurns.Drain(h.turns)
+	for _, turn := range h.turns {
+		if l := e.lists[turn.queue]; l != nil && l.byKey[turn.key] != nil {
+			l.lines.set(l.byKey[turn.key], 0)
+			e.touch(l, w)
+		}
+	}
 	h.former = append(h.former, e.former...)
 	e.former = nil
 	if h.term != e.term {
@@ -103,9 +110,9 @@ func (e *Exec) reset() {
 	defer e.mu.Unlock()
 	e.firing.Store(false)
 	e.limit = 0
-	e.slots, e.lists, e.former, e.rearm = new(slotTable), make(map[Queue]*readyList), nil, nil
-	e.unaskAll()
-	e.releaseAll()
+	e.slots, e.former, e.rearm, e.asking = new(slotTable), nil, nil, 0
+	e.dropAllLists()
+	e.releaseAll(used)
 }
 
 // reconcile makes the executor forget what it knew of slots that ops have changed: the timer's lease was answered, or it
@@ -218,6 +225,11 @@ func (e *Exec) touchAll(term uint64, w *work) {
 	}
 	for _, l := range e.lists {
 		e.touch(l, w)
+	}
+	for q := range e.limited {
+		if e.lists[q] == nil {
+			w.ready = append(w.ready, task{exec: e, queue: q})
+		}
 	}
 }
 

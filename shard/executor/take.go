@@ -14,84 +14,105 @@ type taken struct {
 	asked   []asked
 }
 
+// takeStop says why a Take has ended before it had enough.
+type takeStop uint8
+
+const (
+	// notStopped: it has enough, or the list has no more that can be handed out.
+	notStopped takeStop = iota
+	// stoppedEarly: the next timer is not due by the wall clock, which has run back since the timer left the wheel.
+	stoppedEarly
+	// stoppedAtLimit: the queue is paused, at its concurrency, or at the delivery rate of its namespace.
+	stoppedAtLimit
+)
+
+// takeResult is what a Take has found under the lock.
+type takeResult struct {
+	deliveries []Delivery
+	// count is the credit that was used: for the deliveries, and for at-most-once timers that are to be completed.
+	count int
+	stop  takeStop
+}
+
 // Take implements Source. Takes of one shard follow one another, so what two subscribers take at once is in order too.
-func (e *Exec) Take(q Queue, max int) []Delivery {
-	firing := e.firing.Load()
-	if max <= 0 || !firing && e.unsent.Load() == 0 {
-		return nil
+func (e *Exec) Take(q Queue, max int) Taken {
+	if max <= 0 || !e.firing.Load() {
+		return Taken{}
 	}
-	if firing && !e.o.LeaseHeld() {
+	if !e.o.LeaseHeld() {
 		e.retryIn(e.loop.clock.read(), leaseRetry)
-		firing = false
+		return Taken{}
 	}
 	e.mu.Lock()
 	now := e.loop.clock.read()
-	out := e.takeUnsent(q, max, now)
-	rearm, early := len(e.rearm), firing && e.frozen
-	if firing && !early {
-		out, early = e.takeAllowed(q, max, now, out)
+	if e.stopped() {
+		e.mu.Unlock()
+		e.retryIn(now, leaseRetry)
+		return Taken{}
 	}
+	rearm := len(e.rearm)
+	r := e.takeAllowed(q, max, now)
 	rearm = len(e.rearm) - rearm
-	asked, term := e.taken.asked, e.term
+	if r.stop == stoppedAtLimit {
+		e.limited[q] = true
+	}
+	asked := e.taken.asked
 	e.taken.asked = nil
+	if len(asked) > 0 {
+		e.proposing++
+	}
 	e.mu.Unlock()
-	e.o.Meter.fired(q.Stream(), out, now.nanos/1000)
-	if early {
+
+	e.o.Meter.fired(q.Stream(), r.deliveries, now.nanos/1000)
+	if r.stop == stoppedEarly {
 		e.retryIn(now, leaseRetry)
 	}
 	if rearm > 0 {
 		e.wake()
 	}
+	taken := Taken{Deliveries: r.deliveries, Limited: r.stop == stoppedAtLimit}
 	if len(asked) > 0 {
-		e.propose(q, term, asked)
+		taken.Completion = e.propose(q, asked)
 	}
-	return out
+	return taken
 }
 
-// takeAllowed is takeLocked within the limit of the queue's namespace. What that holds back is offered again after a random time, so that no shard
-// is always the first to ask.
-func (e *Exec) takeAllowed(q Queue, max int, now reading, out []Delivery) (_ []Delivery, early bool) {
+// takeAllowed is takeLocked within the limit of the queue's namespace. What that holds back is offered again after a random time, so
+// that no queue is always the first to ask.
+func (e *Exec) takeAllowed(q Queue, max int, now reading) takeResult {
 	allowed, limited := 0, false
 	if e.o.Limiter != nil && e.lists[q] != nil {
 		allowed, limited = e.o.Limiter.Allow(q.Namespace)
 	}
 	if !limited {
-		return e.takeLocked(q, max, now, out)
+		return e.takeLocked(q, max, now)
 	}
-	given := func() int { // what is at most once counts when its completion is asked for
-		if a := e.ahead[q]; a != nil {
-			return len(out) + a.asked
-		}
-		return len(out)
-	}
-	before := given()
-	out, early = e.takeLocked(q, min(max, before+allowed), now, out)
-	e.o.Limiter.Spend(q.Namespace, given()-before)
-	if before+allowed < max && e.lists[q] != nil {
+	r := e.takeLocked(q, min(max, allowed), now)
+	e.o.Limiter.Spend(q.Namespace, r.count)
+	if allowed < max && e.lists[q] != nil {
 		e.retryIn(now, leaseRetry/2+rand.N(leaseRetry))
+		if r.count >= allowed {
+			r.stop = stoppedAtLimit
+		}
 	}
-	return out, early
+	return r
 }
 
-// takeLocked appends what it hands out to out. It also says whether it stopped at a timer that is not due by the wall clock,
-// which has run back since the timer left the wheel. At-most-once timers whose completion is on its way take room, as what is
-// handed out does. The caller holds mu.
-func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []Delivery, early bool) {
+// takeLocked hands out up to max timers. The caller holds mu.
+func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
 	l := e.lists[q]
 	if e.limit == 0 || l == nil {
-		return out, false
+		return r
 	}
-	room := max - len(out)
-	if a := e.ahead[q]; a != nil {
-		room -= a.asked
-	}
-	if out == nil && room > 0 {
-		out = make([]Delivery, 0, min(room, l.len()))
+	if max > 0 {
+		r.deliveries = make([]Delivery, 0, min(max, l.len()))
 	}
 	t, throttle := &e.taken, e.throttleOf(q)
+	gap := throttle.keyGap()
 	e.callLines(l, now)
-	for room > 0 && !early && len(t.asked) < handOutSlice {
-		if early = e.pick(l, min(room, handOutSlice), throttle, now); len(t.refs) == 0 {
+	for r.count < max && r.stop == notStopped && len(t.asked) < handOutSlice {
+		r.stop = e.pick(l, min(max-r.count, handOutSlice), throttle, now)
+		if len(t.refs) == 0 {
 			break
 		}
 		t.handed = e.o.Table.HandOut(e.epoch, now.millis, t.refs, t.handed[:0])
@@ -99,47 +120,50 @@ func (e *Exec) takeLocked(q Queue, max int, now reading, out []Delivery) (_ []De
 			switch h := t.handed[i]; h.Verdict {
 			case raftfsm.Refused:
 				e.refuse(t.refs[i], t.entries[i])
-				e.release(t.refs[i], true)
+				e.release(t.refs[i], unused)
 			case raftfsm.Give:
-				out = append(out, e.handOut(t.entries[i], h.Record, now))
-				room--
+				e.logKeyUse(h.Record, gap, now)
+				r.deliveries = append(r.deliveries, e.handOut(t.entries[i], h.Record, now))
+				r.count++
 			case raftfsm.Ahead:
+				e.logKeyUse(h.Record, gap, now)
 				e.ask(h, t.entries[i], now)
-				room--
+				r.count++
 			default:
 				e.ask(h, t.entries[i], now)
-				e.release(t.refs[i], true)
+				e.release(t.refs[i], unused)
 			}
 		}
 	}
 	clear(t.handed)
 	if l.len() == 0 {
-		delete(e.lists, l.queue)
+		e.dropList(l)
 	} else if len(l.lines) > 0 {
 		e.retryIn(now, l.lines[0].at-now.since)
 	}
-	return out, early
+	return r
 }
 
 // pick pops up to n entries that are not stale, and that the throttle lets pass, into taken.
-func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) (early bool) {
+func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) takeStop {
 	t := &e.taken
 	t.entries, t.refs = t.entries[:0], t.refs[:0]
 	for lined := 0; len(t.refs) < n; {
 		head, ok := e.first(l, &l.entries)
 		switch {
 		case !ok || head.due >= e.limit:
-			return false
+			return notStopped
 		case head.due > floorMillis(now.nanos):
-			return true
+			return stoppedEarly
 		case lined == lineSlice:
 			e.retryIn(now, 0)
-			return false
+			return notStopped
 		}
-		if l.pop(); throttle != nil || len(l.lines) > 0 {
+		l.pop()
+		if throttle != nil || len(l.lines) > 0 {
 			switch e.admit(l, head, throttle, now) {
 			case queueHolds:
-				return false
+				return stoppedAtLimit
 			case keyHolds:
 				lined++
 				continue
@@ -148,7 +172,7 @@ func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) (early
 		t.entries = append(t.entries, head)
 		t.refs = append(t.refs, head.ref())
 	}
-	return false
+	return notStopped
 }
 
 // refuse notes a slot that the table did not hand out. If it is held it comes back with ReleaseHolds or the fate of the
@@ -168,7 +192,7 @@ func (e *Exec) handOut(entry readyEntry, record *raftfsm.Record, now reading) De
 	}
 	s.state, s.list, s.record, s.at, s.span = stateOut, nil, record, leaseEnd, uint32(record.Retry.Lease)
 	e.slots.put(entry.slot, s)
-	e.expect(entry.ref(), record)
+	e.expect(entry.ref(), answerTo(record))
 	e.observe(entry, record, now)
 	d := Delivery{Record: record, Token: e.token(record), HandedOut: now.millis, LeaseEnd: leaseEnd}
 	d.Token.HandedOut = now.millis

@@ -26,6 +26,8 @@ const (
 	maxClaimKeys = 10_000
 	// gapMadeUp is how much of the lateness of a delivery the gap to the next makes up for, so that a rate is reached.
 	gapMadeUp = 5 * time.Millisecond
+	// askSlack is how late a line may come to ask again, and still count as waiting.
+	askSlack = 10 * time.Millisecond
 )
 
 // Throttle keeps the shards that one node leads within the limits of a queue. Its lock is a leaf.
@@ -42,19 +44,14 @@ type Throttle struct {
 	// out counts the permits. There may be share of them, until shareEnds; asking is what is being claimed.
 	out, share, asking int
 	shareEnds          time.Time
+	// leaving counts the permits that were handed over to another leader. They count here, too, until leavingEnds: a claim
+	// that asks the next leader before it has them must not miss them.
+	leaving     int
+	leavingEnds time.Time
 	// used says that one was given since the last claim; starved are those who found none.
 	used    bool
 	starved map[*Exec]bool
 	keys    map[raftfsm.Key]*keyUse
-}
-
-// keyUse is what is known of a key.
-type keyUse struct {
-	out int
-	// last is when its last delivery was to start, refused when one had to wait for the rate last.
-	last, refused time.Time
-	// others are the nodes that wait for its rate, too, and when they said so.
-	others map[string]time.Time
 }
 
 // NewThrottle makes one without limits, on the monotonic clock of the loops.
@@ -89,32 +86,100 @@ const (
 	queueHolds
 )
 
-// admit gives a permit to a delivery that bears an instant, or says when to ask again: 0 if nobody will tell. A nil Throttle lets all pass.
-func (t *Throttle) admit(key raftfsm.Key, e *Exec, now time.Time) (passage, time.Duration) {
+// applicant is a timer that asks for a permit.
+type applicant struct {
+	list execList
+	key  raftfsm.Key
+	// hasMore says that more timers of the key wait in the list's line.
+	hasMore bool
+	// earlierStart is when an earlier leader may have begun a delivery of the key; zero if that does not matter.
+	earlierStart time.Time
+}
+
+// admit gives a permit to a delivery that bears an instant, or says when to ask again at the latest. A nil Throttle lets all pass.
+func (t *Throttle) admit(a applicant, now time.Time) (passage, time.Duration) {
 	if t == nil {
 		return passes, 0
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	k := t.keys[key]
-	switch paused := t.paused(); {
-	case paused > 0:
-		t.starved[e] = true
+	if paused := t.paused(); paused > 0 {
+		t.starved[a.list.exec] = true
 		return queueHolds, min(paused, lookAgain)
+	}
+	k := t.keys[a.key]
+	if !a.earlierStart.IsZero() {
+		k = t.useOf(a.key)
+		if a.earlierStart.After(k.last) {
+			k.last = a.earlierStart
+		}
+	}
+	switch {
 	case k != nil && t.next(k).After(now):
 		k.refused = now
+		k.join(a.list)
 		return keyHolds, min(t.next(k).Sub(now), lookAgain)
-	case t.keyFull(k) && key.IsTag():
-		return keyHolds, lookAgain
 	case t.keyFull(k):
-		return keyHolds, 0
+		k.join(a.list)
+		return keyHolds, lookAgain
 	case t.limits.Concurrency > 0 && (t.out >= t.share || t.now().After(t.shareEnds)):
-		t.starved[e] = true
+		t.starved[a.list.exec] = true
 		t.wants()
 		return queueHolds, lookAgain
+	case k != nil && !k.takeTurn(a, now):
+		return keyHolds, lookAgain
 	}
-	t.take(key, now)
+	t.take(a.key, now)
 	return passes, 0
+}
+
+// leave notes that a ready list has no line for the key any more. The Throttle may be nil.
+func (t *Throttle) leave(key raftfsm.Key, list execList) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if k := t.keys[key]; k != nil {
+		k.remove(list)
+		t.offer(key, k)
+	}
+}
+
+// offer wakes the list whose turn it is at a key that has room. If the rate holds it back, it learns for how long.
+func (t *Throttle) offer(key raftfsm.Key, k *keyUse) {
+	if len(k.waiters) > 0 && !t.keyFull(k) {
+		k.wakeNext(key, t.now())
+	}
+}
+
+func (t *Throttle) useOf(key raftfsm.Key) *keyUse {
+	k := t.keys[key]
+	if k == nil {
+		k = &keyUse{}
+		t.keys[key] = k
+	}
+	return k
+}
+
+// keyGap is Limits.PerKeyGap; 0 of a nil Throttle.
+func (t *Throttle) keyGap() time.Duration {
+	if t == nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.limits.PerKeyGap
+}
+
+// Paused says whether the queue is. The Throttle may be nil.
+func (t *Throttle) Paused() bool {
+	if t == nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.paused() > 0
 }
 
 func (t *Throttle) paused() time.Duration {
@@ -144,34 +209,61 @@ func (t *Throttle) tight(key raftfsm.Key) bool {
 func (t *Throttle) inherit(key raftfsm.Key) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.take(key, t.now())
+	t.out++
+	if key != 0 {
+		t.useOf(key).out++
+	}
+}
+
+// started counts the start of such a delivery for the rate of its key.
+func (t *Throttle) started(key raftfsm.Key, at time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if k := t.keys[key]; k != nil && at.After(k.last) {
+		k.last = at
+	}
 }
 
 func (t *Throttle) take(key raftfsm.Key, now time.Time) {
-	if t.out, t.used = t.out+1, true; key == 0 {
+	t.out++
+	t.used = true
+	if key == 0 {
 		return
 	}
-	k := t.keys[key]
-	if k == nil {
-		k = &keyUse{}
-		t.keys[key] = k
-	}
-	if k.out, k.last = k.out+1, t.next(k); now.Sub(k.last).Abs() > gapMadeUp {
+	k := t.useOf(key)
+	k.out++
+	k.last = t.next(k)
+	if now.Sub(k.last).Abs() > gapMadeUp {
 		k.last = now
 	}
+	t.offer(key, k)
 }
 
-func (t *Throttle) release(key raftfsm.Key, unused bool) {
+func (t *Throttle) release(key raftfsm.Key, how permitEnd) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if k := t.keys[key]; k != nil {
-		if k.out--; unused {
+		k.out--
+		if how == unused {
 			k.last = time.Time{}
 		}
+		t.offer(key, k)
 	}
-	if t.out--; t.out < t.share {
+	t.out--
+	if how == handedOver { // its part of the share goes with it
+		t.share = max(0, t.share-1)
+		t.leaving, t.leavingEnds = t.stillLeaving()+1, t.now().Add(ClaimLasts)
+	}
+	if t.out < t.share {
 		t.wakeStarved()
 	}
+}
+
+func (t *Throttle) stillLeaving() int {
+	if t.now().After(t.leavingEnds) {
+		return 0
+	}
+	return t.leaving
 }
 
 // Holds says which limit a delivery of the key would wait for; empty if none.
@@ -183,7 +275,7 @@ func (t *Throttle) Holds(key raftfsm.Key) string {
 		return HoldPause
 	case t.keyFull(k):
 		return HoldKeyConcurrency
-	case k != nil && t.next(k).Add(linePoll).After(t.now()) && t.limits.PerKeyGap > 0:
+	case k != nil && t.next(k).Add(askSlack).After(t.now()) && t.limits.PerKeyGap > 0:
 		return HoldKeyRate
 	case len(t.starved) > 0 && t.limits.Concurrency > 0:
 		return HoldConcurrency
@@ -223,10 +315,10 @@ func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
 func (t *Throttle) sweep(now time.Time) (shared []uint64) {
 	for key, k := range t.keys {
 		maps.DeleteFunc(k.others, func(_ string, at time.Time) bool { return now.Sub(at) > ClaimLasts })
-		switch waits := now.Sub(k.refused) < lookAgain+linePoll; {
+		switch waits := now.Sub(k.refused) < lookAgain+askSlack; {
 		case waits && !key.IsTag() && len(shared) < maxClaimKeys:
 			shared = append(shared, uint64(key))
-		case !waits && k.out == 0 && !t.next(k).After(now):
+		case !waits && k.out == 0 && len(k.waiters) == 0 && !t.next(k).After(now):
 			delete(t.keys, key)
 		}
 	}
@@ -255,7 +347,7 @@ func (t *Throttle) Yield(from string, c *logv1.Claim, nodes int) (holds int64) {
 	case c.Starved:
 		t.share = min(t.share, equal)
 	}
-	return int64(max(t.out, t.share, t.asking))
+	return int64(max(t.out, t.share, t.asking) + t.stillLeaving())
 }
 
 // Claimed ends a claim that began at an instant with what the others hold together. It says whether another is needed soon.
@@ -268,7 +360,9 @@ func (t *Throttle) Claimed(began time.Time, others int64) (starved bool) {
 	if t.now().After(t.shareEnds) {
 		t.share = 0
 	}
-	t.share, t.asking, t.shareEnds = max(t.share, min(t.asking, t.limits.Concurrency-int(others))), 0, began.Add(ClaimLasts)
+	left := t.limits.Concurrency - int(others) - t.stillLeaving()
+	t.share = max(t.share, min(t.asking, left))
+	t.asking, t.shareEnds = 0, began.Add(ClaimLasts)
 	if t.out < t.share {
 		t.wakeStarved()
 	}

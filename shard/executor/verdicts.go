@@ -16,24 +16,9 @@ const askingMax = 16_384
 // asked is a command that a Take has found to be necessary, because the table did not simply give the timer out.
 type asked struct {
 	cmd *raftfsm.Command
-	// unsent is what is handed out once the command is applied; its Record is nil if nothing is (the command is no Complete ahead).
-	unsent unsent
-}
-
-// unsent is an at-most-once timer whose completion was asked for or is applied: the one that asked must hand it to a consumer, and
-// nobody else will ever hand it out.
-type unsent struct {
-	entry readyEntry
-	Delivery
-}
-
-// aheadList is what a queue has of at-most-once timers. Guarded by its Exec's mu.
-type aheadList struct {
-	// asked counts the slots that are held because their completion is on its way: they take credit, so that no more of them
-	// are completed than consumers have asked for.
-	asked int
-	// unsent are completed, in the order in which they are to be handed out. They outlive a change of role.
-	unsent []unsent
+	// entry and delivery are set if the command completes an at-most-once timer, which is handed out once it is applied.
+	entry    readyEntry
+	delivery Delivery
 }
 
 // ask notes a command that follows from a verdict, and keeps its slot back. The caller holds mu.
@@ -58,9 +43,7 @@ func (e *Exec) ask(h raftfsm.Handed, entry readyEntry, now reading) {
 			Namespace: r.Namespace, Id: r.ID, Revision: r.Revision, Attempt: r.Attempt, TokenEpoch: e.epoch,
 			HandedMs: now.millis, Ahead: true,
 		}}}
-		a.unsent = unsent{entry, Delivery{Record: r, Token: e.token(r)}}
-		s.record, s.ahead = r, true
-		e.aheadOf(queueOf(r)).asked++
+		a.entry, a.delivery = entry, Delivery{Record: r, Token: e.token(r)}
 	}
 	e.asking++
 	e.slots.put(entry.slot, s)
@@ -79,93 +62,97 @@ func expireOf(r *raftfsm.Record) *raftfsm.Command {
 	}}}
 }
 
-// propose hands on what a Take has asked for. What is not taken, or gets lost, is asked for again when the wheel brings the
-// slot out. It is called under no lock.
-func (e *Exec) propose(q Queue, term uint64, list []asked) {
+// proposal is the commands of one Take.
+type proposal struct {
+	queue Queue
+	asked []asked
+	// completion is that of its at-most-once timers; nil if it has none.
+	completion *Completion
+}
+
+// propose hands on what a Take has asked for, and returns the Completion of its at-most-once timers, if any. What is not taken, or
+// gets lost, is asked for again when the wheel brings the slot out. It is called under no lock.
+func (e *Exec) propose(q Queue, list []asked) *Completion {
+	p := &proposal{queue: q, asked: list}
 	cmds := make([]*raftfsm.Command, len(list))
-	for i := range list {
-		cmds[i] = list[i].cmd
-	}
-	done := func(results []raftfsm.Result) { e.answered(q, term, list, results) }
-	if !e.o.Settle(cmds, done) {
-		e.retryIn(e.loop.clock.read(), leaseRetry)
-	}
-}
-
-// answered is called when what a Take has asked for is applied: what was completed ahead is unsent, and the queue, which may
-// have more to give, is looked at.
-func (e *Exec) answered(q Queue, term uint64, list []asked, results []raftfsm.Result) {
-	e.mu.Lock()
 	for i, a := range list {
-		if a.unsent.Record != nil && results[i].Code == raftfsm.OK {
-			l := e.aheadOf(q)
-			l.unsent = append(l.unsent, a.unsent)
-			e.unsent.Add(1)
+		cmds[i] = a.cmd
+		if a.delivery.Record == nil {
+			continue
 		}
+		if p.completion == nil {
+			p.completion = NewCompletion(0, e.unsent())
+		}
+		p.completion.Count++
+		p.completion.Bytes += sizeOf(a.delivery.Record)
 	}
-	if e.term == term || e.unsent.Load() > 0 {
-		e.news = append(e.news, q)
+	if !e.o.Settle(cmds, func(o Outcome) { e.finish(p, o) }) {
+		e.finish(p, Outcome{})
 	}
-	e.mu.Unlock()
-	e.wake()
+	return p.completion
 }
 
-// aheadOf returns the queue's list of at-most-once timers, a new one if it has none. The caller holds mu.
-func (e *Exec) aheadOf(q Queue) *aheadList {
-	l := e.ahead[q]
-	if l == nil {
-		l = new(aheadList)
-		e.ahead[q] = l
-	}
-	return l
-}
-
-// takeUnsent hands out what is unsent of the queue, at most so much. Nothing else needs to be looked at: it was due, its completion is on a
-// majority, and nobody else has it. The caller holds mu.
-func (e *Exec) takeUnsent(q Queue, max int, now reading) (out []Delivery) {
-	l := e.ahead[q]
-	if l == nil || len(l.unsent) == 0 {
+func (e *Exec) unsent() *Unsent {
+	if e.o.Limiter == nil {
 		return nil
 	}
-	n := min(max, len(l.unsent))
-	for _, o := range l.unsent[:n] {
-		o.HandedOut, o.Token.HandedOut = now.millis, now.millis
-		e.observe(o.entry, o.Record, now)
-		out = append(out, o.Delivery)
-	}
-	l.unsent = append([]unsent(nil), l.unsent[n:]...)
-	e.unsent.Add(int64(-n))
-	e.dropAhead(q, l)
-	return out
+	return e.o.Limiter.Unsent()
 }
 
-func (e *Exec) dropAhead(q Queue, l *aheadList) {
-	if l.asked == 0 && len(l.unsent) == 0 {
-		delete(e.ahead, q)
+// sizeOf is about the size of a timer's delivery, and no less.
+func sizeOf(r *raftfsm.Record) int {
+	const fixedParts, pairParts = 384, 16 // times, numbers, signature and trace; tags and lengths
+	size := fixedParts + 2*(len(r.Namespace)+len(r.ID)) + len(r.Queue) + len(r.ContentType) + len(r.Payload) + r.Extra.SizeVT()
+	for _, pairs := range [][]*raftfsm.Pair{r.Headers, r.Labels} {
+		for _, p := range pairs {
+			size += pairParts + len(p.Key) + len(p.Value)
+		}
 	}
+	return size
+}
+
+// finish is called with the outcome of a proposal. What was completed goes to the caller of the Take, whether this replica still
+// leads or not, and the queue, which may have more to give, is looked at.
+func (e *Exec) finish(p *proposal, o Outcome) {
+	now := e.loop.clock.read()
+	var completed []Delivery
+	for i, a := range p.asked {
+		d := a.delivery
+		switch {
+		case d.Record == nil:
+		case o.Unknown:
+			e.unsent().LoseOne(LostOutcomeUnknown, d.Record.Namespace, d.Record.ID)
+		case o.Results != nil && o.Results[i].Code == raftfsm.OK:
+			d.HandedOut, d.Token.HandedOut = now.millis, now.millis
+			e.observe(a.entry, d.Record, now)
+			completed = append(completed, d)
+		}
+	}
+	e.o.Meter.fired(p.queue.Stream(), completed, now.nanos/1000)
+	if p.completion != nil {
+		p.completion.Finish(completed)
+	}
+
+	e.mu.Lock()
+	e.proposing--
+	if e.proposing == 0 && e.proposed != nil {
+		close(e.proposed)
+		e.proposed = nil
+	}
+	if o.Results != nil {
+		e.news = append(e.news, p.queue)
+	}
+	e.mu.Unlock()
+	if o.Results == nil {
+		e.retryIn(now, leaseRetry)
+	}
+	e.wake()
 }
 
 // unask notes that a slot waits for its command no more. The caller holds mu.
 func (e *Exec) unask(s *slotState) {
 	if s.asked {
 		e.asking--
-	}
-	if !s.ahead {
-		return
-	}
-	q := queueOf(s.record)
-	if l := e.ahead[q]; l != nil {
-		l.asked--
-		e.dropAhead(q, l)
-	}
-}
-
-// unaskAll forgets what is asked for, because the slots are forgotten; what is unsent stays. The caller holds mu.
-func (e *Exec) unaskAll() {
-	e.asking = 0
-	for q, l := range e.ahead {
-		l.asked = 0
-		e.dropAhead(q, l)
 	}
 }
 

@@ -20,8 +20,8 @@ func (b *bench) schedule(id string, extra *logv1.Extra) {
 
 func none(settleCall) bool { return false }
 
-// An at-most-once timer is completed first, and handed out once, at the next Take: also if the leadership has gone meanwhile, since
-// nobody else has it.
+// An at-most-once timer is completed first, and goes to the caller of that Take, once: also if the leadership has gone meanwhile,
+// since nobody else has it.
 func TestAheadIsHandedOutOnce(t *testing.T) {
 	t.Parallel()
 	for _, flip := range []string{"", "before", "after"} {
@@ -29,8 +29,9 @@ func TestAheadIsHandedOutOnce(t *testing.T) {
 		b.lead(1)
 		b.schedule("a", once())
 		b.settle()
-		if got := b.exec.Take(q("q"), 1); len(got) != 0 || len(b.calls) != 1 {
-			t.Fatalf("took %v, proposed %v", ids(got), b.settled)
+		taken := b.exec.Take(q("q"), 1)
+		if len(taken.Deliveries) != 0 || taken.Count() != 1 || len(b.calls) != 1 {
+			t.Fatalf("took %+v, proposed %v", taken, b.settled)
 		}
 		c := b.settled[0].GetComplete()
 		if !c.GetAhead() || c.Id != "a" || c.Revision != 1 || c.TokenEpoch != 1 || c.HandedMs != b.millis() {
@@ -39,56 +40,22 @@ func TestAheadIsHandedOutOnce(t *testing.T) {
 		if flip == "before" {
 			b.exec.Follow()
 		}
-		told := b.told[q("q")]
 		b.pass(time.Millisecond)
 		b.apply(none)
 		b.settle()
-		if b.told[q("q")] == told || !b.exec.Waiting(q("q")) || b.exec.Stats().Unsent != 1 {
-			t.Fatalf("%q: told %d times, %+v", flip, b.told[q("q")]-told, b.exec.Stats())
-		}
 		if flip == "after" {
 			b.lead(2)
 			b.settle()
 		}
-		got := b.exec.Take(q("q"), 10)
+		got := taken.Completion.Collect()
 		if len(got) != 1 || got[0].Token.Epoch != 1 || got[0].LeaseEnd != 0 || got[0].HandedOut != b.millis() || got[0].Token.HandedOut != b.millis() {
 			t.Fatalf("%q: took %+v", flip, got)
 		}
 		b.pass(time.Hour)
 		b.settle()
-		if again := b.exec.Take(q("q"), 10); len(again) != 0 || len(b.calls) != 0 || b.exec.Stats().Unsent != 0 || len(b.exec.ahead) != 0 {
-			t.Fatalf("%q: took %v again, proposed %v", flip, ids(again), b.settled)
+		if again := b.exec.Take(q("q"), 10); again.Count() != 0 || len(b.calls) != 0 || len(taken.Completion.Collect()) != 0 {
+			t.Fatalf("%q: took %+v again, proposed %v", flip, again, b.settled)
 		}
-	}
-}
-
-// Completions on their way take room, as what is unsent does: no more are completed than were asked for.
-func TestAheadTakesRoom(t *testing.T) {
-	t.Parallel()
-	b := newBench(t)
-	b.lead(1)
-	for i := range 5 {
-		b.schedule(fmt.Sprint("once", i), once())
-	}
-	b.schedule("plain", nil)
-	b.settle()
-	for range 3 {
-		if got := b.exec.Take(q("q"), 3); len(got) != 0 || len(b.settled) != 3 {
-			t.Fatalf("took %v, proposed %v", ids(got), b.settled)
-		}
-	}
-	b.apply(none)
-	b.settle()
-	if got := ids(b.exec.Take(q("q"), 4)); !slices.Equal(got, []string{"once0", "once1", "once2"}) || len(b.settled) != 1 {
-		t.Fatalf("took %v, proposed %v", got, b.settled)
-	}
-	if got := ids(b.exec.Take(q("q"), 3)); !slices.Equal(got, []string{"plain"}) {
-		t.Fatalf("took %v, proposed %v", got, b.settled)
-	}
-	b.apply(none)
-	b.settle()
-	if got := ids(b.exec.Take(q("q"), 3)); !slices.Equal(got, []string{"once3", "once4"}) {
-		t.Fatalf("took %v", got)
 	}
 }
 
@@ -112,12 +79,12 @@ func TestLostCommandsComeAgain(t *testing.T) {
 			b.apply(func(settleCall) bool { return true })
 			b.pass((askAgain - 1) * time.Millisecond)
 			b.settle()
-			if got := b.exec.Take(q("q"), 1); len(got) != 0 || len(b.settled) != 0 {
+			if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 || len(b.settled) != 0 {
 				t.Fatalf("%s: too early: took %v, proposed %v", name, ids(got), b.settled)
 			}
 			b.pass(time.Millisecond)
 			b.settle()
-			if got := b.exec.Take(q("q"), 1); len(got) != 0 || len(b.settled) != 1 {
+			if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 || len(b.settled) != 1 {
 				t.Fatalf("%s, full %t: took %v, proposed %v", name, full, ids(got), b.settled)
 			}
 			if err := b.check(); err != nil {
@@ -149,7 +116,7 @@ func TestExpiresWithoutAConsumer(t *testing.T) {
 		if len(b.settled) != 1 || b.settled[0].GetExpire().GetId() != "a" || b.exec.Stats().Expired != 1 {
 			t.Fatalf("%s: proposed %v", name, b.settled)
 		}
-		if got := b.exec.Take(q("q"), 1); len(got) != 0 {
+		if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 {
 			t.Fatalf("%s: took %v", name, ids(got))
 		}
 		b.apply(none)
@@ -176,7 +143,7 @@ func TestPileOfMissed(t *testing.T) {
 			break
 		}
 		b.told = map[Queue]int{}
-		got := b.exec.Take(q("q"), 1)
+		got := b.exec.Take(q("q"), 1).Deliveries
 		if len(b.settled) > 2*handOutSlice {
 			t.Fatalf("one Take asked for %d commands", len(b.settled))
 		}
@@ -211,7 +178,7 @@ func TestPileOfExpired(t *testing.T) {
 		if len(b.settled) > askingMax {
 			t.Fatalf("%d commands are on their way", len(b.settled))
 		}
-		if got := b.exec.Take(q("q"), 1); len(got) > 0 {
+		if got := b.exec.Take(q("q"), 1).Deliveries; len(got) > 0 {
 			t.Fatalf("took %v", ids(got))
 		}
 		b.apply(none)
@@ -238,7 +205,7 @@ func TestSpawnsWithoutAConsumer(t *testing.T) {
 		b.settle()
 		b.pass(time.Second)
 	}
-	if got := b.exec.Take(q("q"), 10); len(got) != 5 {
+	if got := b.exec.Take(q("q"), 10).Deliveries; len(got) != 5 {
 		t.Fatalf("took %v", ids(got))
 	}
 }
@@ -252,7 +219,7 @@ func TestInheritedLeasesLapse(t *testing.T) {
 	b.schedule("posted", &logv1.Extra{Webhook: "https://example.com/"})
 	b.schedule("worked", nil)
 	b.settle()
-	taken := b.exec.Take(q("q"), 10)
+	taken := b.exec.Take(q("q"), 10).Deliveries
 	out := b.exec.Freeze()
 	b.table.epoch = 2 // it keeps what was handed out
 	b.exec.LeadOn(2, out)
@@ -284,7 +251,7 @@ func TestExtend(t *testing.T) {
 	}
 	b.settle()
 	var tokens []raftfsm.Token
-	for _, d := range b.exec.Take(q("q"), 10) {
+	for _, d := range b.exec.Take(q("q"), 10).Deliveries {
 		tokens = append(tokens, d.Token)
 	}
 	handed := b.millis()
@@ -333,13 +300,13 @@ func TestParked(t *testing.T) {
 	b.schedule("ready", nil)
 	b.schedule("out", nil)
 	b.settle()
-	out := b.exec.Take(q("q"), 1)
+	out := b.exec.Take(q("q"), 1).Deliveries
 	b.table.park("ready", true)
 	b.table.park("out", true)
 	b.settle()
 	b.pass(time.Hour)
 	b.settle()
-	if got := b.exec.Take(q("q"), 10); len(out) != 1 || len(got) != 0 || len(b.settled) != 0 {
+	if got := b.exec.Take(q("q"), 10).Deliveries; len(out) != 1 || len(got) != 0 || len(b.settled) != 0 {
 		t.Fatalf("took %v, proposed %v", ids(got), b.settled)
 	}
 	if s := b.exec.Stats(); s.Armed != 0 || s.Ready+s.Out+s.Held != 0 {
@@ -350,7 +317,7 @@ func TestParked(t *testing.T) {
 	b.table.park("ready", false)
 	b.table.park("out", false)
 	b.settle()
-	if got := b.exec.Take(q("q"), 10); len(got) != 2 {
+	if got := b.exec.Take(q("q"), 10).Deliveries; len(got) != 2 {
 		t.Fatalf("took %v", ids(got))
 	}
 }

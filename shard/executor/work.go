@@ -94,6 +94,7 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 	}
 	for again := e.hasFor(q); again; again = e.calls[q] && e.hasFor(q) {
 		e.calls[q] = false
+		delete(e.limited, q)
 		e.mu.Unlock()
 		e.tell(q, log)
 		e.mu.Lock()
@@ -101,11 +102,8 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 	delete(e.calls, q)
 }
 
-// hasFor says whether a Take of the queue may find something. The caller holds mu.
-func (e *Exec) hasFor(q Queue) bool {
-	a := e.ahead[q]
-	return e.lists[q] != nil || a != nil && len(a.unsent) > 0
-}
+// hasFor says whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The caller holds mu.
+func (e *Exec) hasFor(q Queue) bool { return e.lists[q] != nil || e.limited[q] }
 
 // tell calls the Deliverer. If it panics nothing is lost: what is ready stays so, and it is told again in a while.
 func (e *Exec) tell(q Queue, log *slog.Logger) {

@@ -71,13 +71,14 @@ func (r *replica) mayLead(node string) bool {
 
 // handOver empties the window, then asks Raft and waits until the term is over and the next leader is known.
 func (r *replica) handOver(ctx context.Context, t *term, to string) error {
+	if err := r.until(ctx, t, func() bool { _, flies := r.proposals.oldest(); return !flies }); err != nil {
+		return err
+	}
+	// The state tells others only now, when no entry can change it any more.
 	if tell := r.state.Pause(t.epoch, to); tell != nil {
 		limit, cancel := context.WithTimeout(ctx, r.c.ElectionTimeout/2)
 		tell(limit)
 		cancel()
-	}
-	if err := r.until(ctx, t, func() bool { _, flies := r.proposals.oldest(); return !flies }); err != nil {
-		return err
 	}
 	refused := &r.leadership.refused
 	refused.Store(nil)

@@ -30,12 +30,12 @@ type source struct {
 
 func (s *source) Shard() uint32 { return s.shard }
 
-func (s *source) Take(q executor.Queue, most int) []executor.Delivery {
+func (s *source) Take(q executor.Queue, most int) executor.Taken {
 	got, during := s.take(q, most)
 	if during != nil {
 		during()
 	}
-	return got
+	return executor.Taken{Deliveries: got}
 }
 
 func (s *source) take(q executor.Queue, most int) ([]executor.Delivery, func()) {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -134,9 +136,13 @@ func (p *Poster) Ready(src executor.Source, q executor.Queue) {
 // Forget drops what is remembered of a shard's ready lists: for a shard that this node keeps no more.
 func (p *Poster) Forget(shard uint32) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, h := range p.hosts {
+	hosts := slices.Collect(maps.Values(p.hosts))
+	for _, h := range hosts {
 		h.ready.Forget(shard)
+	}
+	p.mu.Unlock()
+	for _, h := range hosts {
+		p.pump(h)
 	}
 }
 
@@ -151,12 +157,15 @@ func (p *Poster) pump(h *host) {
 		}
 		h.active, p.active = h.active+n, p.active+n
 		p.threads.Add(1) // a stop waits for what is being taken
-		got := h.ready.Take(&p.mu, n)
-		unused := n - len(got)
+		taken := h.ready.Take(&p.mu, n)
+		unused := n - taken.Count()
 		h.active, p.active = h.active-unused, p.active-unused
 		h.rate.giveBack(unused)
-		for _, d := range got {
+		for _, d := range taken.Deliveries {
 			p.start(h, d)
+		}
+		if c := taken.Completion; c != nil {
+			p.threads.Go(func() { p.postCompleted(h, c) })
 		}
 		p.threads.Done()
 		if unused > 0 {

@@ -1,0 +1,160 @@
+package executor
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+// Turns decides which ready list a consumer's credit goes to: among those of a queue on all shards for its workers, among those of
+// a host for its webhooks. The order is fairShare's. One taker at a time asks a list, which keeps the list's own order. Turns is
+// guarded by a mutex of the consumer.
+//
+// Permits go the same way as credit. If lists raced for each permit that becomes free, the quickest would always win. So when a
+// list finds its queue at a limit, all lists of that queue keep their places and none is asked until a source reports ready again.
+type Turns struct {
+	// lists holds each list that may have something or is being asked; ring has those that are not being asked, in turn.
+	lists map[listID]*turn
+	ring  []*turn
+	// asking counts the lists that are being asked, by priority.
+	asking [raftfsm.MaxPriority + 1]int
+	share  fairShare
+	// limited has the queues (Queue.Stream) that are at a limit.
+	limited map[Queue]bool
+	// events counts what may have lifted a limit, so that a taker notices if that happened while it asked.
+	events uint64
+}
+
+// listID names one ready list.
+type listID struct {
+	source Source
+	queue  Queue
+}
+
+type turn struct {
+	listID
+	// asked is true while the list is being asked: it is not in the ring then. again is true if it became ready meanwhile.
+	asked, again bool
+}
+
+// Ready notes that a list has something, and that its queue may be within its limits again. It says whether a consumer should be
+// woken: not for a list that is being asked, because its taker looks again.
+func (t *Turns) Ready(src Source, q Queue) bool {
+	t.events++
+	wasLimited := t.isLimited(q)
+	if wasLimited {
+		delete(t.limited, q.Stream())
+	}
+	id := listID{source: src, queue: q}
+	switch l := t.lists[id]; {
+	case l == nil:
+		if t.lists == nil {
+			t.lists = map[listID]*turn{}
+		}
+		l = &turn{listID: id}
+		t.lists[id] = l
+		t.ring = append(t.ring, l)
+	case l.asked:
+		l.again = true
+		return wasLimited
+	}
+	return true
+}
+
+func (t *Turns) isLimited(q Queue) bool { return len(t.limited) > 0 && t.limited[q.Stream()] }
+
+// Waiting says that a list is there to be asked. While a list of a higher priority is being asked, which may have more, the others
+// are not: its taker comes back for them, or wakes another.
+func (t *Turns) Waiting() bool {
+	least := len(t.asking) - 1
+	for least > 0 && t.asking[least] == 0 {
+		least--
+	}
+	return slices.ContainsFunc(t.ring, func(l *turn) bool {
+		return int(l.queue.Priority) >= least && !t.isLimited(l.queue)
+	})
+}
+
+// Idle says that no list has something, nor is being asked.
+func (t *Turns) Idle() bool { return len(t.lists) == 0 }
+
+// Take asks the list whose turn it is for at most so many timers. Waiting must be true. The mutex is held, but not while the list
+// is asked.
+func (t *Turns) Take(mu *sync.Mutex, most int) (taken Taken) {
+	next := t.share.choose(len(t.ring), func(i int) (uint8, bool) {
+		return t.ring[i].queue.Priority, !t.isLimited(t.ring[i].queue)
+	})
+	most = t.share.allows(next, most)
+	l, events := t.ring[next.index], t.events
+	t.ask(mu, next.index, func() { taken = l.source.Take(l.queue, most) })
+
+	if next.kind == uncontested {
+		t.share = fairShare{}
+	}
+	t.share.count(next, taken.Count())
+	if taken.Limited && t.events == events {
+		if t.limited == nil {
+			t.limited = map[Queue]bool{}
+		}
+		t.limited[l.queue.Stream()] = true
+	}
+	if taken.Limited && taken.Count() == 0 {
+		t.ring = slices.Insert(t.ring, 0, l) // it is still its turn
+	} else {
+		t.requeue(l, taken.Limited || taken.Count() >= most)
+	}
+	return taken
+}
+
+// Probe forgets the lists that have nothing any more, as far as their sources can say. The mutex is held, but not while one is asked.
+func (t *Turns) Probe(mu *sync.Mutex) {
+	for n := len(t.ring); n > 0 && len(t.ring) > 0; n-- {
+		l, hasMore := t.ring[0], true
+		t.ask(mu, 0, func() {
+			if source, ok := l.source.(interface{ Waiting(q Queue) bool }); ok {
+				hasMore = source.Waiting(l.queue)
+			}
+		})
+		t.requeue(l, hasMore)
+	}
+}
+
+// ask takes a list out of the ring and calls its source without the mutex.
+//
+// If the source panics the mutex stays unlocked, so the caller's unlock ends the process, also where a panic is survived elsewhere:
+// the source may hold its own lock for ever, and its timers would stop without a word while this node goes on leading.
+func (t *Turns) ask(mu *sync.Mutex, at int, call func()) {
+	l := t.ring[at]
+	t.ring = slices.Delete(t.ring, at, at+1)
+	l.asked, l.again = true, false
+	t.asking[l.queue.Priority]++
+	mu.Unlock()
+	call()
+	mu.Lock()
+	t.asking[l.queue.Priority]--
+	l.asked = false
+}
+
+// requeue puts a list that was asked at the end of the ring. One that has no more is forgotten until it reports ready.
+func (t *Turns) requeue(l *turn, hasMore bool) {
+	if hasMore || l.again {
+		t.ring = append(t.ring, l)
+		return
+	}
+	delete(t.lists, l.listID)
+}
+
+// Forget drops the lists of a shard that this node keeps no more. That shard may have been the one to report the end of a limit, so
+// the other lists are to be asked again.
+func (t *Turns) Forget(shard uint32) {
+	t.events++
+	clear(t.limited)
+	t.ring = slices.DeleteFunc(t.ring, func(l *turn) bool {
+		if l.source.Shard() != shard {
+			return false
+		}
+		delete(t.lists, l.listID)
+		return true
+	})
+}

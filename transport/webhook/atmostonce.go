@@ -1,0 +1,39 @@
+package webhook
+
+import "github.com/carillon-timers/carillon/shard/executor"
+
+// postCompleted posts at-most-once timers when their completion is committed. The host's room was reserved for them when they were
+// taken, so none of them waits in memory afterwards.
+func (p *Poster) postCompleted(h *host, c *executor.Completion) {
+	done := make(chan struct{})
+	c.OnDone(func() { close(done) })
+	<-done
+	var deliveries []executor.Delivery
+	if p.mayPostCompleted(h) {
+		deliveries = c.Collect()
+	} else {
+		c.Abandon()
+	}
+	unused := c.Count - len(deliveries)
+
+	p.mu.Lock()
+	h.active -= unused
+	p.active -= unused
+	h.rate.giveBack(unused)
+	for _, d := range deliveries {
+		p.start(h, d)
+	}
+	p.nextUnlocked()
+	p.mu.Unlock()
+	if unused > 0 {
+		p.pump(h)
+	}
+}
+
+// mayPostCompleted says no if a timer's only attempt would be wasted: the host has asked to be left alone during the commit, or
+// the node has broken off its posts.
+func (p *Poster) mayPostCompleted(h *host) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.posting.Err() == nil && !p.config.Monotonic().Before(h.until)
+}
