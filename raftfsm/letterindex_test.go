@@ -60,6 +60,7 @@ func TestDeadRunsAreCounted(t *testing.T) {
 		if run == 1 {
 			w.ack(w.fire("a"))
 			w.land(0)
+			w.do(applyOf("a", 1, &logv1.Repeat{EveryMs: 100, MaxCount: 3})) // a change keeps the count
 		} else {
 			w.refuseForGood("a", "no")
 		}
