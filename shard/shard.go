@@ -39,6 +39,10 @@ type Deps struct {
 	// Calendar gives the days of one. TestClock is that of raftfsm.Options. Both may be nil.
 	Calendar  func(namespace, name string) recur.Days
 	TestClock func(namespace string) int64
+	// CalendarsLoaded says that Calendar knows the cluster's calendars; until then, timers that name one wait. AdmitRuns is that
+	// of raftfsm.Options. Neither may wait; both may be nil.
+	CalendarsLoaded func() bool
+	AdmitRuns       func(raftfsm.RunRequest) bool
 	// Zones are the time zones of repeats; nil is the embedded ones.
 	Zones *recur.Zones
 	// Skips counts what is dropped by the shards of a process while it leads them; may be nil.
@@ -96,9 +100,11 @@ func Open(c Config, d Deps) (*Shard, error) {
 		return nil, err
 	}
 	s.exec = d.Loop.Add(executor.Options{Shard: c.ID, Deliverer: d.Deliverer, Limiter: d.Limiter, Meter: d.Meter, LeaseHeld: s.Holds, Settle: s.settleOwn})
+	repeats := newRepeats(s.log, d.Zones, d.Calendar)
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard: c.ID, ClocksApart: c.ClocksApart.Milliseconds(), Retention: c.Retention.Milliseconds(), MaxFinished: c.MaxFinished, MaxRequests: c.MaxRequests,
-		Feed: s.exec.Feed(), Repeats: newRepeats(s.log, d.Zones, d.Calendar), Skips: d.Skips, Failed: d.Meter.Failed, TestClock: d.TestClock,
+		Feed: s.exec.Feed(), Repeats: repeats, Skips: d.Skips, Failed: d.Meter.Failed, TestClock: d.TestClock,
+		Rules: rules{repeats: repeats, calendarsLoaded: d.CalendarsLoaded}, AdmitRuns: d.AdmitRuns,
 		Now: func() int64 { return d.Now().UnixMilli() },
 	})
 	s.exec.SetTable(s.fsm)
@@ -111,7 +117,7 @@ const maxYields, yieldFor = 100, 2 * time.Millisecond
 // Propose is that of the Group, for the commands that need an entry; the others are answered as reads are (raftfsm.FSM.Answer).
 func (s *Shard) Propose(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm.Result, error) {
 	if !slices.ContainsFunc(cmds, raftfsm.MayAnswer) {
-		return s.Group.Propose(ctx, cmds)
+		return s.proposeAnswers(ctx, cmds)
 	}
 	epoch := s.Epoch()
 	answers, ok := s.fsm.Answer(epoch, s.d.Now().UnixMilli(), cmds)

@@ -1,0 +1,79 @@
+package shard
+
+import (
+	"context"
+	"runtime"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/recur"
+)
+
+// The leader of a shard re-arms timers that a changed calendar or a wrong clock has outdated (raftfsm/rearm.go). Its node
+// decides when.
+
+// rules implements raftfsm.Rules.
+type rules struct {
+	*repeats
+	// calendarsLoaded is that of Deps; may be nil.
+	calendarsLoaded func() bool
+}
+
+// Ready implements raftfsm.Rules.
+func (r rules) Ready(repeat *logv1.Repeat) bool {
+	if r.calendarsLoaded == nil || r.calendarsLoaded() {
+		return true
+	}
+	_, calendars, _ := recur.ParseExcept(repeat.Except) // it was read when the timer was accepted
+	return len(calendars) == 0
+}
+
+// Anchor implements raftfsm.Rules.
+func (r rules) Anchor(repeat *logv1.Repeat, notAfter int64) int64 {
+	s, ok := r.series(repeat)
+	if !ok {
+		return repeat.StartMs
+	}
+	if start := s.Anchor(notAfter); start != 0 {
+		return start
+	}
+	return s.Anchor(-1) // a start of 0 means none
+}
+
+// Rearm looks through the table once and re-arms what is outdated. It returns how many timers that were, and whether none is
+// left over. Only the leader does it (*NotLeaderError).
+func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err error) {
+	epoch := s.Epoch()
+	complete = true
+	var cmds []*raftfsm.Command
+	for page := (raftfsm.OutdatedPage{More: true}); page.More; runtime.Gosched() {
+		if epoch == 0 || s.Epoch() != epoch {
+			return rearmed, false, s.NotLeader()
+		}
+		if err := ctx.Err(); err != nil {
+			return rearmed, false, err
+		}
+		page = s.fsm.Outdated(page.Next, s.d.Now().UnixMilli())
+		complete = complete && !page.Postponed
+		cmds = append(cmds, page.Commands...)
+		if len(cmds) == 0 || page.More && len(cmds) < raftfsm.MaxBatchItems/2 {
+			continue
+		}
+		results, err := s.Group.Propose(ctx, cmds)
+		if err != nil {
+			return rearmed, false, err
+		}
+		for _, r := range results {
+			if r.Code == raftfsm.OK {
+				rearmed++
+			} else {
+				complete = false // the timer changed meanwhile
+			}
+		}
+		cmds = nil
+	}
+	return rearmed, complete, nil
+}
+
+// ClockWentBack is that of raftfsm.FSM.
+func (s *Shard) ClockWentBack() bool { return s.fsm.ClockWentBack(s.d.Now().UnixMilli()) }
