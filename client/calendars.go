@@ -43,7 +43,7 @@ func calendarOf(pb *carillonv1.Calendar) Calendar {
 	return Calendar{Name: pb.GetName(), Days: pb.GetDays(), Events: each(pb.GetEvents(), calendarEventOf), Warnings: pb.GetWarnings()}
 }
 
-// PutCalendar makes one, or replaces it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.
+// PutCalendar makes one, or replaces it. Timers that name it move to their next run by the new days, earlier or later.
 func (c *Client) PutCalendar(ctx context.Context, calendar Calendar) (Calendar, error) {
 	request := &carillonv1.PutCalendarRequest{
 		Namespace: c.cfg.Namespace,

@@ -39,7 +39,16 @@ func (s *calendars) Put(ctx context.Context, r *carillonv1.PutCalendarRequest) (
 		return nil, err
 	}
 	c := &logv1.Calendar{Namespace: namespaceOf(r), Name: r.Name, Days: days}
-	return answer, s.n.amendOwned(ctx, c.Namespace, func(all *logv1.Tenancy) error { return putOwned(&all.Calendars, c, "calendar") })
+	return answer, s.amend(ctx, c.Namespace, func(all *logv1.Tenancy) error { return putOwned(&all.Calendars, c, "calendar") })
+}
+
+// amend changes the calendars of a namespace, and has the timers that name them re-armed.
+func (s *calendars) amend(ctx context.Context, namespace string, change func(*logv1.Tenancy) error) error {
+	if err := s.n.amendOwned(ctx, namespace, change); err != nil {
+		return err
+	}
+	s.n.replicas.recurring.calendarChanged(ctx)
+	return nil
 }
 
 func (s *calendars) List(_ context.Context, r *carillonv1.ListCalendarsRequest) (*carillonv1.ListCalendarsResponse, error) {
@@ -59,7 +68,7 @@ func (s *calendars) List(_ context.Context, r *carillonv1.ListCalendarsRequest) 
 }
 
 func (s *calendars) Delete(ctx context.Context, r *carillonv1.DeleteCalendarRequest) (gone *carillonv1.Calendar, _ error) {
-	err := s.n.amendOwned(ctx, namespaceOf(r), func(all *logv1.Tenancy) error {
+	err := s.amend(ctx, namespaceOf(r), func(all *logv1.Tenancy) error {
 		if c := byName(ownedBy(all.Calendars, namespaceOf(r)), r.Name); c != nil {
 			gone, all.Calendars = shownCalendar(c), dropOwned(all.Calendars, c.Namespace, c.Name)
 		} else if gone == nil {

@@ -46,13 +46,23 @@ type replicaSet struct {
 	snapshots chan struct{} // one snapshot at a time
 	turns     *group.Turns  // they read what they have kept as many at a time as there are processors
 
+	// recurring re-arms the timers of the shards that lead, and admits their runs. Set before sharing.
+	recurring *recurringTimers
+
 	byShard [MaxShards]atomic.Pointer[replica] // written by place alone
 	former  [MaxShards]atomic.Pointer[replica] // the last that has moved away, for what it has counted
 	wanted  chan *replica                      // from ensure to run
 }
 
 func newReplicaSet(n *Node) *replicaSet {
-	return &replicaSet{n: n, log: n.log, snapshots: make(chan struct{}, 1), turns: group.NewTurns(runtime.GOMAXPROCS(0)), wanted: make(chan *replica, MaxShards)}
+	return &replicaSet{
+		n:         n,
+		log:       n.log,
+		snapshots: make(chan struct{}, 1),
+		turns:     group.NewTurns(runtime.GOMAXPROCS(0)),
+		recurring: newRecurringTimers(n),
+		wanted:    make(chan *replica, MaxShards),
+	}
 }
 
 // ensure has a replica of the shard supervised. It never waits: a shard comes again only after it has ended.
@@ -135,6 +145,7 @@ func (s *replicaSet) opened(id int) *shard.Shard {
 // run supervises until the context ends, and returns when all replicas have stopped; the error names those that did not do so cleanly.
 func (s *replicaSet) run(ctx context.Context) error {
 	var all sync.WaitGroup
+	all.Go(func() { s.recurring.run(ctx) })
 	for ctx.Err() == nil {
 		select {
 		case r := <-s.wanted:
@@ -199,6 +210,7 @@ func (s *replicaSet) openShard(r *replica, common group.Config, deps group.Deps)
 		Deps: deps, Loop: n.loops[r.id%len(n.loops)], Deliverer: n.deliverers(), Zones: n.zones, Level: n.level, Skips: &n.skips,
 		Limiter: limiter{n.quotas, n.throttles}, Meter: &n.meter, Calendar: n.calendar, TestClock: n.testClock(),
 		Room: func() error { return n.room(r.id) }, Delivered: func() { n.router.lists.fired.Store(true) },
+		CalendarsLoaded: s.recurring.loaded.Load, AdmitRuns: s.recurring.gate.Admit,
 		HandOver: func(ctx context.Context, to string, o shard.Outstanding) error {
 			return n.tellOutstanding(ctx, r.id, to, o)
 		},
