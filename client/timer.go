@@ -121,6 +121,10 @@ type Scheduled struct {
 	Changes string
 	// RequestID is the one that was sent.
 	RequestID string
+	// End is the latest due time of a repeat as it was understood; zero if there is none.
+	End time.Time
+	// Warnings say what was accepted but is probably not meant. Config.OnWarning has had them too.
+	Warnings Warnings
 }
 
 // State is how far a timer has come.

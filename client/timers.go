@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -129,6 +130,7 @@ func (s *Scheduled) fill(pb *carillonv1.ScheduleResponse) {
 	s.Due, s.Revision = timeOf(pb.GetDue()), pb.GetRevision()
 	s.Kept, s.Shard, s.Effect, s.Changes = pb.GetKept(), int(pb.GetShard()), Effect(pb.GetEffect()), pb.GetChanges()
 	s.Local, s.Zone, s.DeliveryUnderWay = pb.GetLocal(), pb.GetZone(), pb.GetDeliveryUnderWay()
+	s.End, s.Warnings = timeOf(pb.GetEnd()), Warnings(strings.Join(pb.GetWarnings(), "\n"))
 }
 
 // CancelOutcome says how far a timer had come when it was cancelled.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,6 +17,17 @@ type Warning struct {
 	ID string
 	// Text is a sentence for people. Its wording may change between versions.
 	Text string
+}
+
+// Warnings are the texts of an answer's warnings, one on a line. It is no slice, so that answers stay comparable.
+type Warnings string
+
+// List returns the texts; nil if there are none.
+func (w Warnings) List() []string {
+	if w == "" {
+		return nil
+	}
+	return strings.Split(string(w), "\n")
 }
 
 // warningPause is how long the logger is spared a warning that it has just had.

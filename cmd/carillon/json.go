@@ -22,26 +22,27 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 	reflect.TypeFor[client.Namespace](): `name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease? initial_backoff?
 		max_backoff? retention? retention_count? retention_bytes?`,
-	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? period? zone? except? start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
+	reflect.TypeFor[client.Repeat]():      `every? fixed_delay? cron? dialect? period? zone? except? start? local_start? end? max_count? misfire max_catch_up? max_lateness? overlap`,
 	reflect.TypeFor[client.RetryPolicy](): `lease? initial_backoff? max_backoff? multiplier? max_attempts?`,
 	reflect.TypeFor[client.Skipped]():     `overlap? misfire? merged? late?`,
 	reflect.TypeFor[client.Explanation](): `timer events`,
 	reflect.TypeFor[client.Event]():       `at kind node? epoch? text?`,
 	reflect.TypeFor[deadTimer]():          `key died reason last_error? attempts shard timer`,
-	reflect.TypeFor[scheduled]():          `id due? local? zone? revision kept? effect? changes? shard? delivery_under_way? request_id`,
+	reflect.TypeFor[scheduled]():          `id due? local? zone? revision kept? effect? changes? shard? delivery_under_way? request_id end? warnings?`,
 	reflect.TypeFor[cancelled]():          `id outcome revision request_id`,
 	reflect.TypeFor[received](): `namespace id queue payload? payload_base64? content_type? headers? labels? due handed_out received lease_end?
 		lateness_ms attempt last? at_most_once? epoch revision shard`,
 	reflect.TypeFor[client.Forecast]():       `start step series`,
 	reflect.TypeFor[client.ForecastSeries](): `namespace queue before counts after paused`,
-	reflect.TypeFor[client.Preview]():        `times more zone zone_version warnings?`,
-	reflect.TypeFor[client.PreviewTime]():    `due local zone_name notes?`,
+	reflect.TypeFor[client.Preview]():        `times more zone zone_version warnings? description? cron? end?`,
+	reflect.TypeFor[client.PreviewTime]():    `due local zone_name notes? weekday?`,
 	reflect.TypeFor[client.ClusterStatus](): `cluster_id cluster_name? node_id version ready members members_alive shards shards_with_leader pending overdue
 		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
 	reflect.TypeFor[client.Queue]():          `name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused paused_until?`,
 	reflect.TypeFor[client.JobPlan]():        `count first_id? first_due?`,
 	reflect.TypeFor[client.Job]():            `name action selection state planned changed undone in_flight? skipped? refusal? warning? started undo_until?`,
-	reflect.TypeFor[client.Calendar]():       `name days`,
+	reflect.TypeFor[client.Calendar]():       `name days events? warnings?`,
+	reflect.TypeFor[client.CalendarEvent]():  `name kind? days first last skipped?`,
 	reflect.TypeFor[client.Clock]():          `now test`,
 	reflect.TypeFor[applied]():               `id effect changes? due? local?`,
 	reflect.TypeFor[client.ReplicaMove]():    `shard from to reason`,
@@ -102,6 +103,8 @@ func jsonOf(v reflect.Value) any {
 		return spanText(x)
 	case *time.Duration:
 		return spanText(*x)
+	case client.Warnings:
+		return x.List()
 	case fmt.Stringer:
 		return x.String()
 	case []byte:
