@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -10,13 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -58,6 +55,7 @@ func newImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "import FILE", Short: "Schedule the timers of a file with a line of JSON each, as export prints them", Args: arguments("FILE"),
 		Long: `Schedule the timers of a file with a line of JSON each, as export prints them, in the namespace of --namespace; - is the standard input.
+The timers may also be indented or in an array, and have the names of a PUT over HTTP (at, in, cron, text); payload is a text.
 
 Nothing is scheduled if a line cannot be read. A timer that is pending already stays as it is. An exported timer keeps its pause, its
 place in its window, a touch's bound and the counts of its runs. Attempts count from 0 again.`,
@@ -70,7 +68,8 @@ place in its window, a touch's bound and the counts of its runs. Attempts count 
 		if err != nil {
 			return err
 		}
-		if err := eachBatch(text, func([]timerLine) error { return nil }); err != nil {
+		now := s.now()
+		if err := eachBatch(ctx, text, now, func([]timerLine) error { return nil }); err != nil {
 			return err
 		}
 		var sum imported
@@ -78,7 +77,7 @@ place in its window, a touch's bound and the counts of its runs. Attempts count 
 		if *replace {
 			exists = client.Replace
 		}
-		err = eachBatch(text, func(lines []timerLine) error {
+		err = eachBatch(ctx, text, now, func(lines []timerLine) error {
 			tell("line %d", lines[0].number)
 			return s.importLines(ctx, lines, exists, &sum)
 		})
@@ -104,36 +103,6 @@ func readText(in io.Reader, name string) (b []byte, err error) {
 type timerLine struct {
 	client.TimerStatus
 	number int
-}
-
-func eachBatch(text []byte, do func([]timerLine) error) error {
-	var batch []timerLine
-	clock, number := newClock(context.Background(), ""), 0
-	for raw := range bytes.Lines(text) {
-		if number++; len(bytes.TrimSpace(raw)) == 0 {
-			continue
-		}
-		if len(batch) == importBatch {
-			if err := do(batch); err != nil {
-				return err
-			}
-			batch = batch[:0]
-		}
-		l := timerLine{number: number}
-		switch err := clock.fromJSON("timer", bytes.TrimSpace(raw), reflect.ValueOf(&l.TimerStatus).Elem()); {
-		case err != nil:
-			return usagef("line %d: %w", number, err)
-		case !utf8.Valid(raw):
-			return usagef("line %d is neither UTF-8 nor UTF-16", number)
-		case l.ID == "" || l.Due.IsZero() && l.Repeat == client.Repeat{}:
-			return usagef("line %d: id is needed, and due or repeat", number)
-		}
-		batch = append(batch, l)
-	}
-	if len(batch) == 0 {
-		return nil
-	}
-	return do(batch)
 }
 
 func (s *session) importLines(ctx context.Context, lines []timerLine, exists client.IfExists, sum *imported) (err error) {
@@ -186,14 +155,19 @@ func (s *session) importLines(ctx context.Context, lines []timerLine, exists cli
 // jsonWords are the values that a file may have of the types that are printed as words.
 var jsonWords = map[reflect.Type][]fmt.Stringer{
 	reflect.TypeFor[client.State]():   {client.Pending, client.Firing, client.Paused},
+	reflect.TypeFor[client.Dialect](): {client.DialectCron, client.DialectSpring, client.DialectQuartz, client.DialectAWS},
 	reflect.TypeFor[client.Misfire](): {client.MisfireOne, client.MisfireNone, client.MisfireAll},
 	reflect.TypeFor[client.Overlap](): {client.OverlapSkip, client.OverlapOne, client.OverlapAllow},
 }
 
 // fromJSON reads what jsonOf gives. Times may also be written as the flags take them.
 func (c *clock) fromJSON(name string, raw []byte, v reflect.Value) (err error) {
-	if form, ok := jsonForms()[v.Type()]; ok {
-		return c.fieldsFromJSON(name, raw, form, v)
+	if _, ok := jsonForms()[v.Type()]; ok {
+		fields, err := objectOf(name, raw)
+		if err != nil {
+			return err
+		}
+		return c.fillFields(name, fields, v)
 	}
 	text := string(raw)
 	_ = json.Unmarshal(raw, &text) // what is no string stands for itself
@@ -214,33 +188,13 @@ func (c *clock) fromJSON(name string, raw []byte, v reflect.Value) (err error) {
 			err = fmt.Errorf("one of %v", words)
 		}
 	default:
-		if json.Unmarshal(raw, to) != nil {
+		if json.Unmarshal(looseValue(raw, text, v.Kind()), to) != nil {
 			kinds := map[reflect.Kind]string{reflect.String: "a string", reflect.Bool: "true or false", reflect.Map: "an object of strings", reflect.Float64: "a number"}
 			err = errors.New(cmp.Or(kinds[v.Kind()], "a whole number"))
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("%s %.60q is not valid: %w", name, text, err)
-	}
-	return nil
-}
-
-func (c *clock) fieldsFromJSON(name string, raw []byte, form jsonForm, v reflect.Value) error {
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(raw, &fields) != nil {
-		return fmt.Errorf("%s %.60q is not valid: an object of JSON, on one line", name, raw)
-	}
-	for _, key := range slices.Sorted(maps.Keys(fields)) {
-		f, known := form.as.FieldByName("X_" + key)
-		if !known {
-			return fmt.Errorf("%s has no field %.60q, only: %s", name, key, strings.ReplaceAll(jsonFields[v.Type()], "?", ""))
-		}
-		if string(fields[key]) == "null" {
-			continue
-		}
-		if err := c.fromJSON(key, fields[key], v.FieldByIndex(form.fields[f.Index[0]].from)); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -155,9 +155,9 @@ func lacksLocal(err error) bool {
 	return refused != nil && (refused.Field == "local" || refused.Field == "Timer")
 }
 
-// local is --at with its zone, if that is a local time.
-func (s *scheduleFlags) local() string {
-	for _, text := range []string{s.at, s.at + " " + s.Zone} {
+// localOf is an instant with its zone, if it is a local time; else empty.
+func localOf(at, zone string) string {
+	for _, text := range []string{at, at + " " + zone} {
 		if _, zone, ok := input.Local(text); ok && !strings.Contains(zone, " ") && !strings.EqualFold(zone, "UTC") {
 			return text
 		}
@@ -185,7 +185,7 @@ func (s *scheduleFlags) read(cmd *cobra.Command, id string) (t client.Timer, err
 		return t, err
 	}
 	if !repeats(f) && t.Window == 0 {
-		t.Local = s.local()
+		t.Local = localOf(s.at, s.Zone)
 	}
 	if err = s.checkRest(f); err != nil {
 		return t, err

@@ -1,0 +1,249 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
+)
+
+// This file reads the files of import: those that export prints, and those that other programs and people write.
+
+// eachObject calls visit for each value of a text of JSON, and for each item of a value that is an array, with the line in
+// which it begins. So values may stand one on a line, be indented, or be in an array.
+func eachObject(text []byte, visit func(line int, raw []byte) error) error {
+	line, counted := 1, 0
+	lineAt := func(offset int) int {
+		line += bytes.Count(text[counted:offset], []byte("\n"))
+		counted = offset
+		return line
+	}
+	for values := json.NewDecoder(bytes.NewReader(text)); ; {
+		rest := bytes.TrimLeft(text[values.InputOffset():], " \t\r\n")
+		start := len(text) - len(rest)
+		var raw json.RawMessage
+		err := values.Decode(&raw)
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil: // Unmarshal counts its offset from the value's start; the decoder's is not as reliable
+			broken := input.JSONError(text, start, json.Unmarshal(rest, &raw))
+			return usagef("%w (in the value that begins in line %d)", broken, lineAt(start))
+		case raw[0] != '[':
+			if err := visit(lineAt(start), raw); err != nil {
+				return err
+			}
+			continue
+		}
+		items := json.NewDecoder(bytes.NewReader(raw))
+		for _, err = items.Token(); err == nil && items.More(); {
+			var item json.RawMessage
+			if err = items.Decode(&item); err == nil {
+				err = visit(lineAt(start+int(items.InputOffset())-len(item)), item)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// eachBatch reads the timers of a file; times from now count from now.
+func eachBatch(ctx context.Context, text []byte, now time.Time, do func([]timerLine) error) error {
+	var batch []timerLine
+	clock := newClock(ctx, "")
+	clock.Now = now
+	err := eachObject(text, func(number int, raw []byte) error {
+		if len(batch) == importBatch {
+			if err := do(batch); err != nil {
+				return err
+			}
+			batch = batch[:0]
+		}
+		l := timerLine{number: number}
+		switch err := clock.readTimer(ctx, raw, &l.TimerStatus); {
+		case err != nil:
+			return usagef("line %d: %w", number, err)
+		case !utf8.Valid(raw):
+			return usagef("line %d is neither UTF-8 nor UTF-16", number)
+		case l.ID == "" || l.Due.IsZero() && l.Local == "" && l.Repeat == client.Repeat{}:
+			return usagef("line %d: id is needed, and due or repeat", number)
+		}
+		batch = append(batch, l)
+		return nil
+	})
+	if err != nil || len(batch) == 0 {
+		return err
+	}
+	return do(batch)
+}
+
+// httpNames are the names of the body of a PUT over HTTP, with their place in what export prints.
+var httpNames = map[string]string{
+	"at": "due", "in": "due", "delay": "due", "expires": "expiry", "text": "payload", "json": "payload", "base64": "payload_base64",
+	"every": "repeat.every", "cron": "repeat.cron", "dialect": "repeat.dialect", "period": "repeat.period", "zone": "repeat.zone",
+	"except": "repeat.except", "start": "repeat.start", "end": "repeat.end", "lease": "retry.lease", "max_attempts": "retry.max_attempts",
+}
+
+type jsonObject map[string]json.RawMessage
+
+// objectOf reads an object without its nulls, and spells contentType as content_type.
+func objectOf(name string, raw []byte) (jsonObject, error) {
+	var written jsonObject
+	if json.Unmarshal(raw, &written) != nil {
+		return nil, fmt.Errorf("%s %.60q is not valid: an object of JSON", name, raw)
+	}
+	object := make(jsonObject, len(written))
+	for key, value := range written {
+		if strings.ToLower(key) != key {
+			key = strings.ToLower(wordStart.ReplaceAllString(key, "${1}_$2"))
+		}
+		if object[key] != nil {
+			return nil, fmt.Errorf("%s has %.60q twice, in two spellings", name, key)
+		}
+		if string(value) != "null" {
+			object[key] = value
+		}
+	}
+	return object, nil
+}
+
+var wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
+
+// text is a string without its quotes, and any other value as it stands.
+func (o jsonObject) text(key string) string {
+	text := string(o[key])
+	_ = json.Unmarshal(o[key], &text) // what is no string stands for itself
+	return text
+}
+
+func jsonText(value any) json.RawMessage {
+	raw, _ := json.Marshal(value) // strings and objects of valid JSON
+	return raw
+}
+
+// rename moves the values with a name of HTTP to their place.
+func (o jsonObject) rename() error {
+	for _, key := range slices.Sorted(maps.Keys(o)) {
+		place, value := httpNames[key], o[key]
+		var days []string
+		switch {
+		case place == "":
+			continue
+		case key == "in" || key == "delay":
+			d, err := input.Span(o.text(key))
+			if err != nil || input.Delay(d) < 0 {
+				return fmt.Errorf("%s %.60q is not valid: %w", key, o.text(key), cmp.Or[error](err, limitError("must not be negative")))
+			}
+			value = jsonText(d.String())
+		case key == "json":
+			value = jsonText(string(value))
+			if o["content_type"] == nil {
+				o["content_type"] = jsonText("application/json")
+			}
+		case key == "except" && json.Unmarshal(value, &days) == nil:
+			value = jsonText(strings.Join(days, ","))
+		}
+		delete(o, key)
+		if err := o.put(key, place, value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o jsonObject) put(key, place string, value json.RawMessage) error {
+	outer, inner, nested := strings.Cut(place, ".")
+	if !nested {
+		if o[place] != nil {
+			return fmt.Errorf("%s is given beside another way to say %s: only one of them", key, place)
+		}
+		o[place] = value
+		return nil
+	}
+	object, err := objectOf(outer, []byte(cmp.Or(string(o[outer]), "{}")))
+	if err == nil {
+		err = object.put(key, inner, value)
+	}
+	o[outer] = jsonText(object)
+	return err
+}
+
+// readTimer reads one timer, with the names of export or those of HTTP.
+func (c *clock) readTimer(ctx context.Context, raw []byte, t *client.TimerStatus) error {
+	o, err := objectOf("timer", raw)
+	if err != nil {
+		return err
+	}
+	c.Zone = o.text("zone") // as over HTTP, it is also that of local times
+	at := o.text("at")
+	if o["repeat"] == nil && o["every"] == nil && o["cron"] == nil && o["period"] == nil {
+		delete(o, "zone")
+	}
+	if err := o.rename(); err != nil {
+		return err
+	}
+	if err := c.fillFields("timer", o, reflect.ValueOf(t).Elem()); err != nil {
+		return err
+	}
+	if t.Repeat != (client.Repeat{}) {
+		repeat, _ := objectOf("repeat", o["repeat"]) // it has been read
+		anchor(ctx, t.ID, &t.Repeat, cmp.Or(repeat.text("start"), o.text("due")), repeat.text("end"))
+	} else if t.Window == 0 && t.Local == "" {
+		t.Local = localOf(at, c.Zone)
+	}
+	return nil
+}
+
+func (c *clock) fillFields(name string, fields jsonObject, v reflect.Value) error {
+	form := jsonForms()[v.Type()]
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		f, known := form.as.FieldByName("X_" + key)
+		if !known {
+			return fmt.Errorf("%s has no field %.60q, only: %s", name, key, strings.ReplaceAll(jsonFields[v.Type()], "?", ""))
+		}
+		if err := c.fromJSON(key, fields[key], v.FieldByIndex(form.fields[f.Index[0]].from)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var wholeNumber = regexp.MustCompile(`^-?[0-9]+$`)
+
+// looseValue respells a value whose meaning is certain although its JSON type is another than that of its field: an ID 42, a
+// priority 1.0 or "1", a label 7. Anything else stays. An ID 42.0 does, too: it may stand for "42" or "42.0".
+func looseValue(raw []byte, text string, kind reflect.Kind) []byte {
+	var pairs jsonObject
+	switch number, err := strconv.ParseFloat(text, 64); {
+	case kind == reflect.String && wholeNumber.Match(raw):
+		return jsonText(text)
+	case (kind == reflect.Int || kind == reflect.Int64) && err == nil && number == math.Trunc(number) && math.Abs(number) < 1<<53:
+		return strconv.AppendInt(nil, int64(number), 10)
+	case kind == reflect.Float64 && err == nil, kind == reflect.Bool && (text == "true" || text == "false"):
+		return []byte(text)
+	case kind == reflect.Map && json.Unmarshal(raw, &pairs) == nil:
+		for key, value := range pairs {
+			if wholeNumber.Match(value) || string(value) == "true" || string(value) == "false" {
+				pairs[key] = jsonText(string(value))
+			}
+		}
+		return jsonText(pairs)
+	}
+	return raw
+}
