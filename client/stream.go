@@ -42,6 +42,7 @@ var (
 
 // answer is an answer to a delivery: an ack, a nack, or a return.
 type answer struct {
+	id       string // of the timer, for the log
 	token    []byte
 	nack     *carillonv1.Nack
 	returned bool      // the delivery was not begun

@@ -39,6 +39,9 @@ type WorkOptions struct {
 	// DrainTimeout is how long handlers that run when the context of Work ends may go on; then their contexts end, too. It also bounds
 	// the wait for the confirmation of their acks; 30 s if 0.
 	DrainTimeout time.Duration
+	// ExtendFor has the lease extended while a handler runs, for at most so long; the handler's context moves with it. With 0 a
+	// lease is extended only by Delivery.ExtendLease.
+	ExtendFor time.Duration
 }
 
 func (o WorkOptions) withDefaults(c Config) WorkOptions {
@@ -58,6 +61,9 @@ func (o WorkOptions) validate() error {
 	}
 	if o.DrainTimeout < 0 {
 		return &InvalidError{"drain timeout", o.DrainTimeout.String(), "must not be negative"}
+	}
+	if o.ExtendFor < 0 {
+		return &InvalidError{"extend for", o.ExtendFor.String(), "must not be negative"}
 	}
 	return checkText("worker", o.Name, 1, maxQueueBytes)
 }

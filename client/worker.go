@@ -196,7 +196,10 @@ func (w *worker) arrived(s *stream, m *carillonv1.WorkResponse) {
 		x, ok := s.unconfirmed[string(pb.GetToken())]
 		switch o := pb.GetOutcome(); {
 		case !ok:
-		case o == carillonv1.SettleOutcome_SETTLE_OUTCOME_DONE || o == carillonv1.SettleOutcome_SETTLE_OUTCOME_STALE:
+		case o == carillonv1.SettleOutcome_SETTLE_OUTCOME_STALE:
+			w.logRefusal(x)
+			delete(s.unconfirmed, string(pb.GetToken()))
+		case o == carillonv1.SettleOutcome_SETTLE_OUTCOME_DONE:
 			delete(s.unconfirmed, string(pb.GetToken()))
 		default:
 			w.resendLater(x, s, callPause.after(x.tries))
@@ -288,6 +291,7 @@ func (w *worker) call(j *job) {
 		w.answer(j, err)
 		j.delivery = Delivery{} // the answer, which is a part of the job, waits for its confirmation
 	}()
+	defer w.keepExtending(j.delivery)()
 	err = w.handler(ctx, j.delivery)
 }
 
@@ -305,7 +309,7 @@ func (w *worker) context(j *job) (ctx context.Context, stop func()) {
 // answer acks, nacks or returns a delivery: nil acks it. mu is held.
 func (w *worker) answer(j *job, err error) {
 	x := &j.answer
-	*x = answer{token: j.delivery.Token, once: j.delivery.AtMostOnce, expires: j.expires, from: j.stream}
+	*x = answer{id: j.delivery.ID, token: j.delivery.Token, once: j.delivery.AtMostOnce, expires: j.expires, from: j.stream}
 	if j.delivery.lease != nil {
 		x.expires = j.delivery.lease.ends()
 	}

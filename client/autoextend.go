@@ -1,0 +1,51 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// keepExtending extends the lease of a delivery whenever a third of it has passed, for at most WorkOptions.ExtendFor. The
+// function that it returns ends that, and waits for it.
+func (w *worker) keepExtending(d Delivery) (stop func()) {
+	if w.options.ExtendFor == 0 || d.AtMostOnce {
+		return func() {}
+	}
+	return w.startExtending(d)
+}
+
+// startExtending is apart from keepExtending so that a delivery moves to the heap only if its lease is extended.
+func (w *worker) startExtending(d Delivery) (stop func()) {
+	ctx, cancel := context.WithTimeout(w.handling, w.options.ExtendFor)
+	var extending sync.WaitGroup
+	extending.Go(func() {
+		length := d.LeaseEnd.Sub(d.HandedOut)
+		untilDue := func() time.Duration { return d.lease.ends().Sub(w.c.cfg.Now()) - 2*length/3 }
+		for w.c.sleep(ctx, max(untilDue(), length/20), nil) == nil {
+			if untilDue() > 0 { // the handler has asked for more itself
+				continue
+			}
+			_, err := d.ExtendLease(ctx, 0)
+			if err != nil && ctx.Err() == nil {
+				w.c.cfg.Logger.Warn("carillon: failed to extend a lease", "queue", d.Queue, "timer", d.ID, "err", err)
+			}
+			if errors.Is(err, ErrStale) {
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		extending.Wait()
+	}
+}
+
+// logRefusal reports an ack that came too late: the handler has succeeded, and the timer does not know.
+func (w *worker) logRefusal(x *answer) {
+	if x.nack == nil && !x.once {
+		w.c.cfg.Logger.Warn("carillon: ack refused; the lease had ended, the timer had changed, or an earlier try had counted",
+			"queue", w.names, "timer", x.id)
+	}
+}
