@@ -132,7 +132,7 @@ def test_renewed_certificates_are_read(tmp_path: Path) -> None:
     def renew_and_start() -> subprocess.Popen[bytes]:
         shutil.rmtree(certs, ignore_errors=True)
         subprocess.run([binary, "cert", certs, "--nodes=n1", "--clients=shop"], check=True, capture_output=True)
-        return subprocess.Popen([*command, f"--tls={certs}/n1"], env={})
+        return subprocess.Popen([*command, f"--tls={certs}/n1"], env={"PATH": os.defpath})
 
     server = renew_and_start()
     try:
