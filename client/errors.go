@@ -88,9 +88,15 @@ func (e *NotSupportedError) Error() string { return e.Field + " is not supported
 type OverloadedError struct {
 	Limit      string
 	RetryAfter time.Duration
+	// Quota is "max_timers" or "max_bytes" if the namespace is full, else empty. That does not pass by itself, so the
+	// client returns it at once; an overload it tries again for as long as the call may last.
+	Quota string
 }
 
 func (e *OverloadedError) Error() string {
+	if e.Quota != "" {
+		return "limit reached: " + e.Limit + "; cancel timers, purge dead letters or raise the quota"
+	}
 	if e.RetryAfter > 0 {
 		return fmt.Sprintf("limit reached: %s; retry after %v", e.Limit, e.RetryAfter.Round(time.Millisecond))
 	}
@@ -178,7 +184,7 @@ var words = []word{
 		return &NotPendingError{State: strings.ToLower(strings.TrimPrefix(f.Metadata["state"], "STATE_"))}
 	}},
 	typed(carillonv1.ReasonLimit, func(f carillonv1.Failure) *OverloadedError {
-		return &OverloadedError{Limit: f.Metadata["limit"], RetryAfter: f.Retry}
+		return &OverloadedError{Limit: f.Metadata["limit"], RetryAfter: f.Retry, Quota: f.Metadata["quota"]}
 	}),
 	{carillonv1.ReasonUnknown, func(err error) bool { return errors.Is(err, ErrUnknown) }, func(f carillonv1.Failure) error {
 		return &unavailableError{message: f.Message, maybe: true}

@@ -196,6 +196,13 @@ func (c *Client) judge(o *op, err error) {
 			c.hint()
 		}
 	case *OverloadedError:
+		if v.Quota != "" {
+			o.done, o.err = true, err
+			if o.writes && o.maybe { // an earlier attempt may be what has filled the namespace
+				o.err = fmt.Errorf("%w: %w", ErrUnknown, err)
+			}
+			return
+		}
 		wait = max(wait, overloadPause.after(o.failures), v.RetryAfter+jitter(v.RetryAfter/2))
 	default:
 		o.done, o.err = true, err
@@ -211,9 +218,11 @@ func (c *Client) judge(o *op, err error) {
 
 // retriable says whether another attempt can help.
 func retriable(err error) bool {
-	switch err.(type) {
-	case *notLeaderError, *unavailableError, *OverloadedError:
+	switch e := err.(type) {
+	case *notLeaderError, *unavailableError:
 		return true
+	case *OverloadedError:
+		return e.Quota == ""
 	}
 	return false
 }

@@ -64,7 +64,7 @@ func testQuotas(t *testing.T, c *testCluster) {
 		eventually(t, func() error {
 			for id, n := range c.nodes {
 				has := int64(0)
-				for _, s := range sure(n.onUsage(ctx, id, &logv1.Read{Namespace: "shop"})).(*logv1.NodeUsage).Shards {
+				for _, s := range sure(n.onUsage(ctx, id, &logv1.UsageQuery{Namespace: "shop"})).(*logv1.NodeUsage).Shards {
 					has += byName(s.Namespaces, "shop").GetTimers()
 				}
 				if has != timers {
@@ -166,7 +166,7 @@ func testBatchesMeet(t *testing.T, c *testCluster) {
 		})
 	}
 	calls.Wait()
-	if got := admitted.Load(); got < 100 || got > 150 {
+	if got := admitted.Load(); got != 100 {
 		t.Errorf("%d were admitted", got)
 	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func (s *Server) applyBatch(ctx context.Context, atomic bool, n int, command fun
 		return s.applyAll(ctx, n, command)
 	}
 	outcomes := s.applyEach(ctx, n, command, s.backend.Apply)
-	return outcomes, overloadOf(outcomes)
+	return outcomes, cmp.Or(overloadOf(outcomes), quotaOf(outcomes))
 }
 
 // applying is Backend.Apply or Backend.Settle.

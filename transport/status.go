@@ -88,6 +88,12 @@ func classify(err error) carillonv1.Failure {
 		f.Retry = e.RetryAfter
 		return f
 	}
+	if e, ok := errors.AsType[*QuotaError](err); ok {
+		millis := strconv.FormatInt(quotaRetryAfter.Milliseconds(), 10)
+		f := failure(carillonv1.ReasonLimit, "limit", e.Limit, "quota", e.Quota, "retry_after_ms", millis)
+		f.Retry = quotaRetryAfter
+		return f
+	}
 	if e, ok := errors.AsType[*shard.NotLeaderError](err); ok && !errors.Is(err, shard.ErrUnknown) {
 		return failure(carillonv1.ReasonNotLeader, "leader", e.Leader, "address", e.Addr)
 	}
@@ -154,6 +160,8 @@ func errorOf(f carillonv1.Failure) error {
 		err = &shard.InvalidError{Field: told["field"], Value: told["value"], Limit: told["limit"]}
 	case f.Reason == carillonv1.ReasonNotSupported:
 		err = &shard.NotSupportedError{Field: told["field"]}
+	case f.Reason == carillonv1.ReasonLimit && told["quota"] != "":
+		err = &QuotaError{Quota: told["quota"], Limit: told["limit"]}
 	case f.Reason == carillonv1.ReasonLimit:
 		err = &shard.OverloadedError{Limit: told["limit"], RetryAfter: f.Retry}
 	case f.Reason == carillonv1.ReasonNotLeader:

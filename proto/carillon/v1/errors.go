@@ -25,7 +25,7 @@ const (
 	ReasonNotPending    = "TIMER_NOT_PENDING" // state
 	ReasonInvalid       = "INVALID_FIELD"     // field, value, limit
 	ReasonNotSupported  = "NOT_SUPPORTED"     // field
-	ReasonLimit         = "LIMIT_REACHED"     // limit, retry_after_ms
+	ReasonLimit         = "LIMIT_REACHED"     // limit, retry_after_ms; quota if a namespace is full, which no retry helps
 	ReasonUnknown       = "OUTCOME_UNKNOWN"
 	ReasonNotLeader     = "NOT_LEADER" // leader, address
 	ReasonUnavailable   = "SHARD_UNAVAILABLE"
