@@ -70,8 +70,8 @@ func (n *dispatchNode) fill(shard, count int, extra *logv1.Extra) {
 	}
 }
 
-// run lets time pass, with a round of claims.
-func (n *dispatchNode) run(d time.Duration) {
+// elapse lets time pass, with a round of claims.
+func (n *dispatchNode) elapse(d time.Duration) {
 	n.pass(d)
 	n.settle()
 	if n.throttle.Claim(1, true) != nil {
@@ -94,7 +94,7 @@ func TestCreditIsCountedOnce(t *testing.T) {
 		for shard := range 16 {
 			n.fill(shard, 30, once())
 		}
-		n.run(time.Millisecond)
+		n.elapse(time.Millisecond)
 		if len(n.settled) != credit {
 			t.Errorf("%d timers are completed for a credit of %d", len(n.settled), credit)
 		}
@@ -124,7 +124,7 @@ func TestNothingStarvesUnderALimit(t *testing.T) {
 		}
 		low, byShard := 0, make([]int, c.shards)
 		for done, steps := 0, 0; done < total; steps++ {
-			n.run(10 * time.Millisecond)
+			n.elapse(10 * time.Millisecond)
 			if steps > 4*total {
 				t.Fatalf("%s: only %d deliveries in %d steps", name, done, steps)
 			}
@@ -156,12 +156,12 @@ func TestLimitEndsWithoutTheShardThatMetIt(t *testing.T) {
 		return 0
 	}})
 	n.fill(0, 1, &logv1.Extra{})
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	n.fill(1, 1, &logv1.Extra{})
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	paused = false
 	n.execs[0].Follow()
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	if len(n.got) != 1 {
 		t.Errorf("got %v", ids(n.got))
 	}
@@ -174,18 +174,18 @@ func TestKeyRateSurvivesItsLeader(t *testing.T) {
 		n := newDispatchNode(t, 1, Limits{PerKeyGap: gap})
 		n.table = n.tables[0]
 		n.fill(0, 3, &logv1.Extra{Key: "k"})
-		n.run(gap)
+		n.elapse(gap)
 		n.apply(none)
 		n.ack(n.got[0])
 
 		n.execs[0].Follow()
-		n.run(time.Millisecond)
+		n.elapse(time.Millisecond)
 		clear(n.throttle.keys)
 		n.tables[0].lead(2)
 		n.execs[0].Lead(2)
-		n.run(gap - 2*time.Millisecond)
+		n.elapse(gap - 2*time.Millisecond)
 		early := len(n.got)
-		n.run(3 * time.Millisecond)
+		n.elapse(3 * time.Millisecond)
 		if early != 1 || len(n.got) != 2 {
 			t.Errorf("gap %v: %d deliveries before its end and %d after it, want 1 and 2", gap, early, len(n.got))
 		}
@@ -197,17 +197,17 @@ func TestPermitWithoutTimerIsHandedOver(t *testing.T) {
 	t.Parallel()
 	n := newDispatchNode(t, 1, Limits{PerKeyConcurrency: 1})
 	n.fill(0, 2, &logv1.Extra{Key: "k"})
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	n.tables[0].remove(n.got[0].Record.ID, 0)
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	inFlight := n.execs[0].Freeze()
 	n.execs[0].Follow()
 	n.tables[0].lead(2)
 	n.execs[0].LeadOn(2, inFlight)
-	n.run(2 * time.Second)
+	n.elapse(2 * time.Second)
 	early := len(n.got)
 	n.ack(n.got[0])
-	n.run(time.Millisecond)
+	n.elapse(time.Millisecond)
 	if early != 1 || len(n.got) != 2 {
 		t.Errorf("%d deliveries before the answer and %d after it, want 1 and 2", early, len(n.got))
 	}
