@@ -77,9 +77,11 @@ type StatusResponse struct {
 	Pending    int64 `protobuf:"varint,8,opt,name=pending,proto3" json:"pending,omitempty"`
 	Overdue    int64 `protobuf:"varint,9,opt,name=overdue,proto3" json:"overdue,omitempty"`
 	MapVersion int64 `protobuf:"varint,10,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
-	// Ready is true when every shard has a leader that fires.
-	Ready bool                   `protobuf:"varint,11,opt,name=ready,proto3" json:"ready,omitempty"`
-	Now   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=now,proto3" json:"now,omitempty"`
+	// Ready is true when every shard has a leader that fires and takes writes.
+	Ready bool `protobuf:"varint,11,opt,name=ready,proto3" json:"ready,omitempty"`
+	// Not_ready says why the cluster is not ready, and what to do; empty if it is ready.
+	NotReady string                 `protobuf:"bytes,50,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
+	Now      *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=now,proto3" json:"now,omitempty"`
 	// Troubles are all replicas that do not do their part.
 	Troubles []*ReplicaTrouble `protobuf:"bytes,13,rep,name=troubles,proto3" json:"troubles,omitempty"`
 	// Level is the feature level, the highest that all members know; it rises by itself and never falls. Level_held_back_by are the members
@@ -211,6 +213,13 @@ func (x *StatusResponse) GetReady() bool {
 		return x.Ready
 	}
 	return false
+}
+
+func (x *StatusResponse) GetNotReady() string {
+	if x != nil {
+		return x.NotReady
+	}
+	return ""
 }
 
 func (x *StatusResponse) GetNow() *timestamppb.Timestamp {
@@ -1874,7 +1883,7 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xf0\x05\n" +
+	"\rStatusRequest\"\x8d\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -1890,7 +1899,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\vmap_version\x18\n" +
 	" \x01(\x03R\n" +
 	"mapVersion\x12\x14\n" +
-	"\x05ready\x18\v \x01(\bR\x05ready\x12,\n" +
+	"\x05ready\x18\v \x01(\bR\x05ready\x12\x1b\n" +
+	"\tnot_ready\x182 \x01(\tR\bnotReady\x12,\n" +
 	"\x03now\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x127\n" +
 	"\btroubles\x18\r \x03(\v2\x1b.carillon.v1.ReplicaTroubleR\btroubles\x12\x14\n" +
 	"\x05level\x18\x0e \x01(\x05R\x05level\x12+\n" +

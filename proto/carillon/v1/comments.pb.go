@@ -124,7 +124,9 @@ func Comment(name string) string {
 	case "carillon.v1.StatusResponse.pending":
 		return "Pending counts the timers of the shards that have a leader; overdue those of them whose due time has passed and that no consumer holds."
 	case "carillon.v1.StatusResponse.ready":
-		return "Ready is true when every shard has a leader that fires."
+		return "Ready is true when every shard has a leader that fires and takes writes."
+	case "carillon.v1.StatusResponse.not_ready":
+		return "Not_ready says why the cluster is not ready, and what to do; empty if it is ready."
 	case "carillon.v1.StatusResponse.troubles":
 		return "Troubles are all replicas that do not do their part."
 	case "carillon.v1.StatusResponse.level":
