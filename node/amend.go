@@ -114,6 +114,9 @@ func (n *Node) amend(ctx context.Context, change func(next *clusterState) error)
 	if err := n.hasLevel(movesLevel); err != nil {
 		return nil, err
 	}
+	if err := n.fenceDirectory(); err != nil {
+		return nil, err
+	}
 	err = n.persist(ctx, func() error {
 		state, err = n.amendOnce(ctx, change)
 		return err

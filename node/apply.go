@@ -127,6 +127,14 @@ func (r *router) applyShares(ctx context.Context, shares []share, out []transpor
 }
 
 func (r *router) applyShare(ctx context.Context, p *share, out []transport.Outcome, do here) {
+	if r.fence != nil {
+		if err := r.fence(p.shard, p.commands); err != nil {
+			for _, i := range p.places {
+				out[i].Err = err
+			}
+			return
+		}
+	}
 	var results []raftfsm.Result
 	var body []byte
 	err := r.route(ctx, p.shard, func(node string) (err error) {

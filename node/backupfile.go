@@ -31,14 +31,23 @@ type BackupInfo struct {
 	Timers int64
 }
 
-// CheckBackup reads a backup to its end, and says where it is damaged.
+// ErrNewerBackup says that a backup is whole, but needs a higher feature level than this version knows.
+var ErrNewerBackup = errors.New("the backup is whole, but this version cannot restore it")
+
+// CheckBackup reads a backup to its end, and says where it is damaged. With ErrNewerBackup the info is valid.
 func CheckBackup(from io.Reader) (BackupInfo, error) {
 	r, err := openBackup(from)
 	if err != nil {
 		return BackupInfo{}, err
 	}
 	h := r.header
-	return BackupInfo{h.ClusterId, time.UnixMilli(h.TakenMs), int64(h.Timers)}, r.each(func(*logv1.Record) error { return nil })
+	info := BackupInfo{ClusterID: h.ClusterId, Taken: time.UnixMilli(h.TakenMs), Timers: int64(h.Timers)}
+	err = r.each(func(*logv1.Record) error { return nil })
+	if err == nil && h.Level > raftfsm.NewestLevel {
+		err = fmt.Errorf("%w: it needs feature level %d, this version knows up to %d; use a newer carillon",
+			ErrNewerBackup, h.Level, raftfsm.NewestLevel)
+	}
+	return info, err
 }
 
 // backupSum is the checksum of the frames so far.

@@ -147,25 +147,25 @@ func (b *backend) Status(ctx context.Context) (*carillonv1.StatusResponse, error
 		Members: int32(len(state.Members)), MapVersion: int64(state.Version), Now: timestamppb.New(n.now()), Level: int32(state.Level),
 	}
 	if !state.formed() {
+		status.NotReady = n.notFormed().Error()
 		return status, nil
 	}
 	if state.Level < n.knows {
 		status.LevelHeldBackBy = n.below(state, n.knows)
 	}
-	status.MembersAlive = int32(len(n.seenMembers()))
-	firing, reports := 0, n.gather(ctx, state)
+	status.MembersAlive = int32(len(state.Members) - len(n.downMembers(state)))
+	reports := n.gather(ctx, state)
 	for _, v := range shardViews(state.count(), reports) {
 		if v.lead != nil {
 			status.ShardsWithLeader++
 		}
 		status.Pending += v.lead.GetPending()
 		status.Overdue += v.lead.GetOverdue()
-		if v.lead.GetFiring() {
-			firing++
-		}
 	}
-	status.Ready = firing == state.count() && state.Restore.Phase == 0
+	status.NotReady = n.whyNotReady(state, reports)
+	status.Ready = status.NotReady == ""
 	status.Troubles = append(troubles(state, reports), n.gossipTroubles(state, reports)...)
+	status.Troubles = append(status.Troubles, n.nodeProblems(ctx, sortedKeys(reports))...)
 	status.Moves = n.moves(state, reports)
 	if d := n.dir.Load(); d != nil {
 		status.DirectoryLeader = d.Leader()
@@ -203,7 +203,7 @@ func (b *backend) Members(ctx context.Context) (*carillonv1.MembersResponse, err
 	n := b.n
 	state := n.state()
 	if !state.formed() {
-		return nil, errNotFormed
+		return nil, n.notFormed()
 	}
 	leads, reports := map[string]int32{}, n.gather(ctx, state)
 	for _, v := range shardViews(state.count(), reports) {
@@ -220,7 +220,7 @@ func (b *backend) Members(ctx context.Context) (*carillonv1.MembersResponse, err
 			m = live.member
 		}
 		resp.Members = append(resp.Members, &carillonv1.Member{
-			Id: id, ClientAddr: m.Client, PeerAddr: m.Peer, GossipAddr: m.Gossip, HttpAddr: m.HTTP, Version: m.Version, BootId: m.Boot, Alive: n.seen(id),
+			Id: id, ClientAddr: m.Client, PeerAddr: m.Peer, GossipAddr: m.Gossip, HttpAddr: m.HTTP, Version: m.Version, BootId: m.Boot, Alive: n.runsAsMember(id),
 			Leads: leads[id], Replicas: int32(len(state.shardsOf(id))), DirectoryVoter: voter, Troubles: byNode[id], Drained: state.Farewells[id] != staying,
 		})
 	}
@@ -232,7 +232,7 @@ func (b *backend) ShardList(ctx context.Context) (*carillonv1.ShardsResponse, er
 	n := b.n
 	state := n.state()
 	if !state.formed() {
-		return nil, errNotFormed
+		return nil, n.notFormed()
 	}
 	resp, reports := &carillonv1.ShardsResponse{MapVersion: int64(state.Version)}, n.gather(ctx, state)
 	byShard := map[int][]*carillonv1.ReplicaTrouble{}
@@ -333,17 +333,24 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 // gossipPatience is how long gossip may miss a node that answers, as at a start, until that is a trouble.
 const gossipPatience = 5 * time.Second
 
-// gossipTroubles names the nodes that have reported, and that this node's gossip misses.
+// gossipTroubles names the nodes that have reported, and that this node's gossip misses; and those that it sees
+// without their data.
 func (n *Node) gossipTroubles(state *clusterState, reports map[string]*logv1.NodeReport) (list []*carillonv1.ReplicaTrouble) {
 	for _, node := range sortedKeys(reports) {
 		if _, found := n.gossip.find(node); !found && n.gossip.quiet(state.Members[node]) > gossipPatience {
 			list = append(list, &carillonv1.ReplicaTrouble{Node: node, Shard: nodeTrouble, Reason: notInGossip})
 		}
 	}
+	for _, node := range state.memberIDs() {
+		if n.runsEmpty(node) {
+			list = append(list, &carillonv1.ReplicaTrouble{Node: node, Shard: nodeTrouble, Reason: emptyDataDir})
+		}
+	}
 	return list
 }
 
+// cutOff says that timers may be due which this node cannot hand out, so that its workers should ask another.
 func (n *Node) cutOff() bool {
 	d := n.dir.Load()
-	return d == nil || d.Leader() == ""
+	return d == nil || d.Leader() == "" || n.missesALeader() || n.secondCluster() != ""
 }

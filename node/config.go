@@ -60,11 +60,17 @@ type Config struct {
 	// Cluster names the cluster: the node hears no nodes of another name. The folder keeps it, and a start that says another is refused.
 	// Up to 32 bytes of [A-Za-z0-9._-]; default: the folder's, else none.
 	Cluster string
+	// ClusterID pins the cluster: an empty node creates none and joins only this one, and a data directory of another is
+	// refused. 32 hexadecimal digits, as the status has them; default: none.
+	ClusterID string
 	// Join lists gossip addresses of other nodes; the node's own is ignored. Default: none.
 	Join []string
 	// BootstrapExpect is with how many nodes (itself included) this node creates a cluster if there is none yet; 0 never
 	// creates one. All of them must say the same. A node with data ignores it. 0 to 64; default 0.
 	BootstrapExpect int
+	// BootstrapWait is how long an empty node listens before it creates a cluster. If it has only lost its disk, the other
+	// members dial it in that time, and it rejoins them. It is multiplied by Timeouts. 0 to 1 min; default 500 ms.
+	BootstrapWait time.Duration
 	// Shards is the shard count with which the cluster is created, 1 to 256; a start that says another number is refused. 0, the
 	// default, takes the cluster's, and DefaultShards to create one.
 	Shards int
@@ -140,6 +146,7 @@ func DefaultConfig() Config {
 		ClockGuard:       500 * time.Millisecond,
 		StopTimeout:      10 * time.Second,
 		RejoinEvery:      15 * time.Second,
+		BootstrapWait:    500 * time.Millisecond,
 		SnapshotEntries:  int(shard.DefaultConfig().SnapshotEntries),
 		Webhooks:         defaultWebhookConfig(),
 		Version:          "dev",
@@ -168,6 +175,8 @@ func (c Config) Validate() error {
 	}
 	return cmp.Or(
 		validLogStore(c.LogStore), validTimeouts(c.Timeouts), c.Webhooks.Validate(), c.TLS.validate(), c.Auth.validate(), validTraces(c.Traces),
+		validClusterID(c.ClusterID),
+		within("BootstrapWait", c.BootstrapWait, 0, time.Minute, "0 to 1m"),
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
 		within("MinFreeMiB", c.MinFreeMiB, 0, 1<<30, "0 to 1,073,741,824"),

@@ -189,7 +189,7 @@ func TestDirectoryLogMovesWhole(t *testing.T) {
 					t.Fatal(err)
 				}
 				if life >= 2 { // the directory has told its state
-					if err := f.identity.remember(nil, 1); err != nil {
+					if err := f.identity.remember(&clusterState{Level: 1}); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -239,7 +239,7 @@ func TestDirectoryLogStaysWithoutRoom(t *testing.T) {
 	}
 	want := promises{Entries: map[uint64]string{}}
 	want.live(t, s, rand.New(rand.NewPCG(1, 1)))
-	if err := errors.Join(f.identity.end(directoryGroup), f.identity.remember(nil, 1)); err != nil {
+	if err := errors.Join(f.identity.end(directoryGroup), f.identity.remember(&clusterState{Level: 1})); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.MkdirAll(filepath.Join(f.identity.folder(directoryGroup), raftFile+".new", "in the way"), 0o700); err != nil {

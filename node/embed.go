@@ -15,6 +15,7 @@ func Embed(ctx context.Context, dir string, adjust ...func(*Config, *Deps)) (n *
 	c, d := DefaultConfig(), Deps{Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	c.ID, c.Dir, c.BootstrapExpect, c.HTTPHosts = "n1", dir, 1, []string{"localhost"}
 	c.ClientAddr, c.PeerAddr, c.GossipAddr, c.HTTPAddr = free, free, free, free
+	c.BootstrapWait = 0 // no other node knows these ports
 	for _, f := range adjust {
 		f(&c, &d)
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -31,14 +32,18 @@ type formation struct {
 	asked   int       // how many members were asked to admit this node; touched by run alone
 	said    string    // touched by run alone
 	saidAt  time.Time // touched by run alone
+	began   time.Time // touched by run alone
 	seen    int       // how many processes gossip saw; touched by run alone
 	pledged chan struct{}
+	// waitsFor is why the node belongs to no cluster yet, for /readyz; nil before it has had to wait.
+	waitsFor atomic.Pointer[string]
 }
 
 // errWaits says that there is nothing to do yet.
 var errWaits = errors.New("the node waits for its cluster")
 
 func (f *formation) run(ctx context.Context) error {
+	f.began = f.n.mono()
 	for ctx.Err() == nil {
 		if err := f.step(ctx); !errors.Is(err, errWaits) {
 			return err
@@ -50,7 +55,7 @@ func (f *formation) run(ctx context.Context) error {
 
 func (f *formation) step(ctx context.Context) error {
 	n, id := f.n, f.n.identity.get()
-	if rival, ok := n.gossip.twin(); ok && rival.Boot < n.boot && rival.Disk != id.DiskUUID {
+	if rival, ok := n.gossip.twin(); ok && rival.Disk != id.DiskUUID && n.yieldsTo(rival) {
 		if n.mono().Sub(rival.Since) > rivalPatience {
 			return fmt.Errorf("node ID %s is in use by the process at %s, with another disk: give this node another --id", n.config.ID, rival.Peer)
 		}
@@ -68,16 +73,23 @@ func (f *formation) step(ctx context.Context) error {
 			return err
 		}
 	}
-	if clusters := n.gossip.clusters(); len(clusters) > 1 {
+	if clusters := n.gossip.clusters(); len(clusters) > 1 && n.config.ClusterID == "" {
 		return f.wait("several clusters of the same name are seen: let --join lead to one, or tell them apart by --cluster", "clusters", clusters)
 	}
 	peers := n.gossip.peers()
+	if pinned := n.config.ClusterID; pinned != "" {
+		maps.DeleteFunc(peers, func(_ string, p alivePeer) bool { return p.Cluster != pinned })
+	}
 	if member := nextMember(peers, n.config.ID, f.asked); member != "" && n.gossip.tried.Load() {
 		f.asked++
 		return f.join(ctx, member)
 	}
-	switch {
+	switch err := n.whyNotBootstrap(""); {
 	case !n.gossip.tried.Load(): // a seed may know a cluster
+		return errWaits
+	case err != nil:
+		return f.wait(err.Error())
+	case n.config.BootstrapExpect > 0 && n.mono().Sub(f.began) < n.config.BootstrapWait:
 		return errWaits
 	case n.config.BootstrapExpect > 0:
 		return f.propose(ctx, peers)
@@ -99,11 +111,20 @@ func nextMember(peers map[string]alivePeer, self string, asked int) string {
 
 // wait logs why the node waits: at once if the reason is new, else every few seconds.
 func (f *formation) wait(reason string, args ...any) error {
+	f.waitsFor.Store(&reason)
 	if now := f.n.mono(); reason != f.said || now.Sub(f.saidAt) >= sayEvery {
 		f.said, f.saidAt = reason, now
 		f.n.log.Info(reason, args...)
 	}
 	return errWaits
+}
+
+// unfinished says that the node belongs to no cluster yet, and why.
+func (f *formation) unfinished() error {
+	if reason := f.waitsFor.Load(); reason != nil {
+		return errors.New("does not belong to a cluster yet: " + *reason)
+	}
+	return errors.New("does not belong to a cluster yet")
 }
 
 // propose starts a cluster if this node is the lowest of exactly as many as are expected, and all say the same.
@@ -259,7 +280,7 @@ func (n *Node) checkPledge(p *logv1.Pledge) error {
 	case n.wantShards() != int(p.Shards):
 		return fmt.Errorf("%s expects %d shards, not %d", n.config.ID, n.wantShards(), p.Shards)
 	}
-	return nil
+	return n.whyNotBootstrap(p.ClusterId)
 }
 
 // onRegister admits a node as a member that listens to the directory. Only the leader of the directory can; the others
@@ -297,7 +318,8 @@ func (n *Node) register(ctx context.Context, m member) (*logv1.Registered, error
 		return nil, fmt.Errorf("%w: %w", errRefused, olderError(m.ID, m.Level, state.Level))
 	}
 	if leader := d.Leader(); leader == "" && m.DiskNumber > old.DiskNumber {
-		return nil, fmt.Errorf("%s is known with another disk; it gets its place when a majority without it has elected a leader of the directory", m.ID)
+		return nil, fmt.Errorf("%s is known with another disk; it gets its place when a majority without it has elected a leader of "+
+			"the directory. If most members have lost their data for good, see carillon recover --help", m.ID)
 	} else if !d.Holds() {
 		return nil, &shard.NotLeaderError{Leader: leader}
 	}
@@ -311,7 +333,7 @@ func (n *Node) register(ctx context.Context, m member) (*logv1.Registered, error
 		return nil, errors.New("nodes that are lost are being removed first")
 	}
 	if m.DiskNumber > old.DiskNumber {
-		if err := n.mayReplace(old); err != nil {
+		if err := n.mayReplace(old, m); err != nil {
 			return nil, err
 		}
 		n.log.Warn("a node has lost its disk; it gets back what it had", "node", m.ID, "disk", m.Disk, "lost", old.Disk)

@@ -45,7 +45,7 @@ func newHTTPServer(n *Node) *http.Server {
 			answer(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
 			return
 		}
-		answer(w, http.StatusOK, "ready"+n.replicas.differing())
+		answer(w, http.StatusOK, "ready"+n.replicas.differing()+n.restoreHint())
 	})
 	mux.Handle("GET /metrics", n.server.Guard(auth.Read, promhttp.HandlerFor(n.metrics.registry, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce})))
 	mux.Handle("GET /openapi.json", transport.OpenAPI())

@@ -50,6 +50,8 @@ type identityData struct {
 	Pledge *pledgeRecord `json:"pledge,omitempty"`
 	// Members is where the members were as the directory last told it, by node ID: after a restart it tells it only once they have found each other.
 	Members map[string]memberPlace `json:"members,omitempty"`
+	// MembersVersion is that of the map by which Members changed last.
+	MembersVersion uint64 `json:"members_version,omitempty"`
 	// Directory and Replicas say how far the stores on this disk have come.
 	Directory storePhase         `json:"directory,omitempty"`
 	Replicas  map[int]storePhase `json:"replicas,omitempty"`
@@ -248,7 +250,8 @@ func (id *identity) update(change func(d *identityData)) error {
 	if change(next); reflect.DeepEqual(id.get(), next) {
 		return nil
 	}
-	if err := id.write(next); err != nil {
+	// A node whose data directory is gone runs on, so that a backup can save its timers (datadir.go).
+	if err := id.write(next); err != nil && !id.detached() {
 		return fmt.Errorf("write %s: %w", identityFile, err)
 	}
 	id.data.Store(next)
@@ -285,10 +288,15 @@ func (id *identity) name(told string) error {
 	return id.update(func(d *identityData) { d.ClusterName = told })
 }
 
-// remember notes where the members are, and the feature level. The map must not change any more.
-func (id *identity) remember(members map[string]memberPlace, level uint32) error {
+// remember notes where the members are, and the feature level. After a start the directory tells its older states
+// again; their addresses are passed over.
+func (id *identity) remember(state *clusterState) error {
+	places := state.places()
 	return id.update(func(d *identityData) {
-		d.Members, d.Level = members, max(d.Level, level)
+		d.Level = max(d.Level, state.Level)
+		if state.Version >= d.MembersVersion && !maps.Equal(places, d.Members) {
+			d.Members, d.MembersVersion = places, state.Version
+		}
 	})
 }
 

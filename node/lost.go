@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -78,12 +77,4 @@ func (n *Node) replaced(node string, disk uint64) error {
 		n.mux.DropFormer(node)
 	}
 	return err
-}
-
-// mayReplace refuses to give the place of a member to another disk while a process on the one that is known was seen a moment ago.
-func (n *Node) mayReplace(known member) error {
-	if quiet := n.gossip.quiet(known); quiet < rivalPatience {
-		return fmt.Errorf("%s is known with disk %s, whose process was seen less than %v ago", known.ID, known.Disk, rivalPatience)
-	}
-	return nil
 }

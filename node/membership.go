@@ -29,6 +29,8 @@ type nodeMeta struct {
 	Leaving bool   `json:"l,omitempty"`
 	Name    string `json:"cn,omitempty"` // of the cluster
 	DiskLow bool   `json:"dl,omitempty"`
+	// DataGone says that files of its data directory were deleted while it runs.
+	DataGone bool `json:"dg,omitempty"`
 	// Timeouts is Config.Timeouts, 0 for 1.
 	Timeouts float64 `json:"t,omitempty"`
 }
@@ -47,6 +49,8 @@ type gossip struct {
 	log    *slog.Logger
 	now    func() time.Time
 	wake   chan struct{} // holds at most one signal: something has changed
+	rejoin chan struct{} // holds at most one signal: the seeds are to be asked now
+	addr   string        // the address that the others see. Set before sharing.
 
 	mu       sync.Mutex
 	alive    map[string]alivePeer // guarded by mu: by memberlist's name; written by its callbacks
@@ -55,6 +59,8 @@ type gossip struct {
 	since    time.Time            // when this process began to listen. Set before sharing.
 	meta     nodeMeta             // guarded by mu
 	warnedAt time.Time            // guarded by mu: when the log last told of another cluster
+	// otherNames are the IDs of the clusters that were seen with another name than this node's. Guarded by mu.
+	otherNames map[string]bool
 
 	keysToldAt atomic.Pointer[time.Time] // when the log last told of gossip with another key
 
@@ -69,12 +75,14 @@ type gossip struct {
 func startGossip(meta nodeMeta, bind string, secure func(*memberlist.Config), now func() time.Time, log *slog.Logger) (g *gossip, addr string, err error) {
 	longest := meta
 	longest.Cluster, longest.Leaving, longest.DiskLow = strings.Repeat("0", uuidBytes), true, true
+	longest.DataGone = true
 	if n := len(longest.encode()); n > memberlist.MetaMaxSize {
 		return nil, "", fmt.Errorf("gossip: node ID, addresses and version take %d bytes, at most %d fit: use shorter host names", n, memberlist.MetaMaxSize)
 	}
 	g = &gossip{
 		self: meta.ID + "#" + meta.Boot, nodeID: meta.ID, log: log, now: now, meta: meta,
 		wake: make(chan struct{}, 1), alive: map[string]alivePeer{}, last: map[string]nodeMeta{}, gone: map[string]time.Time{}, since: now(),
+		rejoin: make(chan struct{}, 1), otherNames: map[string]bool{},
 	}
 	c := memberlist.DefaultLocalConfig()
 	if c.BindAddr, c.BindPort, err = resolveGossip(bind); err != nil {
@@ -105,6 +113,9 @@ func startGossip(meta nodeMeta, bind string, secure func(*memberlist.Config), no
 		}
 		return nil, "", fmt.Errorf("gossip on %s: %w", bind, err)
 	}
+	g.mu.Lock()
+	g.addr = g.alive[g.self].Gossip
+	g.mu.Unlock()
 	return g, net.JoinHostPort(c.BindAddr, strconv.Itoa(c.BindPort)), nil
 }
 
@@ -120,31 +131,6 @@ func resolveGossip(addr string) (string, int, error) {
 	return a.IP.String(), a.Port, nil
 }
 
-// join asks the seeds until one answers, and then now and again all that are not seen, so that groups that a cut has parted meet again.
-func (g *gossip) join(ctx context.Context, every time.Duration, seeds func() []string) error {
-	wait := 100 * time.Millisecond
-	for ctx.Err() == nil {
-		seen := g.addrs()
-		targets := slices.DeleteFunc(seeds(), func(a string) bool { return seen[a] })
-		for _, target := range targets { // one by one: one that does not answer takes two seconds
-			if ctx.Err() != nil {
-				return nil
-			}
-			if _, err := g.list.Join([]string{target}); err != nil {
-				g.log.Debug("gossip: join", "target", target, "error", err)
-			}
-		}
-		g.tried.Store(true)
-		if len(g.addrs()) > 1 || len(targets) == 0 {
-			wait = every
-		} else {
-			wait = min(2*wait, every)
-		}
-		sleep(ctx, wait)
-	}
-	return nil
-}
-
 // addrs are the gossip addresses that are seen, this node's own among them.
 func (g *gossip) addrs() map[string]bool {
 	g.mu.Lock()
@@ -156,13 +142,13 @@ func (g *gossip) addrs() map[string]bool {
 	return seen
 }
 
-// peers returns the living process of each node ID, also of this one; of two with one ID the one that started last.
+// peers returns the living process of each node ID, also of this one; of two with one ID the one that goes before.
 func (g *gossip) peers() map[string]alivePeer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	peers := make(map[string]alivePeer, len(g.alive))
 	for _, p := range g.alive {
-		if old, ok := peers[p.ID]; !ok || p.Boot > old.Boot {
+		if old, ok := peers[p.ID]; !ok || p.goesBefore(old) {
 			peers[p.ID] = p
 		}
 	}
@@ -228,15 +214,22 @@ func (g *gossip) levels(members map[string]member) map[string]uint32 {
 }
 
 // twin finds another process under this node's ID: the one before this, while gossip has not missed it, or one that must not be.
-func (g *gossip) twin() (alivePeer, bool) {
+func (g *gossip) twin() (twin alivePeer, found bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for name, p := range g.alive {
-		if name != g.self && p.ID == g.nodeID {
-			return p, true
+		if name != g.self && p.ID == g.nodeID && (!found || p.goesBefore(twin)) {
+			twin, found = p, true
 		}
 	}
-	return alivePeer{}, false
+	return twin, found
+}
+
+// namedOtherwise says that this node and a cluster both have a name, and not the same.
+func (g *gossip) namedOtherwise(cluster string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.otherNames[cluster]
 }
 
 // tell changes what this node says of itself and spreads it; it waits for the spreading at most the given time.
@@ -310,6 +303,9 @@ func (d *gossipDelegate) NotifyAlive(n *memberlist.Node) error {
 	}
 	delete(d.alive, n.Name) // it may have been seen before it belonged anywhere
 	d.ignored.Add(1)
+	if m.Name != "" && d.meta.Name != "" && m.Name != d.meta.Name && len(d.otherNames) < maxExpectations {
+		d.otherNames[m.Cluster] = true
+	}
 	if now := d.now(); now.Sub(d.warnedAt) > foreignEvery {
 		d.warnedAt = now
 		d.log.Warn("a node of another cluster is ignored: look at --join and --cluster of both", "node", m.ID, "at", n.Address(),

@@ -62,6 +62,10 @@ const (
 	methodRecovery peer.Method = 23
 	// methodVitals: carillonv1.SetLogLevelRequest, with a level or none -> carillonv1.NodeVitals.
 	methodVitals peer.Method = 50
+	// methodReaches: the ID of a member -> one byte if this node can carry connections to it, else nothing.
+	methodReaches peer.Method = 90
+	// methodCondition: nothing -> a condition, as JSON.
+	methodCondition peer.Method = 91
 )
 
 // Kinds of errors on the peer port. A number never gets another meaning.
@@ -199,7 +203,7 @@ func (n *Node) handle() {
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
 		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup), methodRecovery: n.onRecovery,
-		methodVitals: to(n.onVitals),
+		methodVitals: to(n.onVitals), methodReaches: n.onReaches, methodCondition: n.onCondition,
 	}
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))
@@ -285,6 +289,9 @@ func (n *Node) onApply(ctx context.Context, _ string, group uint32, body []byte)
 	}
 	list := &logv1.CommandList{}
 	if err := list.UnmarshalVT(body); err != nil {
+		return nil, err
+	}
+	if err := n.fenceShard(int(group), list.Commands); err != nil { // the caller's gossip may not have heard of it
 		return nil, err
 	}
 	results, err := local.Propose(ctx, list.Commands)

@@ -53,7 +53,7 @@ func (n *Node) plan(state *clusterState, views []groupView) *clusterState {
 		wait, here := n.untilShare(state, node)
 		return here && wait <= 0
 	})
-	return state.planned(hosts, func(shard int) bool { return views == nil || views[shard].leader != "" })
+	return state.planned(hosts, n.downMembers(state), func(shard int) bool { return views == nil || views[shard].leader != "" })
 }
 
 // untilShare is how long a node without a part waits for one: those that are started together are planned for together.

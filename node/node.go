@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/carillon-timers/carillon/node/internal/detour"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -78,6 +79,13 @@ type Node struct {
 	lookedAt  atomic.Int64 // when noteCaughtUp looked last, by the wall clock in Unix milliseconds
 	backups   heldBackups
 	proofs    *proofs
+
+	detours      *detour.Finder // set by open
+	expectations expectations
+	duplicates   duplicates
+	dataDirs     dataDirs
+	newAddress   newAddress
+	descriptors  descriptors
 
 	listening, ready chan struct{} // closed once
 	fail             context.CancelCauseFunc
@@ -240,6 +248,7 @@ func (n *Node) startParts() running {
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
 			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("first terms", n.raiseTerms), n.start("splits", n.splitShards),
 			n.start("recovery", n.decideRecovery),
+			n.start("detours", n.detours.Run), n.start("duplicates", n.watchDuplicates), n.start("data directory", n.watchDataDir),
 		},
 	}
 	if n.segments != nil {

@@ -26,6 +26,9 @@ func (n *Node) open() error {
 	if n.identity, err = openIdentity(n.config.Dir, n.config.ID); err != nil {
 		return err
 	}
+	if err := n.checkClusterID(); err != nil {
+		return err
+	}
 	if err := n.clocks.open(); err != nil {
 		return err
 	}
@@ -44,6 +47,9 @@ func (n *Node) open() error {
 	if err := n.listen(); err != nil {
 		return err
 	}
+	if err := n.limitDescriptors(); err != nil {
+		return err
+	}
 	if err := n.openTLS(); err != nil {
 		return err
 	}
@@ -54,7 +60,7 @@ func (n *Node) open() error {
 	if n.config.Timeouts != 1 {
 		meta.Timeouts = n.config.Timeouts
 	}
-	if id.ClusterID == "" && n.config.BootstrapExpect > 0 {
+	if id.ClusterID == "" && n.config.BootstrapExpect > 0 && n.config.ClusterID == "" {
 		meta.Expect, meta.Shards = n.config.BootstrapExpect, n.wantShards()
 	}
 	if len(id.Replicas) > 0 {
@@ -68,6 +74,7 @@ func (n *Node) open() error {
 	addrs := *n.addrs.Load()
 	addrs.Gossip = gossipAddr
 	n.addrs.Store(&addrs)
+	n.noteNewAddress()
 	return n.build()
 }
 
@@ -81,12 +88,14 @@ func (n *Node) build() error {
 		OnTunnel:  func(conn net.Conn) { n.server.ServeTunnel(conn) },
 		ClusterID: n.identity.clusterID, Disk: func() uint64 { return n.identity.get().DiskNumber },
 		OldestDisk: func(node string) uint64 { return n.identity.get().Disks[node] }, OnPeerLost: n.peerLost, MayStand: n.mayStand, Stranger: portAnswer("peer", n.config.ID, n.advertise.Client),
+		OnExpected: n.onExpected,
 	})
-	n.beats = newBeats(n)
+	n.beats, n.detours = newBeats(n), newDetours(n)
 	n.router = &router{
 		self: n.config.ID, limit: n.config.RouteTimeout, recorded: n.layout, level: n.level, alive: n.alive, call: n.mux.Call, now: n.mono,
 		replicas: func(s int) []string { return n.state().replicas(s) },
 		local:    n.replicas.local,
+		fence:    n.fenceShard,
 		splits:   func() bool { s := n.state(); return len(s.Placement) > s.count() },
 	}
 	err := n.readZones()

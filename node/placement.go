@@ -71,7 +71,7 @@ func (n *Node) accept(ctx context.Context, state *clusterState) error {
 	if err := n.checkShards(state.Shards); err != nil {
 		return err
 	}
-	if err := cmp.Or(n.identity.remember(state.places(), state.Level), n.rememberRules(state)); err != nil {
+	if err := cmp.Or(n.identity.remember(state), n.rememberRules(state)); err != nil {
 		return err
 	}
 	if err := n.follow(ctx, state); err != nil {
@@ -85,7 +85,11 @@ func (n *Node) accept(ctx context.Context, state *clusterState) error {
 func (n *Node) duties(ctx context.Context) error {
 	said := ""
 	for {
-		if sleepUntil(ctx, dutiesEvery, n.gossip.wake); ctx.Err() != nil {
+		wait := dutiesEvery
+		if !n.state().formed() {
+			wait = formEvery // a first start waits for this
+		}
+		if sleepUntil(ctx, wait, n.gossip.wake); ctx.Err() != nil {
 			return nil
 		}
 		d := n.dir.Load()
@@ -134,6 +138,9 @@ func (n *Node) readiness() error {
 	if n.stopping.Load() {
 		return errors.New("stopping")
 	}
+	if problem := cmp.Or(n.secondCluster(), n.dataDirProblem()); problem != "" {
+		return errors.New(problem)
+	}
 	d := n.dir.Load()
 	state := n.state()
 	switch {
@@ -142,11 +149,11 @@ func (n *Node) readiness() error {
 	case d == nil && n.directory.closed() != notOpen:
 		return errors.New("the directory " + n.directory.closed())
 	case d == nil:
-		return errors.New("does not belong to a cluster yet")
+		return n.formation.unfinished()
 	case !state.formed():
-		return errors.New("the directory has not told its state yet")
+		return errors.New("the directory has not told its state yet" + n.emptyMajorityHint())
 	case d.Leader() == "":
-		return errors.New("the directory has no leader")
+		return errors.New("the directory has no leader" + n.emptyMajorityHint())
 	case n.identity.lost(directoryGroup):
 		return errors.New("the directory " + notRestored)
 	case n.config.Auth.Required && !n.auth.current.Load():
@@ -159,6 +166,9 @@ func (n *Node) readiness() error {
 	}
 	if _, known := state.Members[n.config.ID]; !known {
 		return errors.New("the directory does not list this node yet")
+	}
+	if pending := n.newAddress.pending.Load(); pending != nil {
+		return *pending
 	}
 	for _, s := range state.shardsOf(n.config.ID) {
 		switch reason, failed := n.replicas.get(s).trouble(); {
@@ -183,10 +193,13 @@ const (
 func (n *Node) watchReadiness(ctx context.Context) error {
 	wait, was := readinessFirst, false
 	for ctx.Err() == nil {
-		if twin, ok := n.gossip.twin(); ok && twin.Boot < n.boot && n.mono().Sub(twin.Since) > twinPatience {
+		twin, found := n.gossip.twin()
+		sameDisk := twin.Disk == n.identity.get().DiskUUID
+		if found && twin.Boot < n.boot && (sameDisk || n.yieldsTo(twin)) && n.mono().Sub(twin.Since) > twinPatience {
 			return fmt.Errorf("node ID %s is in use by the process at %s: its data folder must have been copied", n.config.ID, twin.Peer)
 		}
 		n.noteCaughtUp(ctx)
+		n.confirmAddress(ctx)
 		if err := n.proofs.look(); err != nil {
 			n.log.Warn("it was not noted that replicas are proven", "error", err)
 		}

@@ -70,12 +70,13 @@ func (s *clusterState) hosts(arrived func(node string) bool) []string {
 }
 
 // planned is the state in which the hosts have their shares; nil if they have. A shard that is not known to be founded stays: it might never be.
-func (s *clusterState) planned(hosts []string, led func(shard int) bool) *clusterState {
+// Hosts that are down get new replicas only where the others are too few.
+func (s *clusterState) planned(hosts, down []string, led func(shard int) bool) *clusterState {
 	if len(hosts) == 0 {
 		return nil
 	}
 	next, changed := s.change(), false
-	for shard, nodes := range ring.Replan(s.Placement, hosts, s.Replicas) {
+	for shard, nodes := range ring.ReplanAvoiding(s.Placement, hosts, down, s.Replicas) {
 		before := s.Moves[shard]
 		if slices.Equal(nodes, s.Placement[shard]) || !before.Founded && !led(shard) {
 			continue
@@ -84,7 +85,8 @@ func (s *clusterState) planned(hosts []string, led func(shard int) bool) *cluste
 		next.Moves[shard] = move{Joining: except(nodes, except(s.Placement[shard], before.Joining)), Leaving: except(s.replicas(shard), nodes), Founded: true}
 	}
 	fresh := except(hosts, s.voters())
-	voters := append(except(hosts, fresh), fresh...)[:min(len(hosts), MaxDirectoryVoters)]
+	runningFresh := except(fresh, down)
+	voters := slices.Concat(except(hosts, fresh), runningFresh, except(fresh, runningFresh))[:min(len(hosts), MaxDirectoryVoters)]
 	for id, m := range s.Members {
 		if m.Voter != slices.Contains(voters, id) {
 			m.Voter, changed = !m.Voter, true

@@ -57,7 +57,7 @@ func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 
 // round takes a step for each group, and says whether there was anything to do.
 func (m *modelGroups) round(t *testing.T) (busy bool) {
-	if next := m.state.planned(m.state.hosts(func(string) bool { return true }), func(int) bool { return true }); next != nil {
+	if next := m.state.planned(m.state.hosts(func(string) bool { return true }), nil, func(int) bool { return true }); next != nil {
 		m.state, busy = stateFromProto(next.proto()), true
 	}
 	views := groupViews(m.state, m.reports())
@@ -92,7 +92,7 @@ func (m *modelGroups) round(t *testing.T) (busy bool) {
 func TestNoReplicaJoinsUnderALateMap(t *testing.T) {
 	t.Parallel()
 	m := newModelGroups(t, strings.Fields("a b c d"))
-	m.state = m.state.planned(m.state.hosts(func(string) bool { return true }), func(int) bool { return true })
+	m.state = m.state.planned(m.state.hosts(func(string) bool { return true }), nil, func(int) bool { return true })
 	m.state.Version = 9
 	for floor, want := range map[uint64]bool{8: false, 9: true} {
 		reports := m.reports()

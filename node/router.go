@@ -57,6 +57,9 @@ type router struct {
 	// waits says why a timer of a shard that this node leads is not posted to its webhook; empty if nothing holds it up.
 	waits func(raftfsm.Status) string
 
+	// fence refuses commands that a shard could commit and must not; may be nil.
+	fence func(shard int, commands []*raftfsm.Command) error
+
 	// leaders holds who last answered as the leader, or was named as one: a hint that is checked by using it.
 	leaders [MaxShards]atomic.Pointer[string]
 

@@ -12,7 +12,7 @@ const MaxTimeouts = 20
 
 // scaled is the config with all time-outs that have to cover the slowest disk and the farthest network.
 func (c Config) scaled() Config {
-	for _, d := range []*time.Duration{&c.HeartbeatTimeout, &c.ElectionTimeout, &c.LeaseTimeout, &c.RouteTimeout, &c.BalanceAfter} {
+	for _, d := range []*time.Duration{&c.HeartbeatTimeout, &c.ElectionTimeout, &c.LeaseTimeout, &c.RouteTimeout, &c.BalanceAfter, &c.BootstrapWait} {
 		*d = time.Duration(float64(*d) * c.Timeouts)
 	}
 	return c

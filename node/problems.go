@@ -1,0 +1,172 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// This file says what is wrong with a node or the cluster, and what an operator can do about it.
+
+const (
+	emptyDataDir = "runs with an empty data directory, and waits to be admitted"
+	recoverHint  = "If that data is lost for good, see carillon recover --help"
+)
+
+// problems are those of this node that belong to no replica.
+func (n *Node) problems() []string {
+	problems := []string{n.secondCluster(), n.dataDirProblem(), n.duplicateProblem(), n.descriptorProblem()}
+	problems = append(problems, n.cutProblems()...)
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+}
+
+// condition is what a node tells another about itself, beside the report of its replicas.
+type condition struct {
+	Problems []string `json:"problems,omitempty"`
+	// Caller is where the node would look for the caller after a restart.
+	Caller memberPlace `json:"caller"`
+}
+
+func (n *Node) onCondition(_ context.Context, from string, _ uint32, _ []byte) ([]byte, error) {
+	return json.Marshal(condition{Problems: n.problems(), Caller: n.identity.get().Members[from]})
+}
+
+func (n *Node) askCondition(ctx context.Context, node string) (c condition, err error) {
+	if node == n.config.ID {
+		return condition{Problems: n.problems()}, nil
+	}
+	body, err := n.mux.Call(ctx, node, methodCondition, directoryGroup, nil)
+	if err != nil {
+		return c, err
+	}
+	err = json.Unmarshal(body, &c)
+	return c, err
+}
+
+// nodeProblems collects the problems of some nodes, for the status. An older version tells none.
+func (n *Node) nodeProblems(ctx context.Context, nodes []string) (list []*carillonv1.ReplicaTrouble) {
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	conditions, _ := askAll(nodes, func(node string) (condition, error) { return n.askCondition(ctx, node) })
+	for _, node := range nodes {
+		for _, problem := range conditions[node].Problems {
+			list = append(list, &carillonv1.ReplicaTrouble{Node: node, Shard: nodeTrouble, Reason: problem})
+		}
+	}
+	return list
+}
+
+// runsEmpty says that the process under a member's ID has another disk, and has not been admitted with it.
+func (n *Node) runsEmpty(node string) bool {
+	p, seen := n.gossip.find(node)
+	return seen && p.Cluster == "" && p.Disk != n.state().Members[node].Disk
+}
+
+// runsAsMember is seen without the processes that only have a member's ID.
+func (n *Node) runsAsMember(node string) bool { return n.seen(node) && !n.runsEmpty(node) }
+
+// downMembers lists those that do not run as members.
+func (n *Node) downMembers(state *clusterState) []string {
+	return slices.DeleteFunc(state.memberIDs(), n.runsAsMember)
+}
+
+// whyNotReady says why the cluster does not take all writes or fire all timers; empty if it does.
+func (n *Node) whyNotReady(state *clusterState, reports map[string]*logv1.NodeReport) string {
+	if reason := n.secondCluster(); reason != "" {
+		return reason
+	}
+	if err := n.notDurable(); err != nil {
+		return err.Error()
+	}
+	var idle []int
+	for id, v := range shardViews(state.count(), reports) {
+		if !v.lead.GetFiring() {
+			idle = append(idle, id)
+		}
+	}
+	if reason := n.lostMajority(state, reports, idle); reason != "" {
+		return reason
+	}
+	if state.Restore.Phase != 0 {
+		return state.Restore.Phase.String()
+	}
+	if len(idle) > 0 {
+		return fmt.Sprintf("%d of %d shards have no leader that fires", len(idle), state.count())
+	}
+	return ""
+}
+
+// lostMajority explains the idle shards that no election can help; empty if there are none.
+func (n *Node) lostMajority(state *clusterState, reports map[string]*logv1.NodeReport, idle []int) string {
+	stuck, causes := 0, map[string]string{}
+	for _, id := range idle {
+		replicas, lacking := state.Placement[id], map[string]string{}
+		for _, node := range replicas {
+			switch report := reports[node]; {
+			case n.runsEmpty(node), report.GetRestoring() > 0 && replicaOf(report, id).GetApplied() == 0:
+				lacking[node] = "has lost its data"
+			case report == nil:
+				lacking[node] = "does not answer"
+			}
+		}
+		if 2*len(lacking) < len(replicas) {
+			continue
+		}
+		stuck++
+		for node, cause := range lacking {
+			causes[node] = cause
+		}
+	}
+	if stuck == 0 {
+		return ""
+	}
+	var named []string
+	for _, node := range sortedKeys(causes) {
+		named = append(named, node+" "+causes[node])
+	}
+	return fmt.Sprintf("%d of %d shards have no majority: %s. Bring these nodes back with their data directories. %s",
+		stuck, state.count(), strings.Join(named, ", "), recoverHint)
+}
+
+// emptyMajorityHint continues the reason why the directory has no leader, if half of the members run without their data.
+// It goes by node.json, since the directory tells nothing then.
+func (n *Node) emptyMajorityHint() string {
+	peers, others := n.gossip.peers(), n.otherMembers()
+	empty := slices.DeleteFunc(slices.Clone(others), func(id string) bool {
+		p, seen := peers[id]
+		return !seen || p.Cluster != ""
+	})
+	if len(empty) == 0 || 2*len(empty) <= len(others) {
+		return ""
+	}
+	return fmt.Sprintf(": %s came back without data, so no majority is left. %s", strings.Join(empty, ", "), recoverHint)
+}
+
+// notFormed is errNotFormed with the reason, for the views of the cluster.
+func (n *Node) notFormed() error {
+	if reason := n.readiness(); reason != nil {
+		return fmt.Errorf("%w: %s", errNotFormed, reason.Error())
+	}
+	return errNotFormed
+}
+
+// restoreHint continues the answer of /readyz during a restore. The node stays ready, so that a load balancer lets the
+// command through that ends the restore.
+func (n *Node) restoreHint() string {
+	phase := n.state().Restore.Phase
+	if phase == 0 {
+		return ""
+	}
+	return "; writes are refused and nothing fires: " + phase.String()
+}
+
+// restorePhases is the metric: 1 for the phase that a restore is in.
+func (n *Node) restorePhases() by {
+	phase := n.state().Restore.Phase
+	return by{"loading": phase == loading, "held": phase == held, "opening": phase == opening, "discarding": phase == discarding}
+}
