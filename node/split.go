@@ -113,7 +113,8 @@ func (s *clusterState) found(views []groupView, alive func(node string) bool) (c
 	if child >= s.SplitTo || child < len(s.Placement) || parent.leader == "" {
 		return changed
 	}
-	nodes := ring.Replan(append(slices.Clone(s.Placement), nil), hosts, s.Replicas)[child]
+	absent := slices.DeleteFunc(slices.Clone(hosts), alive)
+	nodes := ring.ReplanAvoiding(append(slices.Clone(s.Placement), nil), hosts, absent, s.Replicas)[child]
 	if down := slices.DeleteFunc(slices.Clone(nodes), alive); 2*len(down) >= len(nodes) {
 		return changed
 	}
