@@ -142,7 +142,7 @@ CLASSES: dict[str, type[CarillonError]] = {
 
 def from_server(message: str, reason: str, status: int, metadata: dict[str, Any] | None) -> CarillonError:
     """Makes the error of the class that belongs to a reason."""
-    if reason == "LIMIT_REACHED" and "quota" in (metadata or {}):
+    if reason == "LIMIT_REACHED" and (metadata or {}).get("quota"):
         return QuotaExceededError(message, reason, status, metadata)
     return CLASSES.get(reason, CarillonError)(message, reason, status, metadata)
 

@@ -98,6 +98,13 @@ def test_a_quota_is_final_and_warnings_are_shown(caplog: pytest.LogCaptureFixtur
     assert "odd" in caplog.text
 
 
+def test_an_overload_is_retried() -> None:
+    """Only a refusal that names a quota is final."""
+    overload = {"details": [{"reason": "LIMIT_REACHED", "metadata": {"quota": ""}}]}
+    with scripted((429, overload), (200, {"count": "7"})) as (url, _), Client(url) as c:
+        assert c.count() == 7
+
+
 def test_a_worker_outlives_a_gateways_answers(caplog: pytest.LogCaptureFixture) -> None:
     with scripted((500, "<html>"), (404, "<html>"), (408, ""), (200, "<html>"), (503, {})) as (url, requests):
         with Client([url] * 5).worker("q", print) as worker:
