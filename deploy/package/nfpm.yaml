@@ -14,7 +14,7 @@ contents:
   - {src: carillon.service, dst: /usr/lib/systemd/system/carillon.service}
   - {src: node.env, dst: /etc/carillon/node.env, type: config|noreplace}
   - {src: man/*, dst: /usr/share/man/man1/}
-  - {src: extras/*, dst: /usr/share/carillon/}
+  - {src: extras/*, dst: /usr/share/carillon} # a slash at the end would flatten the folders of the SDKs
   - {src: README.md, dst: /usr/share/doc/carillon/README.md}
   - {src: completions/carillon.bash, dst: /usr/share/bash-completion/completions/carillon}
   - {src: completions/carillon.fish, dst: /usr/share/fish/vendor_completions.d/carillon.fish}
