@@ -37,6 +37,13 @@ type modelTimer struct {
 	left               int64
 	out                uint64
 	failures           int
+	// late is the limit of lateness: of a recurring timer for its runs, of such a run for itself.
+	late int64
+}
+
+func (t modelTimer) hasExpired(now int64) bool {
+	tooLate := !t.repeats && t.late > 0 && t.attempt == 0 && now > t.next+t.late
+	return tooLate || t.expiry != 0 && now >= t.expiry
 }
 
 type modelRepeat struct {
@@ -160,7 +167,7 @@ func (m *model) command(c *Command) Result {
 		return m.advance(k.Advance)
 	case *logv1.Command_Expire:
 		t, ok := m.pending[k.Expire.Id]
-		if !ok || t.revision != k.Expire.Revision || t.attempt != k.Expire.Attempt || t.paused || t.expiry == 0 || m.clock < t.expiry {
+		if !ok || t.revision != k.Expire.Revision || t.attempt != k.Expire.Attempt || t.paused || !t.hasExpired(m.clock) {
 			return Result{Code: StaleToken, Revision: t.revision}
 		}
 		m.end(k.Expire.Id, Expired, false, 0)
@@ -226,6 +233,7 @@ func (m *model) schedule(c *logv1.Schedule, dry bool) Result {
 	t := modelTimer{most: c.Retry.GetMaxAttempts(), expiry: c.Extra.GetExpiryMs(), once: c.Extra.GetAtMostOnce()}
 	if r := c.Extra.GetRepeat(); r != nil {
 		t.repeats = true
+		t.late = lateLimit(r)
 		t.repeat = modelRepeat{tick: r.TickMs, end: r.EndMs, count: r.MaxCount, hasEnd: r.HasEnd, allow: r.Overlap == overlapAllow, merges: r.Misfire == misfireOne && r.MaxLateMs == 0}
 	}
 	r := m.add(c.Id, t, c.DueMs)

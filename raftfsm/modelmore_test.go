@@ -173,7 +173,11 @@ func (m *model) advance(c *logv1.Advance) Result {
 		t.repeat.fired++
 		child := fmt.Sprintf("{%s}@%d", c.Id, due)
 		if _, ok := m.pending[child]; !ok {
-			m.add(child, modelTimer{most: t.most, expiry: t.expiry, once: t.once}, due)
+			run := modelTimer{most: t.most, expiry: t.expiry, once: t.once}
+			if t.late > 0 && m.level >= recurringLevel && t.due >= t.repeat.tick {
+				run.late = t.late + t.due - t.repeat.tick
+			}
+			m.add(child, run, due)
 		}
 	}
 	return m.goOn(c.Id, t, c.Next, Fired, 0)

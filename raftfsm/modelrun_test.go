@@ -319,9 +319,10 @@ func seen(rec *Record) modelTimer {
 	t := modelTimer{
 		due: rec.Due, next: rec.NextDue, accepted: rec.Accepted, revision: rec.Revision, attempt: rec.Attempt, most: rec.Retry.MaxAttempts,
 		expiry: x.GetExpiryMs(), once: x.GetAtMostOnce(), repeats: x.GetRepeat() != nil, paused: x.GetPaused(), frozen: x.GetFrozen(),
-		left: x.GetLeftMs(), out: x.GetOutRevision(), failures: len(x.GetFailures()),
+		left: x.GetLeftMs(), out: x.GetOutRevision(), failures: len(x.GetFailures()), late: x.GetLateLimitMs(),
 	}
 	if r := x.GetRepeat(); r != nil {
+		t.late = lateLimit(r)
 		t.repeat = modelRepeat{r.TickMs, r.Fired, r.BacklogMs, r.EndMs, r.MaxCount, r.HasEnd, r.Overlap == overlapAllow, r.Misfire == misfireOne && r.MaxLateMs == 0}
 	}
 	return t

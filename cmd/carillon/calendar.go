@@ -15,7 +15,7 @@ func newCalendarCommand() *cobra.Command {
 	var calendar client.Calendar
 	set := &cobra.Command{
 		Use: "set NAME (--file FILE | --days DAYS)", Short: "Make a calendar, or replace it", Args: arguments("NAME"),
-		Long: "Make a calendar, or replace it. A day that is added counts at once, one that is taken away for each repeat from its next due time on.",
+		Long: "Make a calendar, or replace it. Timers that name it move to their next run by the new days, earlier or later.",
 		Example: "  carillon calendar set holidays --file holidays.ics --days 2030-12-24..2030-12-31\n" +
 			"  carillon calendar set holidays --file holidays.ics --skip observance --skip valentine",
 	}
