@@ -74,13 +74,14 @@ func (e *edit) retime(c timeChange, now int64) bool {
 			return byHand // that run is the last
 		}
 	}
+	placeAnew := r.TickMs != c.old.TickMs || c.window && armedOf(r) != nil // a time that a client chose stays in a new window
 	switch expiry := e.extra.ExpiryMs; {
 	case byHand: // the ack of that run places the next one
 	case expiry != 0 && max(r.TickMs, now) >= expiry:
 		return false
 	case r.TickMs <= from:
 		e.setDue(r.TickMs)
-	case r.TickMs != c.old.TickMs || c.window || e.body.due > e.lastInWindow():
+	case placeAnew || e.body.due > e.lastInWindow():
 		e.setDue(min(r.TickMs+c.offset, e.lastInWindow()))
 	}
 	return true
