@@ -47,7 +47,10 @@ func newRecurringTimers(n *Node) *recurringTimers {
 // run runs until the context ends.
 func (r *recurringTimers) run(ctx context.Context) {
 	var all sync.WaitGroup
-	all.Go(func() { r.awaitMetadata(ctx) })
+	all.Go(func() {
+		r.awaitMetadata(ctx)
+		r.followMetadata(ctx)
+	})
 	all.Go(func() { r.rearmer.Run(ctx) })
 	all.Go(func() { r.gate.Run(ctx) })
 	all.Wait()
@@ -65,6 +68,15 @@ func (r *recurringTimers) awaitMetadata(ctx context.Context) {
 			break
 		}
 		sleepUntil(ctx, time.Minute, changed)
+	}
+}
+
+// followMetadata has the Rearmer look at each change at once, which may be that of a calendar.
+func (r *recurringTimers) followMetadata(ctx context.Context) {
+	for ctx.Err() == nil {
+		_, changed := r.n.fsm.look()
+		_ = r.rearmer.Sync(ctx) // it fails only with the context
+		sleepUntil(ctx, time.Hour, changed)
 	}
 }
 
@@ -97,7 +109,8 @@ func (r *recurringTimers) fingerprint() uint64 {
 	return r.calendars
 }
 
-// calendarChanged has this node's shards re-arm their timers before the caller goes on. Other nodes do it within a second.
+// calendarChanged has this node's shards re-arm their timers before the caller goes on. The other nodes began when
+// they learned of the change, which the caller has waited for.
 func (r *recurringTimers) calendarChanged(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(float64(rearmWait)*r.n.config.Timeouts))
 	defer cancel()
