@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -21,7 +20,7 @@ import (
 type tlsFolder string
 
 func (f tlsFolder) read(name string) ([]byte, error) {
-	raw, err := os.ReadFile(filepath.Join(string(f), name))
+	raw, err := input.ReadSettings(filepath.Join(string(f), name))
 	if err != nil {
 		return nil, err
 	}

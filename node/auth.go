@@ -77,7 +77,7 @@ func newAuthenticator(n *Node) (*authenticator, error) {
 	if c.AdminTokenFile == "" {
 		return a, nil
 	}
-	secret, err := input.Secret(os.ReadFile(c.AdminTokenFile))
+	secret, err := input.Secret(input.ReadSettings(c.AdminTokenFile))
 	if err == nil && len(secret) < minAdminToken {
 		err = fmt.Errorf("it has %d bytes", len(secret))
 	}

@@ -28,7 +28,7 @@ type configFile struct {
 func readConfig(cmd *cobra.Command) (*configFile, error) {
 	named := cmp.Or(cmd.Flag("config").Value.String(), os.Getenv("CARILLON_CONFIG"))
 	c := &configFile{path: cmp.Or(named, usualConfig()), root: &yaml.Node{Kind: yaml.MappingNode}}
-	text, err := os.ReadFile(c.path)
+	text, err := input.ReadSettings(c.path)
 	if _, absent := os.Stat(c.path); absent != nil && (named == "" || cmd.CommandPath() == "carillon context set") {
 		err = nil
 	}

@@ -84,7 +84,7 @@ func (f *tokenFile) read(context.Context) (_ string, err error) {
 	defer f.mu.Unlock()
 	if f.token == "" || time.Since(f.at) > time.Second {
 		f.at = time.Now()
-		f.token, err = input.Secret(os.ReadFile(f.path))
+		f.token, err = input.Secret(input.ReadSettings(f.path))
 	}
 	return f.token, err
 }

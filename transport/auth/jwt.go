@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -77,7 +76,7 @@ func (p *Provider) Refresh(ctx context.Context) error {
 
 func (p *Provider) fetch(ctx context.Context) ([]byte, error) {
 	if !strings.Contains(p.Keys, "://") {
-		return os.ReadFile(p.Keys)
+		return input.ReadSettings(p.Keys)
 	}
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, p.Keys, nil)
 	if err != nil {

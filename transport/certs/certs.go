@@ -15,7 +15,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -74,7 +73,7 @@ func (s *Store) Reload() (changed bool, err error) {
 }
 
 func readText(dir, name string) ([]byte, error) {
-	raw, err := os.ReadFile(filepath.Join(dir, name))
+	raw, err := input.ReadSettings(filepath.Join(dir, name))
 	if err != nil {
 		return nil, err
 	}
