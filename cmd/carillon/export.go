@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -71,6 +72,9 @@ place in its window, a touch's bound and the counts of its runs. Attempts count 
 		now := s.now()
 		if err := eachBatch(ctx, text, now, func([]timerLine) error { return nil }); err != nil {
 			return err
+		}
+		if len(bytes.TrimSpace(text)) == 0 {
+			warn(s.errs, "the file is empty; did the export fail?")
 		}
 		var sum imported
 		tell, exists := s.progress(), client.Keep
