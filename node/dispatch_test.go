@@ -67,6 +67,14 @@ func keyedTimers(keys int) (timers []client.Timer) {
 	return timers
 }
 
+// addUnsent gives a node an at-most-once timer whose consumer has left during the commit.
+func addUnsent(n *Node) {
+	n.throttles.unsent.Add([]executor.Delivery{{
+		Record: &raftfsm.Record{Namespace: "default", ID: "left", Queue: "q", Extra: &logv1.Extra{AtMostOnce: true}},
+		Token:  raftfsm.Token{Namespace: "default", ID: "left"},
+	}})
+}
+
 // One Receive of one timer completed a timer on each shard, and a restart lost all but one. A timer whose consumer has left during
 // the commit is kept over the restart, too.
 func TestAtMostOnceTimersOutliveARestart(t *testing.T) {
@@ -83,18 +91,16 @@ func TestAtMostOnceTimersOutliveARestart(t *testing.T) {
 	if got := pullerAt(t, c.nodes["n1"].Node).receive(t.Context(), 1, 20*time.Second); len(got) != 1 {
 		t.Fatalf("got %v", got)
 	}
-	n.throttles.unsent.Add([]executor.Delivery{{
-		Record: &raftfsm.Record{Namespace: "default", ID: "left", Queue: "q", Extra: &logv1.Extra{AtMostOnce: true}},
-		Token:  raftfsm.Token{Namespace: "default", ID: "left"},
-	}})
+	addUnsent(n.Node)
 	c.stop("n1")
 	c.start(config)
 	c.waitReady()
 	pullerAt(t, c.nodes["n1"].Node).exactly(len(timers))
 }
 
-// A split delivered again what was in flight, so keys ran twice at once, and the parent kept the permits after the acks.
-func TestKeyConcurrencyAcrossASplit(t *testing.T) {
+// A split delivered again what was in flight, so keys ran twice at once, and the parent kept the permits after the acks. A node that
+// stops gives away its deliveries in flight, too, and its unsent at-most-once timers.
+func TestKeyConcurrencyAcrossSplitAndStop(t *testing.T) {
 	t.Parallel()
 	const keys = 16
 	c, ctx := newTestCluster(t, 2), t.Context()
@@ -113,6 +119,11 @@ func TestKeyConcurrencyAcrossASplit(t *testing.T) {
 	first := p.exactly(keys)
 	c.await(cl.Split(ctx, 4))
 	p.exactly(0)
+	addUnsent(c.nodes["n2"].Node)
+	c.stop("n2")
+	if got := p.exactly(1); got[0].Id != "left" {
+		t.Errorf("%s came while its key was in use", got[0].Id)
+	}
 	for _, d := range first {
 		extend := &carillonv1.ExtendLeaseRequest{Items: []*carillonv1.Extend{{Token: d.Token}}}
 		if sure(p.ExtendLease(ctx, extend)).Results[0].LeaseEnd == nil {

@@ -52,6 +52,8 @@ const (
 	methodDepths peer.Method = 60
 	// methodClaim: logv1.Claims -> logv1.Claims.
 	methodClaim peer.Method = 61
+	// methodUnsent: logv1.UnsentTimers -> an empty one. The asking node stops.
+	methodUnsent peer.Method = 66
 	// methodStep, of any group: logv1.Step -> nothing.
 	methodStep peer.Method = 20
 	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
@@ -203,7 +205,7 @@ func (n *Node) handle() {
 		methodForecast: ofShard(n, onForecast), methodExtend: ofShard(n, onExtend), methodResigned: n.onResigned,
 		methodSnapshot: n.onSnapshot, methodHandedOver: n.onHandedOver, methodStanding: n.onStanding,
 		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup), methodRecovery: n.onRecovery,
-		methodVitals: to(n.onVitals), methodReaches: n.onReaches, methodCondition: n.onCondition,
+		methodUnsent: to(n.onUnsent), methodVitals: to(n.onVitals), methodReaches: n.onReaches, methodCondition: n.onCondition,
 	}
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))

@@ -96,7 +96,6 @@ func (n *Node) build() error {
 		replicas: func(s int) []string { return n.state().replicas(s) },
 		local:    n.replicas.local,
 		fence:    n.fenceShard,
-		splits:   func() bool { s := n.state(); return len(s.Placement) > s.count() },
 	}
 	err := n.readZones()
 	if err != nil {
@@ -114,7 +113,7 @@ func (n *Node) build() error {
 	}
 	c := transport.Config{
 		Now: n.now, Logger: n.log, StopTimeout: n.config.StopTimeout / 4, Zones: n.zones, Node: n.config.ID, Tunnel: n.mux.Tunnel,
-		Peers: n.livePeers, CutOff: n.cutOff, Monitor: monitor{n}, Tracer: n.tracer,
+		Peers: n.livePeers, CutOff: n.cutOff, Monitor: monitor{n}, Unsent: n.throttles.unsent, Tracer: n.tracer,
 		Webhooks: n.webhooks.policy.CheckURL, WebhookHeaders: webhook.CheckHeaders,
 		Calendar: n.calendar, Limits: n.limitsText, TestClock: n.testClock(), Services: map[*grpc.ServiceDesc]any{
 			&carillonv1.Admin_ServiceDesc: &admin{n: n}, &carillonv1.Queues_ServiceDesc: &queues{n: n}, &carillonv1.Jobs_ServiceDesc: &jobs{n: n},

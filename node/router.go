@@ -49,11 +49,10 @@ type router struct {
 	// replicas are the nodes of a shard, preferred leader first; nil while the map is not known.
 	replicas func(shard int) []string
 	// local is the shard's replica on this node; nil if there is none that is open.
-	local  func(shard int) localShard
-	splits func() bool // a new shard has its place
-	alive  func(node string) bool
-	call   func(ctx context.Context, node string, method peer.Method, group uint32, body []byte) ([]byte, error)
-	now    func() time.Time
+	local func(shard int) localShard
+	alive func(node string) bool
+	call  func(ctx context.Context, node string, method peer.Method, group uint32, body []byte) ([]byte, error)
+	now   func() time.Time
 	// waits says why a timer of a shard that this node leads is not posted to its webhook; empty if nothing holds it up.
 	waits func(raftfsm.Status) string
 

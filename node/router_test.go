@@ -112,7 +112,6 @@ func (f *fakeNet) router(self string, shards int, replicas ...string) *router {
 		replicas: func(int) []string { return replicas },
 		local:    func(s int) localShard { return f.get(self, s) },
 		alive:    func(string) bool { return true },
-		splits:   func() bool { return false },
 		call:     f.call,
 	}
 }

@@ -20,8 +20,6 @@ import (
 // that cannot be known, it is counted as lost.
 
 const (
-	// methodUnsent: logv1.UnsentTimers -> an empty one.
-	methodUnsent peer.Method = 66
 	// unsentFile, in the data directory, has them as logv1.UnsentTimers (writeForNextStart).
 	unsentFile = "unsent"
 	// unsentPerCall bounds the timers of one message.
