@@ -305,6 +305,7 @@ const MESSAGES = {
     overdue: "int",
     mapVersion: "int",
     ready: "bool",
+    notReady: "string",
     now: "instant?",
     troubles: "ReplicaTrouble[]",
     level: "int",

@@ -135,8 +135,10 @@ export interface StatusResponse {
   pending: number;
   overdue: number;
   mapVersion: number;
-  /** Ready is true when every shard has a leader that fires. */
+  /** Ready is true when every shard has a leader that fires and takes writes. */
   ready: boolean;
+  /** Not_ready says why the cluster is not ready, and what to do; empty if it is ready. */
+  notReady: string;
   now?: Date;
   /** Troubles are all replicas that do not do their part. */
   troubles: ReplicaTrouble[];

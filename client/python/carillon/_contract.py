@@ -309,6 +309,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "overdue": "int",
         "map_version": "int",
         "ready": "bool",
+        "not_ready": "string",
         "now": "instant?",
         "troubles": "ReplicaTrouble[]",
         "level": "int",

@@ -169,7 +169,9 @@ class StatusResponse:
     overdue: int
     map_version: int
     ready: bool
-    """Ready is true when every shard has a leader that fires."""
+    """Ready is true when every shard has a leader that fires and takes writes."""
+    not_ready: str
+    """Not_ready says why the cluster is not ready, and what to do; empty if it is ready."""
     now: datetime | None
     troubles: list[ReplicaTrouble]
     """Troubles are all replicas that do not do their part."""
