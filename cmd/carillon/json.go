@@ -147,7 +147,12 @@ func jsonOf(v reflect.Value) any {
 
 // printJSON prints the value on one line.
 func printJSON(w io.Writer, value any) error {
-	e := json.NewEncoder(w)
+	var line strings.Builder
+	e := json.NewEncoder(&line)
 	e.SetEscapeHTML(false)
-	return e.Encode(jsonOf(reflect.ValueOf(value)))
+	if err := e.Encode(jsonOf(reflect.ValueOf(value))); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, escapeControls(line.String()))
+	return err
 }

@@ -119,5 +119,5 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable.`,
 
 // oneLine keeps an error on its line.
 func oneLine(text string) string {
-	return strings.Join(strings.Fields(text), " ")
+	return escapeControls(strings.Join(strings.Fields(text), " "))
 }

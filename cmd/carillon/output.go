@@ -145,9 +145,7 @@ func distance(d time.Duration) string {
 
 // shown makes a text from outside safe to print on one line of a terminal.
 func shown(text string) string {
-	safe := utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool {
-		return r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0 || r >= 0x200b && r <= 0x200f || r >= 0x2028 && r <= 0x202e
-	})
+	safe := utf8.ValidString(text) && !strings.ContainsFunc(text, steersTerminal)
 	if safe {
 		return text
 	}
