@@ -116,7 +116,7 @@ func (a *Authority) IssueClient(name string, until time.Time) error {
 func (a *Authority) node(name string) *x509.Certificate {
 	text, _ := os.ReadFile(filepath.Join(a.dir, name, carillonv1.CertificateFile)) // none is none
 	if block, _ := pem.Decode(text); block != nil {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && c.VerifyHostname(carillonv1.NodeName) == nil {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && carillonv1.CheckNodeName(c) == nil {
 			return c
 		}
 	}

@@ -129,7 +129,7 @@ func (s *Store) ForPeers() *tls.Config {
 	c := s.ForClients("carillon", tls.RequireAndVerifyClientCert)
 	c.RootCAs, c.ServerName, c.MinVersion = c.ClientCAs, carillonv1.NodeName, tls.VersionTLS13
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		return state.PeerCertificates[0].VerifyHostname(carillonv1.NodeName)
+		return carillonv1.CheckNodeName(state.PeerCertificates[0])
 	}
 	return c
 }

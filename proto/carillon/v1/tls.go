@@ -2,7 +2,9 @@ package carillonv1
 
 import (
 	"crypto/x509"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -16,6 +18,14 @@ const (
 	KeyFile         = "tls.key"
 )
 
+// CheckNodeName checks that a certificate has NodeName itself. The usual check of a host name would take *.carillon, too.
+func CheckNodeName(c *x509.Certificate) error {
+	if !slices.ContainsFunc(c.DNSNames, func(name string) bool { return strings.EqualFold(name, NodeName) }) {
+		return fmt.Errorf("the certificate has the DNS names %q, expected %s among them", c.DNSNames, NodeName)
+	}
+	return nil
+}
+
 // VerifyNode checks that a certificate, which its intermediates follow, is a node's, and says until when it is.
 func VerifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (time.Time, error) {
 	between := x509.NewCertPool()
@@ -23,6 +33,9 @@ func VerifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtK
 		between.AddCert(c)
 	}
 	chains, err := chain[0].Verify(x509.VerifyOptions{DNSName: NodeName, Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage}})
+	if err == nil {
+		err = CheckNodeName(chain[0])
+	}
 	if err != nil {
 		return time.Time{}, err
 	}
