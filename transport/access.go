@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/auth"
 )
 
@@ -68,6 +70,12 @@ func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
 		return ctx, nil
 	}
 	grant, err := s.config.Authenticate(secretOf(ctx))
+	if unknown, ok := errors.AsType[*auth.UnknownKeyError](err); ok {
+		if unknown.Provider.AwaitRefresh(ctx) != nil { // why is no stranger's business; the node's own fetches log it
+			return ctx, fmt.Errorf("%w: the key of the JWT is unknown, and the key set could not be fetched", shard.ErrUnavailable)
+		}
+		grant, err = s.config.Authenticate(secretOf(ctx))
+	}
 	if err != nil {
 		return ctx, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	exactjson "github.com/go-jose/go-jose/v4/json"
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -37,6 +38,8 @@ var ErrNoKeys = errors.New("the key set of the identity provider has not been re
 type Provider struct {
 	// Keys is the URL or the file of its key set (JWKS). Issuer and Audience are what its JWTs must say.
 	Keys, Issuer, Audience string
+
+	refresher refresher
 
 	mu sync.Mutex
 	// What follows is guarded by mu. missed says that a JWT has named a key that is not in the set.
@@ -118,7 +121,11 @@ func (p *Provider) Grant(token string, now time.Time) (*Grant, error) {
 	defer p.mu.Unlock()
 	if err != nil {
 		p.missed = p.missed || errors.Is(err, errOtherKey)
-		return nil, &Error{carillonv1.ReasonTokenInvalid, "the JWT " + err.Error()}
+		refusal := &Error{carillonv1.ReasonTokenInvalid, "the JWT " + err.Error()}
+		if errors.Is(err, errOtherKey) {
+			return nil, &UnknownKeyError{Refusal: refusal, Provider: p}
+		}
+		return nil, refusal
 	}
 	if len(verified) >= maxVerified {
 		clear(verified)
@@ -155,7 +162,7 @@ func (p *Provider) verify(token string, keys []jose.JSONWebKey, now time.Time) (
 
 func (p *Provider) grantOf(payload []byte, now time.Time) (*Grant, error) {
 	var c claims
-	switch err := json.Unmarshal(payload, &c); {
+	switch err := exactjson.Unmarshal(payload, &c); { // encoding/json would take Carillon_Roles for carillon_roles
 	case err != nil:
 		return nil, fmt.Errorf("has claims that cannot be read: %w", err)
 	case c.Issuer != p.Issuer:
