@@ -102,6 +102,9 @@ func (a *authenticator) authenticate(secret string) (grant *auth.Grant, err erro
 		return nil, auth.ErrUnknown
 	default:
 		grant, err = a.provider.Grant(secret, a.n.now())
+		if err == nil {
+			grant, err = tenancy.withoutDeleted(grant)
+		}
 	}
 	if errors.Is(err, auth.ErrNoKeys) {
 		err = fmt.Errorf("%w: %w", shard.ErrUnavailable, err)

@@ -175,6 +175,9 @@ func (a *admin) DeleteNamespace(ctx context.Context, r *carillonv1.DeleteNamespa
 			all.Namespaces = append(all.Namespaces, ns)
 		}
 		ns.Deleting = true
+		if a.n.state().Level >= deletedLevel {
+			rememberDeleted(all, r.Name)
+		}
 		// Its pauses, limits and calendars stay for as long as its timers do.
 		all.Jobs = dropOwned(all.Jobs, r.Name, "")
 		for _, t := range all.Tokens { // else its tenant would go on, without quotas
