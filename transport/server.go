@@ -334,6 +334,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 			}
 		}
 		resp, err = handler(ctx, req)
+		redactFor(grantOf(ctx), resp)
 		return err
 	})
 	m.took.Observe(s.config.Now().Sub(start).Microseconds())

@@ -268,7 +268,7 @@ func readTarget(s *logv1.Schedule, t *carillonv1.Timer, l limits) (err error) {
 	if url := t.GetWebhook(); url != "" {
 		extraOf(s).Webhook = url
 		if s.Queue, err = l.webhookQueue(url); err == nil && l.WebhookHeaders != nil {
-			err = l.WebhookHeaders(t.ContentType, t.Headers)
+			err = cmp.Or(l.WebhookHeaders(t.ContentType, t.Headers), checkNotRedacted(t))
 		}
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -252,9 +253,21 @@ type target struct {
 func (p *Policy) CheckURL(raw string) (origin string, err error) {
 	t, rule := p.parse(raw)
 	if rule != "" {
-		return "", &shard.InvalidError{Field: "webhook", Value: shown(raw), Limit: rule}
+		return "", &shard.InvalidError{Field: "webhook", Value: shown(withoutCredentials(raw)), Limit: rule}
 	}
 	return t.origin, nil
+}
+
+// userInfo matches the user and password of a URL, also of one that cannot be parsed.
+var userInfo = regexp.MustCompile(`//[^/@]*:.*@|//[^/]*@`)
+
+// withoutCredentials is a URL as an error may repeat it: errors end up in logs.
+func withoutCredentials(raw string) string {
+	raw = userInfo.ReplaceAllLiteralString(raw, "//...@")
+	if base, _, hasQuery := strings.Cut(raw, "?"); hasQuery {
+		return base + "?..."
+	}
+	return raw
 }
 
 // parse also returns the rule that the URL breaks; empty if it breaks none.

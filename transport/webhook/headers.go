@@ -62,10 +62,10 @@ func CheckHeaders(contentType string, headers map[string]string) error {
 			return &shard.InvalidError{Field: field, Value: shown(name), Limit: "a webhook's header needs a name that HTTP can carry: letters, digits and !#$%&'*+-.^_`|~"}
 		}
 		if why := ownHeader(name); why != "" {
-			return &shard.InvalidError{Field: field, Value: shown(headers[name]), Limit: "not with a webhook: it is " + why}
+			return &shard.InvalidError{Field: field, Value: "(not shown)", Limit: "not with a webhook: it is " + why}
 		}
 		if !httpguts.ValidHeaderFieldValue(headers[name]) {
-			return &shard.InvalidError{Field: field, Value: shown(headers[name]), Limit: "a webhook's header must be what HTTP can carry: text in one line"}
+			return &shard.InvalidError{Field: field, Value: "(not shown)", Limit: "a webhook's header must be what HTTP can carry: text in one line"}
 		}
 	}
 	return nil

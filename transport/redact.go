@@ -1,0 +1,77 @@
+package transport
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/transport/auth"
+)
+
+// A webhook's headers and query may hold the credentials of its receiver. Callers that may only read do not see them.
+
+// redacted stands in the place of a credential.
+const redacted = "CARILLON-REDACTED"
+
+// credentialName matches the names of headers and query parameters that usually hold one.
+var credentialName = regexp.MustCompile(`(?i)auth|cookie|token|secret|passw|key|credential|session|jwt|signature|^(sig|code)$`)
+
+// redactFor takes the credentials of webhooks out of an answer, unless the caller may schedule.
+func redactFor(grant *auth.Grant, answer any) {
+	if grant == nil || slices.Contains(grant.Roles, auth.Schedule) || slices.Contains(grant.Roles, auth.Admin) {
+		return
+	}
+	switch m := answer.(type) {
+	case *carillonv1.GetResponse:
+		redactTimer(m.GetTimer().GetTimer())
+	case *carillonv1.ExplainResponse:
+		redactTimer(m.GetTimer().GetTimer())
+	case *carillonv1.ListResponse:
+		for _, status := range m.GetTimers() {
+			redactTimer(status.Timer)
+		}
+	case *carillonv1.ListDeadLettersResponse:
+		for _, letter := range m.GetLetters() {
+			redactTimer(letter.Timer)
+		}
+	}
+}
+
+func redactTimer(t *carillonv1.Timer) {
+	if t.GetWebhook() == "" {
+		return
+	}
+	t.Headers = maps.Clone(t.Headers)
+	for name := range t.Headers {
+		if credentialName.MatchString(name) {
+			t.Headers[name] = redacted
+		}
+	}
+	base, query, found := strings.Cut(t.GetWebhook(), "?")
+	if !found {
+		return
+	}
+	parameters := strings.Split(query, "&")
+	for i, parameter := range parameters {
+		if name, _, _ := strings.Cut(parameter, "="); credentialName.MatchString(name) {
+			parameters[i] = name + "=" + redacted
+		}
+	}
+	t.Target = &carillonv1.Timer_Webhook{Webhook: base + "?" + strings.Join(parameters, "&")}
+}
+
+// checkNotRedacted refuses a webhook that a reader has exported: it would be posted without its credentials.
+func checkNotRedacted(t *carillonv1.Timer) error {
+	const limit = "the real credential: export with a token that has the role schedule"
+	if strings.Contains(t.GetWebhook(), "="+redacted) {
+		return invalid("webhook", redacted, limit)
+	}
+	for name, value := range t.Headers {
+		if value == redacted {
+			return invalid("headers["+show(name)+"]", redacted, limit)
+		}
+	}
+	return nil
+}
