@@ -221,6 +221,7 @@ func (o *devOptions) config(i int, dir string) node.Config {
 		c.Join = append(c.Join, o.addr(k, devGossip))
 	}
 	c.BootstrapExpect, c.StopTimeout = o.nodes, devStop
+	c.BootstrapWait = 0 // all members are in this process
 	if net.ParseIP(o.host).IsLoopback() {
 		c.HTTPHosts = slices.Concat(c.HTTPHosts, []string{"localhost"})
 	}

@@ -54,6 +54,7 @@ other through --join, they create the cluster together. A node started without i
 finds. A node with data needs neither: it finds the others where they were, or through --join if all have moved.
 
 The data folder belongs to one node ID for ever. A node that has lost it starts with an empty one, and the others give it back what it had.
+Once the cluster exists, give each node --cluster-id: an empty one then never creates a second cluster.
 
 On Linux short sleeps of its threads may last up to $CARILLON_TIMER_SLACK longer (default 500us; 0 leaves the system's): timers do not
 come later for it.`,
@@ -96,6 +97,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.GossipAddr, "gossip", c.GossipAddr, "listen here for gossip, `host:port` (TCP and UDP)")
 	f.StringVar(&c.HTTPAddr, "http", c.HTTPAddr, "listen here for the web page, the HTTP API and metrics, `host:port`; empty for none")
 	f.StringVar(&c.Cluster, "cluster", "", "the cluster's `name`, the same on all nodes; nodes with another are ignored (default the one that the folder keeps, else none)")
+	f.StringVar(&c.ClusterID, "cluster-id", "", "belong only to the cluster with this `ID`, as carillon cluster status shows it, and never create one")
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
 	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` with which the cluster is created (default %d)", node.DefaultShards))
@@ -154,7 +156,7 @@ func zoneInfoFlag(f *pflag.FlagSet, path *string) {
 
 // configFlags are the flags of the fields of node.Config that a command line can get wrong.
 var configFlags = map[string]string{
-	"TestClock": "clock", "Traces": "traces",
+	"TestClock": "clock", "Traces": "traces", "ClusterID": "cluster-id",
 	"ID": "id", "Cluster": "cluster", "Copies": "copies", "Dir": "dir", "ClientAddr": "client", "PeerAddr": "peer", "GossipAddr": "gossip", "HTTPAddr": "http", "Join": "join",
 	"BootstrapExpect": "bootstrap-expect", "Shards": "shards", "AdvertiseHost": "advertise", "AdvertiseClientAddr": "advertise-client",
 	"AdvertisePeerAddr": "advertise-peer", "AdvertiseGossipAddr": "advertise-gossip", "AdvertiseHTTPAddr": "advertise-http",
