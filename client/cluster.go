@@ -18,9 +18,11 @@ type ClusterStatus struct {
 	// that no consumer holds.
 	Pending, Overdue int64
 	MapVersion       int64
-	// Ready is true when every shard has a leader that fires.
-	Ready bool
-	Now   time.Time
+	// Ready is true when every shard has a leader that fires and takes writes. NotReady says why that is not so, and what
+	// to do; an older server leaves it empty.
+	Ready    bool
+	NotReady string
+	Now      time.Time
 	// Troubles are all replicas that do not do their part.
 	Troubles []ReplicaTrouble
 	// Level is the feature level, the highest that all members know. It rises by itself, and older versions cannot be started any more
@@ -117,6 +119,7 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		Overdue:          pb.GetOverdue(),
 		MapVersion:       pb.GetMapVersion(),
 		Ready:            pb.GetReady(),
+		NotReady:         pb.GetNotReady(),
 		Now:              timeOf(pb.GetNow()),
 		Troubles:         troublesOf(pb.GetTroubles()),
 		Level:            int(pb.GetLevel()),

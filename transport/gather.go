@@ -31,7 +31,7 @@ const (
 	commitWait = 100 * time.Millisecond
 )
 
-var errCutOff = fmt.Errorf("%w: this node reaches no majority, and cannot tell what is due", shard.ErrUnavailable)
+var errCutOff = fmt.Errorf("%w: this node reaches no majority, or not every leader, and cannot tell what is due", shard.ErrUnavailable)
 
 // gathering is one call of Receive at the node that was asked.
 type gathering struct {

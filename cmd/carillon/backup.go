@@ -25,7 +25,8 @@ func (s *session) fromTheStart(ctx context.Context, file *os.File, do func() err
 			return err
 		}
 		err := do()
-		if attempt == streamAttempts || ctx.Err() != nil || !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrUnknown) {
+		_, timedOut := errors.AsType[*timeoutError](err)
+		if attempt == streamAttempts || ctx.Err() != nil || timedOut || !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrUnknown) {
 			return err
 		}
 		fmt.Fprintln(s.errs, "begins again after: "+oneLine(err.Error()))
@@ -37,6 +38,7 @@ type backupFile struct {
 	node.BackupInfo
 	File   string
 	Paused int64
+	newer  error // why this version could not restore it; nil if it could
 }
 
 // openBackup opens a backup and checks it; the name "-" stands for in.
@@ -46,11 +48,15 @@ func openBackup(ctx context.Context, name string, in io.Reader) (b backupFile, f
 		return b, nil, nil, err
 	}
 	info, err := node.CheckBackup(file)
+	b = backupFile{BackupInfo: info, File: name}
+	if errors.Is(err, node.ErrNewerBackup) { // the cluster may be newer than this command, so only --check fails for it
+		b.newer, err = fmt.Errorf("%s: %w", name, err), nil
+	}
 	if err != nil {
 		closeFile()
 		return b, nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return backupFile{BackupInfo: info, File: name}, file, closeFile, nil
+	return b, file, closeFile, nil
 }
 
 func (b backupFile) rows() []row {
@@ -62,15 +68,18 @@ func (b backupFile) rows() []row {
 }
 
 func newBackupCommand() *cobra.Command {
-	return operateCluster(&cobra.Command{
+	c := new(connection)
+	cmd := &cobra.Command{
 		Use: "backup FILE", Short: "Write all timers and dead letters, as they are at one instant, to a file", Args: arguments("FILE"),
 		Long:    "Write all timers and dead letters, as they are at one instant, to a file. It is replaced only by a backup that is whole; - is the standard output.",
 		Example: "  carillon backup timers.backup\n  carillon backup - > timers.backup",
-	}, func(ctx context.Context, s *session, args []string) error {
+	}
+	c.flags(cmd.Flags())
+	return c.operate(cmd, func(ctx context.Context, s *session, args []string) error {
 		name, tell := args[0], s.progress()
 		progress := func(done, timers int64) { tell("%s of %s timers", thousands(done), thousands(timers)) }
 		if name == "-" {
-			return s.Backup(ctx, s.out, progress)
+			return s.backUp(ctx, c.timeout, s.out, progress)
 		}
 		if there, err := os.Lstat(name); err == nil && !there.Mode().IsRegular() {
 			return usagef("FILE %q is not valid: a plain file, or - for the standard output", name)
@@ -80,7 +89,7 @@ func newBackupCommand() *cobra.Command {
 			return err
 		}
 		defer os.Remove(file.Name())
-		err = s.fromTheStart(ctx, file, func() error { return errors.Join(file.Truncate(0), s.Backup(ctx, file, progress)) })
+		err = s.fromTheStart(ctx, file, func() error { return errors.Join(file.Truncate(0), s.backUp(ctx, c.timeout, file, progress)) })
 		if err = cmp.Or(err, file.Sync(), file.Close()); err != nil {
 			return err
 		}
@@ -129,8 +138,13 @@ What has fired or was cancelled since the backup comes back, and fires. At-most-
 		}
 		return arguments("FILE")(cmd, args)
 	}
-	online := operateCluster(cmd, func(ctx context.Context, s *session, args []string) error {
+	c := new(connection)
+	c.flags(f)
+	online := c.operate(cmd, func(ctx context.Context, s *session, args []string) error {
 		if len(args) > 0 {
+			if err := s.awaitLeaders(ctx, c.timeout, "restore"); err != nil {
+				return err
+			}
 			return s.restore(ctx, args[0], cmd.InOrStdin(), client.RestoreOptions{Hold: *hold})
 		}
 		end := s.ReleaseRestore
@@ -155,6 +169,9 @@ What has fired or was cancelled since the backup comes back, and fires. At-most-
 			return err
 		}
 		closeFile()
+		if b.newer != nil {
+			return b.newer
+		}
 		return printOne(cmd.OutOrStdout(), format(f.Lookup("output").Value.String()), b, b.rows())
 	}
 	return cmd

@@ -114,10 +114,21 @@ func copies(s client.ClusterStatus) string {
 	return fmt.Sprintf("%d of %d copies restored, %d min left", s.CopiesWhole, s.Copies, int(s.RestoringLeft.Minutes()+0.5))
 }
 
+// leadersCount shows a count of timers, which only the leaders of shards tell.
+func leadersCount(s client.ClusterStatus, count int64) string {
+	switch s.ShardsWithLeader {
+	case 0:
+		return "unknown"
+	case s.Shards:
+		return fmt.Sprint(count)
+	}
+	return fmt.Sprintf("%d on the shards with a leader; unknown on the others", count)
+}
+
 func (asked *session) printStatus(s client.ClusterStatus) error {
 	ready := "yes"
 	if !s.Ready {
-		ready = "no: not every shard has a leader that fires"
+		ready = "no: " + shown(cmp.Or(s.NotReady, "not every shard has a leader that fires"))
 	}
 	level := fmt.Sprint(s.Level)
 	if len(s.LevelHeldBackBy) > 0 {
@@ -128,8 +139,8 @@ func (asked *session) printStatus(s client.ClusterStatus) error {
 		{"copies", copies(s)},
 		{"members alive", fmt.Sprintf("%d of %d", s.MembersAlive, s.Members)},
 		{"shards with a leader", fmt.Sprintf("%d of %d", s.ShardsWithLeader, s.Shards)},
-		{"timers pending", fmt.Sprint(s.Pending)},
-		{"timers overdue", fmt.Sprint(s.Overdue)},
+		{"timers pending", leadersCount(s, s.Pending)},
+		{"timers overdue", leadersCount(s, s.Overdue)},
 		{"cluster", shown(strings.TrimSpace(s.ClusterName + " " + s.ClusterID))},
 		{"directory led by", shown(s.DirectoryLeader)},
 		{"asked node", shown(s.NodeID)},

@@ -41,6 +41,7 @@ func changeCluster(cmd *cobra.Command, commit func(ctx context.Context, s *sessi
 		if err != nil {
 			return err
 		}
+		s.warnOfDownNodes(ctx)
 		if *detach {
 			defer fmt.Fprintln(s.errs, "It is committed; carillon cluster status says how far it is.")
 			return s.print(change, []row{{"map version", fmt.Sprint(change.MapVersion)}})
@@ -136,12 +137,20 @@ func newReplaceCommand() *cobra.Command {
 }
 
 func newCopiesCommand() *cobra.Command {
-	return changeCluster(&cobra.Command{
-		Use: "copies COUNT", Short: "Keep each timer on 1, 3 or 5 nodes", Args: arguments("COUNT"), Example: "  carillon cluster copies 5",
-	}, func(ctx context.Context, s *session, args []string) (client.ClusterChange, error) {
+	cmd := &cobra.Command{
+		Use: "copies COUNT", Short: "Keep each timer on 1, 3 or 5 nodes", Args: arguments("COUNT"),
+		Example: "  carillon cluster copies 5\n  carillon cluster copies 1 --fewer-copies",
+	}
+	confirmed := cmd.Flags().Bool("fewer-copies", false, "go down to 1 copy, though the loss of one disk then loses timers")
+	return changeCluster(cmd, func(ctx context.Context, s *session, args []string) (client.ClusterChange, error) {
 		copies, err := strconv.Atoi(args[0])
 		if err != nil {
 			return client.ClusterChange{}, usagef("copies %q is not valid: 1, 3 or 5", args[0])
+		}
+		if copies == 1 && !*confirmed {
+			if err := s.confirmOneCopy(ctx); err != nil {
+				return client.ClusterChange{}, err
+			}
 		}
 		return s.SetCopies(ctx, copies)
 	})

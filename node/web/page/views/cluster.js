@@ -40,7 +40,7 @@ export function health(status, vitals) {
   const reasons = [
     ...[...shardsOf].map(([text, n]) => (n ? `${text} (${n} of ${status.shards} shards)` : text)),
     ...vitals.filter((v) => v.notReady).map((v) => `${v.node} is not ready: ${v.notReady}`),
-    ...(status.ready ? [] : status.moves ?? []).filter((/** @type {Json} */ m) => m.shard === -2).map((/** @type {Json} */ m) => m.reason),
+    ...(status.notReady ? [status.notReady] : []),
   ];
   const [tone, verdict] = !status.ready ? ["bad", "Not ready"] : reasons.length ? ["warn", "Ready, with troubles"] : ["good", "Ready"];
   return h(`section.health.${tone}`, {}, h("strong", { role: "status" }, verdict),
