@@ -21,6 +21,7 @@ type drill func(o *operator)
 var drills = map[string]drill{
 	"grow": grow, "replace": replace, "copies": changeCopies, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority,
 	"besieged": besiege, "ailing": ail, "travel": travel,
+	"refound": refound, "deleted": deleteDirectories, "pair": cutAPair,
 }
 
 // operator is one round of a drill. After its first error it does nothing.
@@ -75,7 +76,7 @@ func changeCopies(o *operator) {
 		o.add()
 	}
 	for _, copies := range []int{5, 1, 3} {
-		o.change("cluster", "copies", fmt.Sprint(copies))
+		o.change("cluster", "copies", fmt.Sprint(copies), "--fewer-copies")
 		o.until("there are as many copies", func(s client.ClusterStatus) bool { return s.CopiesWhole == copies*s.Shards && len(s.Moves) == 0 })
 	}
 }

@@ -124,7 +124,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	if r.cluster, err = local.NewCluster(binary, r.Out, 3, r.Shards, extra...); err != nil {
 		return err
 	}
-	if r.Scenario == "cuts" {
+	if r.Scenario == "cuts" || r.Scenario == "pair" {
 		if err := r.cluster.AddDoors(); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ type Doors struct {
 	doors  map[*Node]net.Listener // guarded by mu; nil while it is shut
 	addrs  map[*Node]string       // set before sharing
 	parted string                 // guarded by mu; the node that is parted from the others, "" if none
+	pair   [2]string              // guarded by mu; two nodes that are cut from each other alone
 	open   map[*passage]bool      // guarded by mu
 }
 
@@ -69,11 +70,28 @@ func (d *Doors) Part(name string) {
 	}
 }
 
+// Cut resets the connections between two nodes, also new ones. Both still reach the others.
+func (d *Doors) Cut(a, b string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.pair = [2]string{a, b}
+	for p := range d.open {
+		if d.blocks(p) {
+			p.reset()
+		}
+	}
+}
+
+// blocks says that a passage may not be; mu is held.
+func (d *Doors) blocks(p *passage) bool {
+	return d.parted == p.from || d.parted == p.to || d.pair == [2]string{p.from, p.to} || d.pair == [2]string{p.to, p.from}
+}
+
 // Join opens all doors.
 func (d *Doors) Join() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.parted = ""
+	d.parted, d.pair = "", [2]string{}
 	for n, addr := range d.addrs {
 		if d.doors[n] != nil {
 			continue
@@ -122,7 +140,7 @@ func (d *Doors) pass(in *net.TCPConn, n *Node) {
 	defer p.out.Close()
 	d.mu.Lock()
 	d.open[p] = true
-	if d.parted == p.from || d.parted == p.to {
+	if d.blocks(p) {
 		p.reset()
 	}
 	d.mu.Unlock()
