@@ -88,7 +88,7 @@ func (f *FSM) checkPart(c *command) (remembered, refused *Result) {
 	var decided func(t *target) *Result
 	switch m := c.message.(type) {
 	case *logv1.Schedule:
-		refused = s.validSchedule(c, m)
+		refused = s.refuseSchedule(c, m)
 		decided = func(t *target) *Result { return scheduleDecided(t, m) }
 	case *logv1.Cancel:
 		refused = validChange(c)

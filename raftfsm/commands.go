@@ -59,7 +59,7 @@ func revisionText(revision uint64) string { return strconv.FormatUint(revision, 
 
 // schedule writes its result where it stays: a Result is long, and this is the command that comes most.
 func (f *FSM) schedule(c *command, m *logv1.Schedule, r *Result) {
-	if refused := f.s.validSchedule(c, m); refused != nil {
+	if refused := f.s.refuseSchedule(c, m); refused != nil {
 		*r = *refused
 		return
 	}

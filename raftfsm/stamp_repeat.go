@@ -53,6 +53,9 @@ func (f *FSM) stampFirst(c *logv1.Schedule, r *logv1.Repeat) *Result {
 	}
 	if c.First {
 		due, ok := f.firstOf(r, f.lead.now)
+		if !ok && f.mayBeRepeated(c) {
+			return nil // Apply gives the first answer, or refuses it
+		}
 		if !ok {
 			return invalid("repeat", "no due time after now, %d", f.lead.now)
 		}

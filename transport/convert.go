@@ -17,6 +17,11 @@ func scheduleCommand(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command,
 	if err := checkSchedule(r); err != nil {
 		return nil, err
 	}
+	return readSchedule(r, l.in(r.Timer.Namespace))
+}
+
+// readSchedule makes the command for a request that checkSchedule has passed. The limits have the time of its namespace.
+func readSchedule(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command, error) {
 	all := &struct { // allocated together
 		command  raftfsm.Command
 		kind     logv1.Command_Schedule
@@ -31,7 +36,7 @@ func scheduleCommand(r *carillonv1.ScheduleRequest, l limits) (*raftfsm.Command,
 	if err := readApply(s, r); err != nil {
 		return nil, err
 	}
-	if err := readTimer(s, r.Timer, l.in(r.Timer.Namespace)); err != nil {
+	if err := readTimer(s, r.Timer, l); err != nil {
 		return nil, err
 	}
 	placeImported(s, r)

@@ -33,13 +33,14 @@ func (t *timers) shardOf(namespace, id string) int {
 }
 
 func (t *timers) Schedule(ctx context.Context, r *carillonv1.ScheduleRequest) (*carillonv1.ScheduleResponse, error) {
-	cmd, err := scheduleCommand(r, t.server.limits())
+	var late lateSchedules
+	cmd, err := late.command(r, t.server.limits())
 	if err != nil {
 		return nil, err
 	}
 	result, err := t.server.applyOne(ctx, cmd)
 	if err != nil {
-		return nil, err
+		return nil, late.explain(r, err)
 	}
 	return t.scheduled(&carillonv1.ScheduleResponse{}, r.Timer, result), nil
 }
@@ -91,9 +92,11 @@ func (t *timers) ScheduleBatch(ctx context.Context, r *carillonv1.ScheduleBatchR
 		return nil, err
 	}
 	l := t.server.limits()
+	var late lateSchedules
 	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), covered(ctx, r.Items, func(item *carillonv1.ScheduleRequest) (*raftfsm.Command, error) {
-		return scheduleCommand(item, l)
+		return late.command(item, l)
 	}))
+	err = late.explainBatch(r.Items, outcomes, err)
 	auditItems(ctx, t.server, carillonv1.Timers_Schedule_FullMethodName, r.Items, outcomes, err)
 	if err != nil {
 		return nil, err
