@@ -54,6 +54,8 @@ const (
 	methodClaim peer.Method = 61
 	// methodUnsent: logv1.UnsentTimers -> an empty one. The asking node stops.
 	methodUnsent peer.Method = 66
+	// methodRearm: nothing -> nothing, when the shards that the node leads have looked at their timers by its calendars.
+	methodRearm peer.Method = 70
 	// methodStep, of any group: logv1.Step -> nothing.
 	methodStep peer.Method = 20
 	// methodDirectory: logv1.DirectoryState, the next one or an empty one -> logv1.DirectoryState, the latest.
@@ -207,6 +209,7 @@ func (n *Node) handle() {
 		methodStep: n.onStep, methodDirectory: to(n.onDirectory), methodBackup: to(n.onBackup), methodRecovery: n.onRecovery,
 		methodUnsent: to(n.onUnsent), methodVitals: to(n.onVitals), methodReaches: n.onReaches, methodCondition: n.onCondition,
 	}
+	n.handlers[methodRearm] = n.replicas.recurring.onRearm
 	for method, do := range n.handlers {
 		n.mux.Handle(method, withKind(do))
 	}

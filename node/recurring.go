@@ -109,12 +109,18 @@ func (r *recurringTimers) fingerprint() uint64 {
 	return r.calendars
 }
 
-// calendarChanged has this node's shards re-arm their timers before the caller goes on. The other nodes began when
-// they learned of the change, which the caller has waited for.
+// calendarChanged waits until all nodes have re-armed their timers, so that the caller's next read shows the change. A node that
+// does not answer in time goes on by itself.
 func (r *recurringTimers) calendarChanged(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(float64(rearmWait)*r.n.config.Timeouts))
 	defer cancel()
-	_ = r.rearmer.Sync(ctx) // the shards go on without the caller
+	askAll(r.n.seenMembers(), func(node string) ([]byte, error) {
+		return r.n.call(ctx, node, methodRearm, directoryGroup, &logv1.Read{})
+	})
+}
+
+func (r *recurringTimers) onRearm(ctx context.Context, _ string, _ uint32, _ []byte) ([]byte, error) {
+	return nil, r.rearmer.Sync(ctx)
 }
 
 // closed says that a queue delivers nothing now, or that the node cannot tell yet.
