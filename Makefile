@@ -16,6 +16,8 @@ DRILLS     ?= grow replace copies wipe backup split majority besieged travel
 TRAPS      ?= lag-wipe-kill old-disk mid-move there-and-back log-gap preferred split-unanswered split-frozen old-acks old-binary
 LANES      ?= 2
 BENCHFLAGS ?=
+FOR        ?= 30m
+MODELFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
 ARCHES     ?= amd64 arm64
 # Debian's, which sees Debian's Selenium.
@@ -25,7 +27,7 @@ BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN) timeout 300
 TOOLS      := CGO_ENABLED=0 GOFLAGS="-trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false'"
 
 .PHONY: lint clients page screenshots dist tools shipping
-.PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
+.PHONY: help build run test check fmt vet static fresh race sim fuzz bench bench-cluster bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -108,6 +110,9 @@ bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against
 
 bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, in one table (15 min)
 	cd jepsen-lite/compare && go run . -binary ../../$(BIN) -json ../out/bench-compare.json $(BENCHFLAGS)
+
+model: build ## compare a real cluster with a plain model, on random seeds FOR (30m) so long; MODELFLAGS are in jepsen-lite/model/README.md
+	go test ./jepsen-lite/model -count=1 -v -timeout 0 -binary $(abspath $(BIN)) -for $(FOR) -seed 0 -steps 400 $(MODELFLAGS)
 
 jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of jepsen-lite/DESIGN.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done

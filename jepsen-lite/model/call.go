@@ -1,0 +1,111 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+const (
+	// patience is how long the run waits for what must happen before it reports a difference.
+	patience   = 20 * time.Second
+	retryPause = 20 * time.Millisecond
+)
+
+// clientOf returns the client of one service.
+func clientOf[Client any](conn *grpc.ClientConn) Client {
+	for _, client := range []any{
+		carillonv1.NewTimersClient(conn),
+		carillonv1.NewDeliveriesClient(conn),
+		carillonv1.NewQueuesClient(conn),
+		carillonv1.NewCalendarsClient(conn),
+		carillonv1.NewJobsClient(conn),
+		carillonv1.NewAdminClient(conn),
+		carillonv1.NewClusterClient(conn),
+	} {
+		if wanted, ok := client.(Client); ok {
+			return wanted
+		}
+	}
+	panic(fmt.Sprintf("no service has the client %T", new(Client)))
+}
+
+// method is one of a service's client, as carillonv1.TimersClient.Get.
+type method[Client, Request, Response any] = func(Client, context.Context, Request, ...grpc.CallOption) (Response, error)
+
+// ask makes a call at any node that is up, again and again while the cluster cannot answer. It returns the span in which the
+// call took effect.
+func ask[Client, Request, Response any](
+	ctx context.Context, r *run, m method[Client, Request, Response], request Request,
+) (Response, span, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*patience)
+	defer cancel()
+	start := now()
+	for {
+		nodes := r.cluster.up()
+		node := nodes[rand.IntN(len(nodes))] // not by the seed: how often a call is repeated must not change the steps
+		response, err := m(clientOf[Client](r.cluster.conns[node]), ctx, request)
+		if status.Code(err) != codes.Unavailable && reasonOf(err) != carillonv1.ReasonUnknown {
+			return response, since(start), err
+		}
+		r.retries++
+		if local.Pause(ctx, retryPause) != nil {
+			return response, since(start), err
+		}
+	}
+}
+
+// call is ask for a call that changes something: it goes into the history.
+func call[Client any, Request, Response proto.Message](
+	ctx context.Context, r *run, m method[Client, Request, Response], request Request,
+) (Response, span, error) {
+	response, at, err := ask(ctx, r, m, request)
+	answer := compact(response)
+	if err != nil {
+		answer = status.Convert(err).Message()
+	}
+	r.note("%s -> %s", compact(request), answer)
+	return response, at, err
+}
+
+// compact prints a message on one line.
+func compact(m proto.Message) string {
+	return strings.NewReplacer(`"`, "", " ", "").Replace(protojson.MarshalOptions{}.Format(m))
+}
+
+// reasonOf is the stable reason of an error; empty for nil.
+func reasonOf(err error) string {
+	return carillonv1.FailureOf(status.Convert(err)).Reason
+}
+
+// eventually repeats a check until it passes, and returns its last error when the run's patience is over.
+func eventually(ctx context.Context, check func() error) error {
+	deadline := time.Now().Add(patience)
+	for {
+		err := check()
+		if _, isFinal := errors.AsType[finalError](err); isFinal {
+			return err
+		}
+		if err == nil || time.Now().After(deadline) || local.Pause(ctx, retryPause) != nil {
+			return err
+		}
+	}
+}
+
+// finalError is one that no waiting can mend.
+type finalError struct{ error }
+
+// final makes eventually return an error at once.
+func final(err error) error { return finalError{err} }

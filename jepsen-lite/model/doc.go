@@ -1,0 +1,20 @@
+// Package model compares a real cluster with a plain model of what the manual promises.
+//
+// Features that are right alone can go wrong where they meet, and nobody can write a test for every pair. A run therefore
+// takes random steps through the public API of three server processes: it schedules, changes and receives timers, sets limits,
+// starts jobs, and stops, kills, splits and restores the cluster. Each step changes the model, too. After each step the run
+// lists all timers and compares them with the model.
+//
+// Three choices keep the model plain:
+//
+//   - The run is the only client and the only consumer, and it takes one step at a time. Leases last an hour, so deliveries
+//     stay in flight across steps and events until a step answers them.
+//   - Time is real. The model knows an instant only as a span, from the start of the call that set it to its end. A comparison
+//     checks that the cluster's value lies in the span and then adopts it. A slow machine widens spans and fails nothing.
+//   - Each seed uses a random part of the features. A rare pair of features meets far more often in a small mix.
+//
+// The model shares no code with the server. It is in timer.go, recurring.go, rule.go and tenant.go; compare.go holds it against
+// the cluster; the files steps_*.go and events.go have the steps.
+//
+// The package starts no goroutines.
+package model

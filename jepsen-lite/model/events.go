@@ -1,0 +1,228 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// maxShards is up to how many shards a run splits.
+const maxShards = 16
+
+// events are what happens to the cluster between the steps. A node that an event has ended stays down until the next event.
+var events = []step{
+	event("stop", stopNode),
+	event("kill", killNode),
+	event("restart", restartAll),
+	event("snapshot", snapshot),
+	event("split", split),
+	event("restore", restore),
+	event("import", exportAndImport),
+}
+
+func event(name string, take func(ctx context.Context, r *run, t *tenant) error) step {
+	prepared := func(ctx context.Context, r *run, t *tenant) error {
+		if err := r.cluster.startAll(ctx); err != nil {
+			return err
+		}
+		r.note("all nodes are ready")
+		if err := receive(ctx, r, t); err != nil { // so that deliveries are in flight
+			return err
+		}
+		return take(ctx, r, t)
+	}
+	return step{name: name, feature: name, take: prepared}
+}
+
+// stopNode is a planned stop: it changes nothing that a client can see.
+func stopNode(_ context.Context, r *run, _ *tenant) error {
+	node := pick(r, r.cluster.Nodes...)
+	node.Stop()
+	r.note("%s has stopped", node.Name)
+	return nil
+}
+
+func killNode(_ context.Context, r *run, _ *tenant) error {
+	node := pick(r, r.cluster.Nodes...)
+	node.Kill()
+	r.note("%s was killed", node.Name)
+	r.doubtDeliveries()
+	return nil
+}
+
+// restartAll stops or kills all nodes at once, so that nobody can take over.
+func restartAll(ctx context.Context, r *run, _ *tenant) error {
+	if r.chance(0.5) {
+		r.cluster.Stop()
+		r.note("all nodes have stopped")
+	} else {
+		r.cluster.Kill()
+		r.note("all nodes were killed")
+	}
+	r.doubtDeliveries()
+	return r.cluster.startAll(ctx)
+}
+
+func (r *run) doubtDeliveries() {
+	for _, t := range r.tenants {
+		t.doubtDeliveries()
+	}
+}
+
+// snapshot writes to all shards until each has taken a snapshot, and then restarts a node, which has to read them.
+func snapshot(ctx context.Context, r *run, _ *tenant) error {
+	node := pick(r, r.cluster.Nodes...)
+	before, err := snapshotCounts(ctx, node)
+	if err != nil {
+		return err
+	}
+	filler := &carillonv1.ScheduleBatchRequest{}
+	for i := range 8 * r.cluster.shards {
+		timer := newTenant("filler").protoTimer(fmt.Sprint(i), settings{queue: "filler"})
+		timer.When = &carillonv1.Timer_Delay{Delay: protoDuration(day)}
+		filler.Items = append(filler.Items, &carillonv1.ScheduleRequest{Timer: timer, IfExists: carillonv1.IfExists_IF_EXISTS_REPLACE})
+	}
+	err = eventually(ctx, func() error {
+		for range snapshotEntries / 4 {
+			if _, _, err := ask(ctx, r, carillonv1.TimersClient.ScheduleBatch, filler); err != nil {
+				return final(err)
+			}
+		}
+		after, err := snapshotCounts(ctx, node)
+		if slices.ContainsFunc(after, func(line string) bool { return slices.Contains(before, line) }) {
+			return errors.New("a shard takes no snapshot")
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	node.Stop()
+	r.note("%s has taken snapshots, and restarts", node.Name)
+	return r.cluster.startAll(ctx)
+}
+
+// snapshotCounts returns the lines of a node's metrics that count the snapshots of its shards.
+func snapshotCounts(ctx context.Context, node *local.Node) ([]string, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node.HTTP+"/metrics", nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	metrics, err := io.ReadAll(response.Body)
+	var counts []string
+	for line := range strings.Lines(string(metrics)) {
+		if strings.HasPrefix(line, "carillon_shard_snapshots_total{") && !strings.Contains(line, "directory") {
+			counts = append(counts, line)
+		}
+	}
+	return counts, err
+}
+
+// split doubles the shards. It changes nothing that a client can see.
+func split(ctx context.Context, r *run, _ *tenant) error {
+	if r.cluster.shards == maxShards {
+		return nil
+	}
+	r.cluster.shards *= 2
+	_, err := r.cluster.command(ctx, "cluster", "split", "--to", fmt.Sprint(r.cluster.shards))
+	r.note("there are %d shards", r.cluster.shards)
+	if r.SplitsRedeliver {
+		r.doubtDeliveries()
+	}
+	return err
+}
+
+// restore takes a backup, and goes on with a new cluster that is restored from it.
+func restore(ctx context.Context, r *run, _ *tenant) error {
+	start := now()
+	file := filepath.Join(r.Dir, r.newName("backup"))
+	if _, err := r.cluster.command(ctx, "backup", file); err != nil {
+		return err
+	}
+	r.cluster.close()
+	var err error
+	r.cluster, err = startCluster(ctx, r.Binary, filepath.Join(r.Dir, r.newName("cluster")), pick(r, 1, 2, 4))
+	if err != nil {
+		return err
+	}
+	if _, err := r.cluster.command(ctx, "restore", file); err != nil {
+		return err
+	}
+	r.note("restored into %d shards", r.cluster.shards)
+	r.requests = nil
+	for _, t := range r.tenants {
+		t.forgetLeaders()
+		for _, tm := range t.all(func(tm *timer) bool { return tm.state == pending && tm.atMostOnce }) {
+			tm.pauseIfDue(since(start))
+		}
+	}
+	return nil
+}
+
+// pauseIfDue is what a restore does to an at-most-once timer: if it has been due, it may have fired since the backup.
+func (t *timer) pauseIfDue(at span) {
+	due := t.nextDue()
+	if due.from > at.to+2*second {
+		return
+	}
+	unpaused := t.copy()
+	t.pause(false, nil, at)
+	if due.to-t.slack >= at.from || t.expiry != 0 {
+		t.otherwise = unpaused
+	}
+}
+
+// exportAndImport moves a tenant to a new namespace, through a file. Failed attempts and dead letters stay behind.
+func exportAndImport(ctx context.Context, r *run, t *tenant) error {
+	for _, tm := range t.all(func(tm *timer) bool { return tm.live() && tm.expiry != 0 }) {
+		request := &carillonv1.CancelRequest{Namespace: t.namespace, Id: tm.id} // an import refuses it once it has expired
+		_, at, _ := call(ctx, r, carillonv1.TimersClient.Cancel, request)       // it may have expired already
+		tm.finish(cancelled, at)
+	}
+	lines, err := r.cluster.command(ctx, "export", "--namespace", t.namespace)
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(r.Dir, r.newName("export"))
+	if err := errors.Join(os.WriteFile(file, lines, 0o644), r.delete(ctx, t.namespace)); err != nil {
+		return err
+	}
+	t.namespace = r.newName("tenant")
+	t.maxTimers = 0
+	t.letters = nil
+	t.forgetLeaders()
+	if err := r.setUp(ctx, t); err != nil {
+		return err
+	}
+	start := now()
+	_, err = r.cluster.command(ctx, "import", file, "--namespace", t.namespace)
+	r.note("imported %s into %s", file, t.namespace)
+	for _, tm := range t.all((*timer).live) {
+		tm.imported(since(start))
+	}
+	return err
+}
+
+// imported is what an import does to a timer: a retry becomes its first attempt.
+func (t *timer) imported(at span) {
+	if t.attempts > 0 {
+		t.attempts = 0
+		t.offset = 0
+		t.judged = 0
+	}
+	t.noteChange(at)
+}

@@ -1,0 +1,163 @@
+package model
+
+import (
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// recurrence is how far a recurring timer has come.
+//
+// A recurring timer moves by itself: its misfire policy drops runs, and its window places each one. The model does not predict
+// that. It knows which runs may be next, checks the one that the cluster shows, and adopts it (see locate).
+type recurrence struct {
+	// run is the run that was adopted last. The window has placed it so much later as offset says.
+	run, offset millis
+	// candidates are the runs, from the first to the last, of which one is next besides what timer.due allows.
+	candidates span
+	// displaced is the earliest run that an apply has taken away since the last one fired; a later apply may bring it back.
+	displaced millis
+	// judged is the earliest instant at which the misfire policy may have been applied to the run; 0 if it has not been.
+	judged millis
+}
+
+// awaitRun says that the next run is one of the candidates.
+func (t *timer) awaitRun(candidates, at span) {
+	t.due = noSpan
+	t.candidates = candidates
+	if t.frozen {
+		t.left = t.nextDue().leftAt(at)
+	}
+}
+
+// runsAfter are the runs that may be the first one after a call.
+func (t *timer) runsAfter(h holidays, at span) span {
+	return span{from: t.rule.next(at.from-1, h), to: t.rule.next(at.to, h)}
+}
+
+// noteJudged records a call in which the cluster may apply the misfire policy: a resume, or a consumer's request.
+func (t *timer) noteJudged(at span) {
+	if t.judged == 0 && t.nextDue().from <= at.to {
+		t.judged = at.from
+	}
+}
+
+// locate adopts the due time that the cluster shows for the next run. It says no if the rule and the policies do not allow it.
+func (t *timer) locate(due millis, h holidays, at millis) bool {
+	if t.due.contains(due) {
+		t.adopt(due-t.offset, due)
+		return true
+	}
+	run := t.rule.gridPoint(due)
+	allowed := t.candidates.hull(t.runsByItself(h, at))
+	if allowed.empty() || due-run > t.window || t.rule.skipHolidays && h.forbids(run) {
+		return false
+	}
+	allowed.to = t.rule.firstToFire(allowed.to, at, h)
+	if !allowed.contains(run) {
+		return false
+	}
+	t.adopt(run, due)
+	return true
+}
+
+// runsByItself are the runs to which the timer may have moved on without a step: past a holiday, or by its misfire policy.
+func (t *timer) runsByItself(h holidays, at millis) span {
+	if t.due.empty() || t.delivery != nil {
+		return noSpan
+	}
+	current := t.due.shifted(-t.offset)
+	switch {
+	case t.rule.skipHolidays && h.has(current.to):
+		return span{from: current.from, to: t.rule.next(current.to, h)}
+	case current.from > at:
+		return noSpan
+	case t.due.from > at:
+		current.from++ // the run keeps its place in the window until that has come
+	}
+	return span{from: current.from, to: t.rule.firstToFire(current.to, at, h)}
+}
+
+func (t *timer) adopt(run, due millis) {
+	t.run = run
+	t.offset = due - run
+	t.due = exactly(due)
+	t.candidates = noSpan
+}
+
+// tooLate says that the misfire policy should have dropped the run that is being delivered.
+func (t *timer) tooLate(h holidays) bool {
+	return t.judged != 0 && t.rule.firstToFire(t.run, t.judged-t.window, h) > t.run
+}
+
+// finishRun moves on from a run that is settled. The overlap policy decides about runs that fell due while it was in flight.
+func (t *timer) finishRun(h holidays, at span) {
+	following := t.rule.next(t.run, h)
+	next := span{from: t.rule.next(max(t.run, at.from), h), to: t.rule.next(max(t.run, at.to), h)}
+	if t.rule.overlap == carillonv1.Overlap_OVERLAP_ONE {
+		next = span{from: max(following, t.rule.latest(at.from, h)), to: max(following, t.rule.latest(at.to, h))}
+	}
+	if t.rule.misfire == carillonv1.Misfire_MISFIRE_ALL && following <= at.to {
+		next.from = following // it may be part of what is being caught up with
+		if following <= t.judged-t.window {
+			next.to = following
+		}
+	}
+	if next.from > at.to {
+		t.judged = 0
+	}
+	t.delivery = nil
+	t.attempts = 0
+	t.displaced = 0
+	t.awaitRun(next, at)
+	t.noteChange(at)
+}
+
+// apply changes the settings. A run that has come stays, with its delivery; one that is to come follows the new rule.
+func (t *timer) apply(s settings, h holidays, at span) {
+	sameRuns := t.rule.sameRuns(s.rule)
+	run := t.nextDue().shifted(-t.offset)
+	if !t.candidates.empty() {
+		run = t.candidates
+	}
+	before := t.copy()
+	t.settings = s
+	t.noteChange(at)
+	if sameRuns || t.attempts > 0 || t.delivery != nil {
+		return
+	}
+	if run.to < at.from && !t.frozen {
+		t.candidates = t.candidates.hull(exactly(t.run)) // the window may place the run anew
+		return
+	}
+	next := t.runsAfter(h, at)
+	if t.displaced != 0 && t.displaced <= at.to {
+		next.from = min(next.from, t.displaced)
+	}
+	if t.displaced == 0 || run.from < t.displaced {
+		t.displaced = run.from
+	}
+	t.awaitRun(next, at)
+	if run.from <= at.to {
+		t.otherwise = before // the run may have come during the call
+		t.otherwise.settings = s
+	}
+}
+
+// followCalendar is called after the tenant's calendar has changed. A change counts in both directions: a run on a day that was
+// added is dropped, and runs on a day that was taken away come back.
+func (t *timer) followCalendar(h holidays, at span) {
+	if !t.rule.skipHolidays || t.attempts > 0 || t.delivery != nil {
+		return
+	}
+	before := t.copy()
+	run := t.nextDue().shifted(-t.offset).hull(t.candidates)
+	next := t.runsAfter(h, at)
+	onGrid := t.candidates.empty() && t.rule.gridPoint(t.run) == t.run
+	if t.state == pending && onGrid && run.from > at.to {
+		t.awaitRun(next, at)
+		return
+	}
+	// The manual leaves open what becomes of a run that has come, was moved by hand, or is paused.
+	t.awaitRun(next.hull(span{from: run.from, to: t.rule.next(run.to, h)}), at)
+	t.due = before.due
+	t.left = t.left.hull(before.left)
+}

@@ -1,0 +1,309 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// settled is how long after a change the run expects a timer to have its place in the order of deliveries.
+const settled = 2 * second
+
+// receive asks for a few deliveries of one queue and leaves them in flight. If the model has one to deliver, one must come.
+func receive(ctx context.Context, r *run, t *tenant) error {
+	queue, most := pick(r, queueNames...), pick[int32](r, 1, 1, 2, 5)
+	return eventually(ctx, func() error {
+		owed := t.owed(queue, now())
+		count, err := r.receiveOnce(ctx, t, queue, most, len(owed) > 0)
+		if err != nil {
+			return final(err)
+		}
+		if count == 0 && len(owed) > 0 {
+			return notDelivered(owed)
+		}
+		return nil
+	})
+}
+
+// drain answers all that is in flight, then receives and acks until each timer that was due at its start has come.
+func drain(ctx context.Context, r *run, t *tenant) error {
+	start := now()
+	for _, queue := range queueNames {
+		err := eventually(ctx, func() error {
+			for len(t.inFlight) > 0 {
+				if err := r.settle(ctx, t, t.inFlight[0], nil); err != nil {
+					return final(err)
+				}
+			}
+			owed := t.owed(queue, start)
+			if len(owed) == 0 {
+				return nil
+			}
+			if _, err := r.receiveOnce(ctx, t, queue, 100, true); err != nil {
+				return final(err)
+			}
+			return notDelivered(owed)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// owed returns the timers of a queue that must be delivered.
+func (t *tenant) owed(queue string, at millis) []*timer {
+	return t.all(func(tm *timer) bool { return tm.queue == queue && t.mustDeliver(tm, at) })
+}
+
+func notDelivered(owed []*timer) error {
+	var names []string
+	for _, tm := range owed {
+		names = append(names, fmt.Sprintf("%s (%v)", tm.id, tm))
+	}
+	return fmt.Errorf("a consumer waits and does not get %s", strings.Join(names, ", "))
+}
+
+// receiveOnce makes one call of Receive, and checks each delivery against the model.
+func (r *run) receiveOnce(ctx context.Context, t *tenant, queue string, most int32, expected bool) (int, error) {
+	request := &carillonv1.ReceiveRequest{Namespace: t.namespace, Queue: queue, Max: most}
+	if expected {
+		request.Wait = protoDuration(2 * second)
+	}
+	response, at, err := ask(ctx, r, carillonv1.DeliveriesClient.Receive, request)
+	if err != nil {
+		return 0, err
+	}
+	r.note("%s -> %d deliveries", compact(request), len(response.Deliveries))
+	if len(response.Deliveries) > int(most) {
+		return 0, errors.New("there are more deliveries than were asked for")
+	}
+	for _, tm := range t.all(func(tm *timer) bool { return tm.state == pending && tm.queue == queue }) {
+		tm.noteJudged(at)
+	}
+	var children [][]byte
+	for _, d := range response.Deliveries {
+		r.note("  %s due %s, attempt %d, handed out %s", d.Id, show(instantOf(d.Due)), d.Attempt, show(instantOf(d.HandedOut)))
+		if err := t.receive(d, queue, r.cluster.shards, at); err != nil {
+			return 0, fmt.Errorf("%s was delivered, but %w", d.Id, err)
+		}
+		if isFamily(d.Id) {
+			children = append(children, d.Token)
+		}
+	}
+	if len(children) > 0 {
+		_, _, err = r.ack(ctx, children...)
+	}
+	return len(response.Deliveries), err
+}
+
+// receive checks that the model allows a delivery, and puts it in flight.
+func (t *tenant) receive(d *carillonv1.Delivery, queue string, shards int, at span) error {
+	if t.queues[queue].paused {
+		return errors.New("its queue is paused")
+	}
+	if isFamily(d.Id) {
+		return t.receiveChild(d)
+	}
+	tm := t.timer(d.Id)
+	if tm.delivery != nil && tm.delivery.inDoubt {
+		tm.delivery = nil
+	}
+	if err := errors.Join(t.checkDelivery(tm, d, queue), t.checkLimits(tm), t.checkOrder(tm, shards, at)); err != nil {
+		return fmt.Errorf("%w; it is %v", err, tm)
+	}
+	q := t.queues[queue]
+	q.used[tm.key] = true
+	q.spent[tm.key] = q.oncePerKey
+	if tm.atMostOnce {
+		tm.ack(t.holidays, at)
+		return nil
+	}
+	tm.delivery = &delivery{id: tm.id, queue: queue, key: tm.key, token: d.Token, limits: q.limits}
+	t.inFlight = append(t.inFlight, tm.delivery)
+	return nil
+}
+
+func (t *tenant) checkDelivery(tm *timer, d *carillonv1.Delivery, queue string) error {
+	handedOut, due := instantOf(d.HandedOut), instantOf(d.Due)
+	firstOfRun := tm.rule.recurs() && tm.attempts == 0
+	switch {
+	case tm.state != pending || tm.delivery != nil:
+		return errors.New("it is not waiting for a delivery")
+	case queue != tm.queue || string(d.Payload) != tm.payload || d.Attempt != tm.attempts+1:
+		return fmt.Errorf("it should be in queue %s with payload %s", tm.queue, tm.payload)
+	case firstOfRun && !tm.locate(due, t.holidays, handedOut):
+		return errors.New("that is not its next run")
+	case firstOfRun && tm.tooLate(t.holidays):
+		return fmt.Errorf("its misfire policy drops that run, for which no consumer asked before %s", show(tm.judged))
+	case handedOut < tm.due.from:
+		return errors.New("it is early")
+	case tm.expiry != 0 && handedOut >= tm.expiry:
+		return fmt.Errorf("it expired at %s", show(tm.expiry))
+	}
+	return nil
+}
+
+func (t *tenant) checkLimits(tm *timer) error {
+	q := t.queues[tm.queue]
+	if q == nil {
+		return nil // the timer has never been
+	}
+	ofQueue, ofKey := t.holdPermits(tm.queue, tm.key)
+	switch {
+	case q.oncePerKey && tm.key != "" && q.spent[tm.key]:
+		return errors.New("its key has had its one delivery of the hour")
+	case tm.atMostOnce:
+		return nil // it counts only for the rate
+	case q.concurrency != 0 && ofQueue >= q.concurrency:
+		return fmt.Errorf("its queue has %d deliveries in flight, which is its limit", ofQueue)
+	case q.keyConcurrency != 0 && tm.key != "" && ofKey >= q.keyConcurrency:
+		return fmt.Errorf("its key has %d deliveries in flight, which is its limit", ofKey)
+	}
+	return nil
+}
+
+// checkOrder checks that a first delivery has not overtaken an earlier one of its shard, queue, priority and key.
+func (t *tenant) checkOrder(tm *timer, shards int, at span) error {
+	plain := func(tm *timer) bool {
+		return tm.state == pending && tm.delivery == nil && tm.attempts == 0 && tm.firstTouch.empty() &&
+			!tm.atMostOnce && !tm.rule.recurs() && tm.expiry == 0 && tm.changed < at.from-settled
+	}
+	if !plain(tm) {
+		return nil
+	}
+	shard := carillonv1.ShardOf(t.namespace, tm.id, shards)
+	for _, other := range t.all(plain) {
+		sameLine := other.queue == tm.queue && other.priority == tm.priority && other.key == tm.key
+		if sameLine && other.due.to < tm.due.from && carillonv1.ShardOf(t.namespace, other.id, shards) == shard {
+			return fmt.Errorf("%s was due earlier, at %v", other.id, other.due)
+		}
+	}
+	return nil
+}
+
+// answer acks or nacks one delivery in flight.
+func answer(ctx context.Context, r *run, t *tenant) error {
+	if len(t.inFlight) == 0 {
+		return nil
+	}
+	d := pick(r, t.inFlight...)
+	if r.chance(0.6) {
+		return r.settle(ctx, t, d, nil)
+	}
+	nack := &carillonv1.Nack{Token: d.token, Delay: protoDuration(pick(r, 1, 300, hour)), Dead: r.uses("dead-letters", 0.2)}
+	return r.settle(ctx, t, d, nack)
+}
+
+// settle sends a nack, or an ack if there is none. The answer must count if and only if the timer has not changed since.
+func (r *run) settle(ctx context.Context, t *tenant, d *delivery, nack *carillonv1.Nack) error {
+	t.inFlight = slices.DeleteFunc(t.inFlight, func(other *delivery) bool { return other == d })
+	retries := r.retries
+	done, at, err := r.sendAnswer(ctx, d, nack)
+	if err != nil {
+		return err
+	}
+	tm, counts := t.timer(d.id), t.counts(d)
+	if counts && r.retries > retries {
+		done = true // an earlier try may have counted
+	}
+	switch {
+	case done && (counts || d.inDoubt && tm.live()):
+	case done:
+		return fmt.Errorf("the answer for %s counted, but its delivery is outdated; it is %v", d.id, tm)
+	case counts && !d.inDoubt && !tm.mayHaveExpired(at.to):
+		return fmt.Errorf("the answer for %s was stale, but it is %v", d.id, tm)
+	case counts:
+		tm.delivery = nil
+		return nil
+	default:
+		return nil
+	}
+	if nack == nil {
+		tm.ack(t.holidays, at)
+	} else if tm.nack(nack.Delay.AsDuration().Milliseconds(), nack.Dead, t.holidays, at) {
+		t.letters = append(t.letters, tm.payload)
+	}
+	return nil
+}
+
+func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack) (done bool, at span, err error) {
+	what := "ack"
+	if nack == nil {
+		done, at, err = r.ack(ctx, d.token)
+	} else {
+		what = fmt.Sprintf("nack (delay %v, dead %v)", nack.Delay.AsDuration(), nack.Dead)
+		request := &carillonv1.NackRequest{Nacks: []*carillonv1.Nack{nack}}
+		done, at, err = untilSettled(ctx, r, carillonv1.DeliveriesClient.Nack, request)
+	}
+	r.note("%s of %s -> counted %v", what, d.id, done)
+	return done, at, err
+}
+
+func (r *run) ack(ctx context.Context, tokens ...[]byte) (done bool, at span, err error) {
+	return untilSettled(ctx, r, carillonv1.DeliveriesClient.Ack, &carillonv1.AckRequest{Tokens: tokens})
+}
+
+// untilSettled sends answers again while their outcome is unknown. It says whether the first one has counted.
+func untilSettled[Request any](
+	ctx context.Context, r *run, m method[carillonv1.DeliveriesClient, Request, *carillonv1.SettleResponse], request Request,
+) (done bool, at span, err error) {
+	start := now()
+	err = eventually(ctx, func() error {
+		response, _, err := ask(ctx, r, m, request)
+		if err != nil {
+			return final(err)
+		}
+		for _, answer := range response.Settled {
+			if answer.Outcome == carillonv1.SettleOutcome_SETTLE_OUTCOME_FAILED {
+				r.retries++
+				return errors.New("the outcome of an answer stays unknown")
+			}
+		}
+		done = response.Settled[0].Outcome == carillonv1.SettleOutcome_SETTLE_OUTCOME_DONE
+		return nil
+	})
+	return done, since(start), err
+}
+
+// redrive makes the dead letter of a timer that fires once a timer again, unless its ID is taken.
+func redrive(ctx context.Context, r *run, t *tenant) error {
+	letters, err := r.deadLetters(ctx, t)
+	letters = slices.DeleteFunc(letters, func(l *carillonv1.DeadLetter) bool { return !strings.Contains(l.Timer.Id, once) })
+	if err != nil || len(letters) == 0 {
+		return err
+	}
+	letter := pick(r, letters...)
+	request := &carillonv1.RedriveRequest{Namespace: t.namespace, Keys: []string{letter.Key}, RequestId: r.newName("request")}
+	r.note("the dead letter of %s", letter.Timer.Id)
+	response, at, err := call(ctx, r, carillonv1.DeliveriesClient.Redrive, request)
+	if err != nil {
+		return err
+	}
+	tm := t.timer(letter.Timer.Id)
+	if tm.live() != (response.Redriven == 0) {
+		return fmt.Errorf("%d letters were redriven, and the timer was %v", response.Redriven, tm)
+	}
+	if !tm.live() {
+		i := slices.Index(t.letters, string(letter.Timer.Payload))
+		t.letters = slices.Delete(t.letters, i, i+1)
+		t.create(tm.id, settingsOf(letter.Timer), 0, at)
+	}
+	return nil
+}
+
+// settingsOf are those of a dead letter of a timer that fires once.
+func settingsOf(timer *carillonv1.Timer) settings {
+	return settings{
+		queue:       timer.GetQueue(),
+		key:         timer.Key,
+		payload:     string(timer.Payload),
+		group:       timer.Labels[groupLabel],
+		priority:    timer.Priority,
+		maxAttempts: timer.Retry.GetMaxAttempts(),
+	}
+}

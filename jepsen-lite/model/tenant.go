@@ -1,0 +1,170 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// queueNames are the queues of each tenant.
+var queueNames = []string{"mail", "reports"}
+
+// queue is the model of a queue's settings.
+type queue struct {
+	paused bool
+	// concurrency and keyConcurrency are 0 without a limit. oncePerKey is a rate of one delivery an hour for each key.
+	concurrency, keyConcurrency int32
+	oncePerKey                  bool
+	// limits counts the changes of the limits.
+	limits int
+	// spent has the keys that were delivered under the present rate, used those that ever were.
+	spent, used map[string]bool
+}
+
+// tenant is the model of a namespace.
+type tenant struct {
+	namespace string
+	timers    map[string]*timer
+	// inFlight has all deliveries that are not answered, also those whose answer will count for nothing.
+	inFlight []*delivery
+	queues   map[string]*queue
+	holidays holidays
+	// formerHolidays has the days that the calendar ever had.
+	formerHolidays holidays
+	// letters has the payload of each dead letter.
+	letters   []string
+	maxTimers int64
+	// jobs can be undone, from the last to the first.
+	jobs []*job
+	// parents are the recurring timers whose runs become timers of their own.
+	parents map[string]*parent
+}
+
+func newTenant(namespace string) *tenant {
+	t := &tenant{
+		namespace:      namespace,
+		timers:         map[string]*timer{},
+		queues:         map[string]*queue{},
+		holidays:       holidays{},
+		formerHolidays: holidays{},
+		parents:        map[string]*parent{},
+	}
+	for _, name := range queueNames {
+		t.queues[name] = &queue{spent: map[string]bool{}, used: map[string]bool{}}
+	}
+	return t
+}
+
+// timer returns the model of an ID, also of one that was never scheduled.
+func (t *tenant) timer(id string) *timer {
+	if t.timers[id] == nil {
+		t.timers[id] = &timer{id: id}
+	}
+	return t.timers[id]
+}
+
+// all returns the timers that match, in the order of their IDs.
+func (t *tenant) all(match func(*timer) bool) []*timer {
+	var found []*timer
+	for _, id := range slices.Sorted(maps.Keys(t.timers)) {
+		if match(t.timers[id]) {
+			found = append(found, t.timers[id])
+		}
+	}
+	return found
+}
+
+// put makes a timer take the place of the one with its ID.
+func (t *tenant) put(next *timer, at span) {
+	next.version = t.timer(next.id).version
+	next.noteChange(at)
+	t.timers[next.id] = next
+}
+
+// usage is how many timers count for the quota: at least and at most.
+func (t *tenant) usage() (least, most int64) {
+	least = int64(len(t.letters))
+	most = least
+	for _, tm := range t.all((*timer).live) {
+		most++
+		if tm.expiry == 0 {
+			least++
+		}
+	}
+	for _, p := range t.parents {
+		most += 1 + (now()-p.rule.start)/p.rule.every + 1
+	}
+	return least, most
+}
+
+// counts says that the answer to a delivery still settles its timer.
+func (t *tenant) counts(d *delivery) bool { return t.timer(d.id).delivery == d }
+
+// mayHoldPermits counts the deliveries of a queue, and of one of its keys, that the cluster may count against the limits.
+func (t *tenant) mayHoldPermits(queue, key string) (ofQueue, ofKey int32) {
+	for _, d := range t.inFlight {
+		if d.queue == queue {
+			ofQueue++
+			if d.key == key {
+				ofKey++
+			}
+		}
+	}
+	return ofQueue, ofKey
+}
+
+// holdPermits counts those that the cluster must count.
+func (t *tenant) holdPermits(queue, key string) (ofQueue, ofKey int32) {
+	for _, d := range t.inFlight {
+		if d.queue == queue && t.counts(d) && !d.inDoubt && d.limits == t.queues[queue].limits {
+			ofQueue++
+			if d.key == key {
+				ofKey++
+			}
+		}
+	}
+	return ofQueue, ofKey
+}
+
+// mustDeliver says that a consumer who asks at an instant has to get the timer, sooner or later.
+func (t *tenant) mustDeliver(tm *timer, at millis) bool {
+	if tm.state != pending || tm.delivery != nil || tm.otherwise != nil || tm.nextDue().to > at {
+		return false
+	}
+	if tm.expiry != 0 || tm.rule.maxLate != 0 || tm.rule.skipHolidays && t.formerHolidays.has(tm.nextDue().to) {
+		return false // it may be dropped
+	}
+	q := t.queues[tm.queue]
+	ofQueue, ofKey := t.mayHoldPermits(tm.queue, tm.key)
+	switch {
+	case q.paused, q.concurrency != 0 && ofQueue >= q.concurrency:
+		return false
+	case tm.key == "":
+		return true
+	case q.oncePerKey && q.used[tm.key]:
+		return false
+	}
+	return q.keyConcurrency == 0 || ofKey < q.keyConcurrency
+}
+
+// doubtDeliveries is called when a leader may have died with what it knew.
+func (t *tenant) doubtDeliveries() {
+	for _, d := range t.inFlight {
+		d.inDoubt = true
+	}
+}
+
+// forgetLeaders is called when the timers have gone to another cluster or namespace: no delivery, rate or job comes along.
+func (t *tenant) forgetLeaders() {
+	t.inFlight = nil
+	t.jobs = nil
+	for _, tm := range t.timers {
+		tm.delivery = nil
+		tm.pausedBy = nil
+		if !tm.live() {
+			tm.state = absent
+		}
+	}
+	for _, q := range t.queues {
+		clear(q.spent)
+	}
+}

@@ -1,0 +1,254 @@
+package model
+
+import (
+	"fmt"
+	"strings"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// The states of a timer in the model. A pending timer with a delivery is what the API calls firing.
+const (
+	absent    = carillonv1.State_STATE_UNSPECIFIED
+	pending   = carillonv1.State_STATE_PENDING
+	firing    = carillonv1.State_STATE_FIRING
+	paused    = carillonv1.State_STATE_PAUSED
+	fired     = carillonv1.State_STATE_FIRED
+	cancelled = carillonv1.State_STATE_CANCELLED
+	dead      = carillonv1.State_STATE_DEAD
+	expired   = carillonv1.State_STATE_EXPIRED
+)
+
+// settings are what a client says about a timer, besides when it is due.
+type settings struct {
+	queue, key, payload string
+	// group is the label by which jobs select the timer; empty for one that jobs leave alone.
+	group       string
+	priority    int32
+	atMostOnce  bool
+	maxAttempts int32
+	expiry      millis
+	window      millis
+	rule        rule
+}
+
+// timer is the model of one timer ID. Its methods are the manual's rules; each takes the span in which the call ran.
+type timer struct {
+	id string
+	settings
+	state carillonv1.State
+	// due is when the next delivery may start. Of a frozen timer left counts instead.
+	due      span
+	frozen   bool
+	left     span
+	attempts int32
+	// delivery is the one in flight whose answer still counts.
+	delivery *delivery
+	// changed is when a step last changed the timer, version how often one has.
+	changed millis
+	version int
+	// pausedBy is the job that has paused the timer; nil if a client has.
+	pausedBy *job
+
+	// slack is how late a touched timer may be after a change of leader. No touch moves it beyond bound.
+	slack      millis
+	firstTouch span
+	bound      span
+
+	recurrence
+
+	// otherwise is what else the timer may be after a step whose outcome the manual leaves open. The next comparison decides.
+	otherwise *timer
+}
+
+// delivery is one that the run has received and not answered.
+type delivery struct {
+	id, queue, key string
+	token          []byte
+	// limits is the version of the queue's limits under which it started.
+	limits int
+	// inDoubt says that the cluster may have forgotten it, and may deliver the timer again.
+	inDoubt bool
+}
+
+func newTimer(id string, s settings, due span) *timer {
+	return &timer{
+		id:         id,
+		settings:   s,
+		state:      pending,
+		due:        due,
+		firstTouch: noSpan,
+		bound:      noSpan,
+		recurrence: recurrence{candidates: noSpan},
+	}
+}
+
+func (t *timer) copy() *timer {
+	c := *t
+	return &c
+}
+
+func (t *timer) live() bool { return t.state == pending || t.state == paused }
+
+// noteChange records that a step has changed the timer.
+func (t *timer) noteChange(at span) {
+	t.changed = at.to
+	t.version++
+}
+
+func (t *timer) finish(how carillonv1.State, at span) {
+	t.state = how
+	t.delivery = nil
+	t.noteChange(at)
+}
+
+// nextDue is all that the model knows about when the timer is due.
+func (t *timer) nextDue() span {
+	due := t.due
+	if !due.empty() {
+		due.to += t.slack
+	}
+	if t.candidates.empty() {
+		return due
+	}
+	return due.hull(span{from: t.candidates.from, to: t.candidates.to + t.window})
+}
+
+// setDue gives the timer a due time; a frozen timer keeps the time until then.
+func (t *timer) setDue(due, at span) {
+	t.due = due
+	t.slack = 0
+	t.candidates = noSpan
+	if t.frozen {
+		t.left = due.leftAt(at)
+	}
+	t.noteChange(at)
+}
+
+// reschedule forgets failed attempts and the delivery in flight.
+func (t *timer) reschedule(due, at span) {
+	t.setDue(due, at)
+	t.attempts = 0
+	t.delivery = nil
+	t.offset = 0
+	t.judged = 0
+}
+
+// moveBy shifts the due time, or the time that is left of a frozen timer.
+func (t *timer) moveBy(by millis, at span) {
+	left := t.left
+	t.reschedule(t.nextDue().shifted(by), at)
+	if t.frozen {
+		t.left = span{from: max(0, left.from+by), to: max(0, left.to+by) + 1} // the cluster rounds a delay up
+	}
+}
+
+func (t *timer) pause(freeze bool, by *job, at span) {
+	if t.state == paused {
+		if by == nil && t.pausedBy != nil {
+			t.pausedBy = nil
+			t.noteChange(at)
+		}
+		return
+	}
+	t.state = paused
+	t.pausedBy = by
+	t.frozen = freeze
+	t.left = t.nextDue().leftAt(at)
+	t.noteChange(at)
+}
+
+// resume makes the answer to a delivery in flight count for nothing.
+func (t *timer) resume(at span) {
+	t.state = pending
+	t.pausedBy = nil
+	t.delivery = nil
+	if t.frozen {
+		t.frozen = false
+		t.setDue(at.plus(t.left), at)
+		if t.attempts == 0 {
+			t.offset = 0
+			t.judged = 0
+		}
+	}
+	t.noteJudged(at)
+	t.noteChange(at)
+}
+
+// touch moves a pending or paused timer to a delay from now, but not beyond its bound. A timer that has been delivered begins anew.
+func (t *timer) touch(delay, maxWait, slack millis, at span) {
+	if t.attempts > 0 || t.firstTouch.empty() {
+		t.firstTouch = at
+		t.bound = noSpan
+	}
+	if t.bound.empty() && maxWait != 0 {
+		t.bound = t.firstTouch.shifted(maxWait)
+	}
+	due := at.shifted(delay)
+	if !t.bound.empty() {
+		due = span{from: min(due.from, t.bound.from), to: min(due.to, t.bound.to)}
+	}
+	t.reschedule(due, at)
+	if t.state == pending {
+		t.slack = slack
+	}
+}
+
+// ack settles the delivery as done.
+func (t *timer) ack(h holidays, at span) {
+	if t.rule.recurs() {
+		t.finishRun(h, at)
+		return
+	}
+	t.finish(fired, at)
+}
+
+// nack settles the delivery as failed, and says whether that has made a dead letter.
+func (t *timer) nack(delay millis, refuse bool, h holidays, at span) (died bool) {
+	t.delivery = nil
+	t.attempts++
+	died = refuse || t.attempts == t.maxAttempts
+	switch {
+	case died && t.rule.recurs():
+		t.finishRun(h, at)
+	case died:
+		t.finish(dead, at)
+	default:
+		t.setDue(at.shifted(delay), at)
+	}
+	return died
+}
+
+// mayHaveExpired says that the timer may be gone by itself: its expiry has passed, or its next attempt would come after that.
+func (t *timer) mayHaveExpired(at millis) bool {
+	return t.expiry != 0 && (t.expiry <= at || t.expiry <= t.due.to)
+}
+
+func (t *timer) String() string {
+	parts := []string{stateName(t.state)}
+	switch {
+	case !t.live():
+	case t.frozen:
+		parts = append(parts, fmt.Sprintf("frozen with %v left", t.left))
+	default:
+		parts = append(parts, fmt.Sprintf("due %v", t.nextDue()))
+	}
+	if t.delivery != nil {
+		parts = append(parts, "in flight")
+	}
+	parts = append(parts, fmt.Sprintf("%d failed attempts", t.attempts))
+	if t.rule.recurs() {
+		parts = append(parts, fmt.Sprintf("run %s", show(t.run)))
+	}
+	if t.otherwise != nil {
+		parts = append(parts, "or else "+t.otherwise.String())
+	}
+	return strings.Join(parts, ", ")
+}
+
+func stateName(s carillonv1.State) string {
+	if s == absent {
+		return "absent"
+	}
+	return strings.ToLower(strings.TrimPrefix(s.String(), "STATE_"))
+}
