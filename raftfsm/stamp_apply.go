@@ -74,10 +74,14 @@ func (f *FSM) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
 		if f.s.keepsGrid(old, m, now) {
 			keepStart(r, old)
 		}
+		had := old.GetDisplacedMs()
 		if f.s.level >= recurringLevel {
 			now = e.ruleTime(now)
+			if had != 0 && e.runHasCome(now) {
+				had = 0 // the result then counts only if an ack is ahead of the apply in the log, so something has fired
+			}
 		}
-		if had := old.GetDisplacedMs(); had != 0 && had <= now {
+		if had != 0 && had <= now {
 			if due, ok := f.o.Repeats.Next(r, had-1); ok && due == had {
 				return had
 			}
