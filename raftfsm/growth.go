@@ -1,0 +1,152 @@
+package raftfsm
+
+import (
+	"fmt"
+	"io"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// NoRoom is the Code of a command that the leader has refused because memory or disk space is short. Nothing was
+// changed, and no entry was written. Detail names the limit, and Due says after how many milliseconds to try again.
+const NoRoom Code = 64
+
+// Growth says why a command may make the state larger. A node that is short of memory refuses one kind after the other.
+type Growth int
+
+// The kinds of growth.
+const (
+	// NoGrowth is that of acks, cancels, changes that add no bytes, and writes that are repeated.
+	NoGrowth Growth = iota
+	// NewTimers come from a client, or are made larger by one.
+	NewTimers
+	// RestoredTimers come from a backup.
+	RestoredTimers
+	// Byproducts come of timers that were accepted: the children and the dead letters of a recurring timer, and the
+	// copies that a job keeps for its undo.
+	Byproducts
+)
+
+// sameSizeSlack is by how many bytes a timer may grow without being a new one, as when it is touched for the first time.
+const sameSizeSlack = 64
+
+// GrowthOf says how a command that is not stamped yet may make the state larger.
+func (f *FSM) GrowthOf(cmd *Command) Growth {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var c command
+	c.of(cmd)
+	switch {
+	case f.remembers(&c):
+		return NoGrowth
+	case cmd.Job != "":
+		return Byproducts
+	case cmd.GetImport().GetRestored():
+		return RestoredTimers
+	case cmd.GetSchedule() != nil && f.enlarges(cmd.GetSchedule()):
+		return NewTimers
+	case cmd.GetRetry() != nil && f.buriesRun(cmd.GetRetry()):
+		return Byproducts
+	case cmd.GetAdvance() != nil && f.spawns(cmd.GetAdvance()):
+		return Byproducts
+	}
+	for _, part := range cmd.GetAtomic().GetCommands() {
+		if m := part.GetSchedule(); m != nil && f.enlarges(m) {
+			return NewTimers
+		}
+	}
+	return NoGrowth
+}
+
+// enlarges says whether a schedule makes a timer, or a larger one. Called with mu held.
+func (f *FSM) enlarges(m *logv1.Schedule) bool {
+	t := f.s.find(space(m.Namespace), m.Id)
+	if !t.pending {
+		return true
+	}
+	old := f.s.table.body(&t.record)
+	return QuotaBytes(m)+int64(m.Extra.SizeVT()) > old.quotaBytes()+int64(len(old.extra))+sameSizeSlack
+}
+
+// buriesRun says whether a failed attempt makes a dead letter of a recurring timer, which stays. Called with mu held.
+func (f *FSM) buriesRun(m *logv1.Retry) bool {
+	t := f.s.find(space(m.Namespace), m.Id)
+	if !t.pending || m.Returned {
+		return false
+	}
+	e := f.s.edit(&t)
+	most := e.profile.retry.MaxAttempts
+	return e.extra.Repeat != nil && (m.Dead || most > 0 && e.record.attempt+1 >= most)
+}
+
+// spawns says whether an advance is that of a recurring timer whose runs become timers. Called with mu held.
+func (f *FSM) spawns(m *logv1.Advance) bool {
+	t := f.s.find(space(m.Namespace), m.Id)
+	return t.pending && f.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
+}
+
+// QuotaBytes is what a timer counts for the bytes of its namespace: its payload, headers and labels as they are stored.
+func QuotaBytes(m *logv1.Schedule) int64 {
+	return int64(len(m.Payload) + pairsBytes(m.Headers) + pairsBytes(m.Labels))
+}
+
+// quotaBytes is QuotaBytes of a timer in the table.
+func (c *body) quotaBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
+
+// pairsBytes is the length of what appendPairs writes.
+func pairsBytes(pairs []*logv1.Pair) int {
+	if len(pairs) == 0 {
+		return 0
+	}
+	n := protowire.SizeVarint(uint64(len(pairs)))
+	for _, p := range pairs {
+		n += protowire.SizeBytes(len(p.Key)) + protowire.SizeBytes(len(p.Value))
+	}
+	return n
+}
+
+// What a snapshot takes for a finished timer and for a remembered write, about.
+const finishedBytes, requestBytes = 80, 40
+
+// SnapshotBytes is about the size of a snapshot that is taken now.
+func (f *FSM) SnapshotBytes() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.s
+	return s.table.heap.used - s.table.heap.dead + int64(s.finished.live*finishedBytes+s.requests.live*requestBytes)
+}
+
+// HasExpired says whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
+// entries drop them, so a shard that refuses all writes has to write empty ones.
+func (f *FSM) HasExpired(now int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.s
+	return s.finished.live > 0 && now-s.finishedAt(s.finished.first).at > s.retention ||
+		s.requests.live > 0 && now-requestOf(s.requests.at(s.requests.first)).at > s.retention ||
+		s.receipts.count > 0 && now >= s.receipts.notBefore
+}
+
+// Replace is Restore for a process that has no memory for two states: it drops the old one first. If the snapshot cannot
+// be read there is no state left, so the replica stops.
+func (f *FSM) Replace(r io.Reader) error {
+	f.mu.Lock()
+	if f.poison == nil {
+		f.s = newState(f.o)
+		f.lead.reset()
+		f.ops = append(f.ops[:0], Op{Kind: Reset})
+		f.push()
+	}
+	f.mu.Unlock()
+	err := f.Restore(r)
+	if err != nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.poison == nil {
+			f.poison = fmt.Errorf("the state was dropped for a snapshot that cannot be read: %w", err)
+		}
+	}
+	return err
+}
