@@ -30,6 +30,7 @@ func (n *Node) report() *logv1.NodeReport {
 	report := &logv1.NodeReport{NodeId: n.config.ID, BootId: n.boot, MapVersion: state.Version, ZoneRelease: n.zones.Release()}
 	report.Clock, _ = n.clock.trouble()
 	report.Disk, report.Certificate = n.space.trouble(), n.certTrouble()
+	report.Memory = n.memoryTrouble()
 	report.MapFloor = max(n.identity.get().MapVersion, n.identity.get().RulesVersion)
 	report.Auth, report.Issuer, report.Tls = n.config.Auth.Required, n.config.Auth.JWTIssuer, n.config.TLS.step()
 	if why := n.directory.failed.Load(); why != nil {
@@ -313,6 +314,7 @@ func troubles(state *clusterState, reports map[string]*logv1.NodeReport) []*cari
 		add(directoryTrouble, true, report.GetDirectoryFailed())
 		add(nodeTrouble, false, report.GetClock())
 		add(nodeTrouble, false, report.GetDisk())
+		add(nodeTrouble, false, report.GetMemory())
 		add(nodeTrouble, false, report.GetCertificate())
 		for _, shard := range state.shardsOf(node) {
 			switch r := replicaOf(report, shard); {

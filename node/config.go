@@ -104,8 +104,15 @@ type Config struct {
 	// AppendEntries bounds the log entries, of up to 256 KiB each, in one message to a follower. 1 to 64; 0 is 16.
 	AppendEntries int
 	// MinFreeMiB is how much of the disk is kept for the timers that were accepted: below it the node's shards refuse new ones. 0, the
-	// default, is 1 GiB, or a third of a smaller disk.
+	// default, is 1 GiB, or a third of a smaller disk, but at least 1.5 times a snapshot of the largest shard.
 	MinFreeMiB int
+	// MemoryLimit is how many bytes of memory the process may use, at least MinMemoryLimit. From 70 % of it on the node's
+	// shards refuse new timers, and the Go runtime's memory limit is set a little below it while the node runs. 0, the
+	// default, is the least of the cgroup's limit, GOMEMLIMIT and the machine's memory.
+	MemoryLimit int64
+	// MaxPending bounds the pending, paused and dead timers of each shard that this node leads. 1 to 2,000,000,000; 0,
+	// the default, is 20,000,000.
+	MaxPending int
 	Webhooks   WebhookConfig
 	// ZoneInfo is where time zones come from that are newer than those of this version: a folder of compiled files, as
 	// /usr/share/zoneinfo, or a zip archive of one. It is read once. All nodes should have the same release.
@@ -130,6 +137,8 @@ type Deps struct {
 	FirstToken func(secret string)                              // is told the secret of the cluster's first token, if this node has made it
 	DiskSpace  func(dir string) (free, size int64, err error)   // in bytes; default what the system says
 	Dial       func(ctx context.Context, addr string) (net.Conn, error)
+	// MemoryInUse is how many bytes count against Config.MemoryLimit. Default what the Go runtime says of the process.
+	MemoryInUse func() int64
 }
 
 // DefaultConfig returns the defaults; ID and Dir must be set.
@@ -180,6 +189,8 @@ func (c Config) Validate() error {
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
 		within("MinFreeMiB", c.MinFreeMiB, 0, 1<<30, "0 to 1,073,741,824"),
+		validMemoryLimit(c.MemoryLimit),
+		within("MaxPending", c.MaxPending, 0, 2_000_000_000, "1 to 2,000,000,000, or 0 for the default"),
 		within("Loops", c.Loops, 1, MaxLoops, fmt.Sprintf("1 to %d", MaxLoops)),
 		within("HeartbeatTimeout", c.HeartbeatTimeout, 20*time.Millisecond, time.Minute, "20ms to 1m"),
 		within("ElectionTimeout", c.ElectionTimeout, c.HeartbeatTimeout, time.Minute, fmt.Sprintf("HeartbeatTimeout (%v) to 1m", c.HeartbeatTimeout)),

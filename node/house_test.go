@@ -26,7 +26,7 @@ var mayImport = map[string][]string{
 	"cmd/carillon/bench":       {"client"},
 	"cmd/carillon":             {"node", "client", "cmd/carillon/bench", "proto/carillon/v1", "proto/input", "transport/certs", "shard/recur"}, // --at with --zone is read by the zones of repeats
 	"client":                   {"proto/carillon/v1", "proto/codec", "proto/input"},
-	"node":                     {"node/internal/recurring", "node/internal/detour", "node/internal/fdlimit", "node/web", "transport/tracing", "proto/input", "transport", "transport/auth", "transport/certs", "transport/peer", "transport/webhook", "shard", "shard/group", "shard/ring", "shard/executor", "shard/recur", "shard/segment", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1"},
+	"node":                     {"node/internal/recurring", "node/internal/detour", "node/internal/fdlimit", "node/internal/memory", "node/internal/quota", "node/web", "transport/tracing", "proto/input", "transport", "transport/auth", "transport/certs", "transport/peer", "transport/webhook", "shard", "shard/group", "shard/ring", "shard/executor", "shard/recur", "shard/segment", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1"},
 	"transport":                {"transport/auth", "transport/tracing", "proto/input", "shard", "shard/executor", "shard/recur", "raftfsm", "proto/carillon/v1", "proto/carillonlog/v1", "proto/codec"},
 	"transport/auth":           {"proto/carillon/v1", "proto/input"},
 	"transport/certs":          {"proto/carillon/v1", "proto/input"},
@@ -34,6 +34,7 @@ var mayImport = map[string][]string{
 	"node/internal/fdlimit":    {},
 	"node/internal/recurring":  {"raftfsm"},
 	"node/internal/quota":      {"raftfsm"},
+	"node/internal/memory":     {},
 	"node/web":                 {},
 	"transport/tracing":        {"raftfsm", "shard/executor", "proto/carillonlog/v1"},
 	"transport/peer":           {},

@@ -47,7 +47,7 @@ func (p *jobPlace) note(j *logv1.Job, piece []raftfsm.Status, outcomes []transpo
 				p.inFlight++
 			}
 		case o.Code == raftfsm.NotFound || o.Code == raftfsm.RevisionMismatch && j.Undo:
-		case o.Code == raftfsm.OK || errors.Is(o.Err, shard.ErrUnavailable):
+		case o.Code == raftfsm.OK || o.Code == raftfsm.NoRoom || errors.Is(o.Err, shard.ErrUnavailable):
 			err = cmp.Or(err, o.Err)
 		case o.Code == raftfsm.RevisionMismatch && p.tries < jobTries:
 			again = true

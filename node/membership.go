@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/carillon-timers/carillon/node/internal/memory"
 )
 
 // nodeMeta is what a node tells of itself in gossip; memberlist takes 512 bytes of it.
@@ -31,6 +33,8 @@ type nodeMeta struct {
 	DiskLow bool   `json:"dl,omitempty"`
 	// DataGone says that files of its data directory were deleted while it runs.
 	DataGone bool `json:"dg,omitempty"`
+	// Memory says how short it is.
+	Memory memory.Level `json:"ml,omitempty"`
 	// Timeouts is Config.Timeouts, 0 for 1.
 	Timeouts float64 `json:"t,omitempty"`
 }
@@ -49,8 +53,10 @@ type gossip struct {
 	log    *slog.Logger
 	now    func() time.Time
 	wake   chan struct{} // holds at most one signal: something has changed
-	rejoin chan struct{} // holds at most one signal: the seeds are to be asked now
-	addr   string        // the address that the others see. Set before sharing.
+	// wakeSpace is the same for watchSpace.
+	wakeSpace chan struct{}
+	rejoin    chan struct{} // holds at most one signal: the seeds are to be asked now
+	addr      string        // the address that the others see. Set before sharing.
 
 	mu       sync.Mutex
 	alive    map[string]alivePeer // guarded by mu: by memberlist's name; written by its callbacks
@@ -76,13 +82,15 @@ func startGossip(meta nodeMeta, bind string, secure func(*memberlist.Config), no
 	longest := meta
 	longest.Cluster, longest.Leaving, longest.DiskLow = strings.Repeat("0", uuidBytes), true, true
 	longest.DataGone = true
+	longest.Memory = memory.Critical
 	if n := len(longest.encode()); n > memberlist.MetaMaxSize {
 		return nil, "", fmt.Errorf("gossip: node ID, addresses and version take %d bytes, at most %d fit: use shorter host names", n, memberlist.MetaMaxSize)
 	}
 	g = &gossip{
 		self: meta.ID + "#" + meta.Boot, nodeID: meta.ID, log: log, now: now, meta: meta,
 		wake: make(chan struct{}, 1), alive: map[string]alivePeer{}, last: map[string]nodeMeta{}, gone: map[string]time.Time{}, since: now(),
-		rejoin: make(chan struct{}, 1), otherNames: map[string]bool{},
+		wakeSpace: make(chan struct{}, 1),
+		rejoin:    make(chan struct{}, 1), otherNames: map[string]bool{},
 	}
 	c := memberlist.DefaultLocalConfig()
 	if c.BindAddr, c.BindPort, err = resolveGossip(bind); err != nil {
@@ -281,9 +289,11 @@ func metaOf(n *memberlist.Node) (nodeMeta, error) {
 }
 
 func (g *gossip) signal() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
+	for _, wake := range []chan struct{}{g.wake, g.wakeSpace} {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
 	}
 }
 

@@ -28,7 +28,7 @@ type Metric struct {
 func Metrics() []Metric {
 	var all []Metric
 	for _, m := range slices.Concat(
-		nodeMetrics(nil), logMetrics(nil, 0, segment.Stats{}), replicaMetrics(&replica{}), shardMetrics(&shard.Status{}, time.Time{}),
+		nodeMetrics(nil), resourceMetrics(nil), logMetrics(nil, 0, segment.Stats{}), replicaMetrics(&replica{}), shardMetrics(&shard.Status{}, time.Time{}),
 		countedMetrics(&shard.Status{}), queueMetrics(&queueFigure{}), clientMetrics(transport.Stats{}), peerMetrics(peer.Stats{}), webhookMetrics(webhook.Stats{}),
 	) {
 		described := Metric{Name: "carillon_" + m.name, Help: m.help, Labels: strings.Fields(m.labels)}
@@ -73,6 +73,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 	n := m.n
 	show(nodeMetrics(n))
+	show(resourceMetrics(n))
 	show(clientMetrics(n.server.Stats()))
 	show(peerMetrics(n.mux.Stats()))
 	show(webhookMetrics(n.webhooks.Stats()))

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/carillon-timers/carillon/node/internal/detour"
+	"github.com/carillon-timers/carillon/node/internal/memory"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -69,6 +70,8 @@ type Node struct {
 	dir       atomic.Pointer[directory] // nil until the node belongs to a cluster, and while it is opened again
 	abstains  abstention
 	space     space
+	memory    *memory.Guard
+	shortages shortages
 	quotas    *quotas
 	refusals  refusals
 	throttles *throttles
@@ -134,6 +137,7 @@ func New(c Config, d Deps) (*Node, error) {
 	n.fsm = newDirectoryFSM(c.ID)
 	n.directory = newDirectoryReplica(n)
 	n.proofs = newProofs(n)
+	n.memory = newMemoryGuard(n)
 	n.clocks = &testClocks{n: n}
 	n.quotas = &quotas{n: n, accounts: map[string]*account{}}
 	n.formation = &formation{n: n, pledged: make(chan struct{}, 1)}
@@ -247,7 +251,7 @@ func (n *Node) startParts() running {
 			n.start("directory duties", n.duties), n.start("balance", n.balance), n.start("compare with peers", n.watchClock),
 			n.start("comparison", n.compare), n.start("readiness", n.watchReadiness), n.start("webhook secrets", n.webhooks.watch),
 			n.start("collector", n.pace), n.start("disk space", n.watchSpace), n.start("moves", n.steer), n.start("first terms", n.raiseTerms), n.start("splits", n.splitShards),
-			n.start("recovery", n.decideRecovery),
+			n.start("recovery", n.decideRecovery), n.start("memory", n.memory.Run), n.start("compaction", n.compactWhenShort),
 			n.start("detours", n.detours.Run), n.start("duplicates", n.watchDuplicates), n.start("data directory", n.watchDataDir),
 		},
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -205,11 +206,13 @@ func (s *replicaSet) openShard(r *replica, common group.Config, deps group.Deps)
 	// One ahead of the median, and one behind it; and a leader that is replaced early hands out until its lease ends.
 	c.ClocksApart = max(2*n.config.ClockGuard, n.config.LeaseTimeout*5/4)
 	c.SnapshotEntries = uint64(n.config.SnapshotEntries)
+	c.MaxPending = cmp.Or(n.config.MaxPending, c.MaxPending)
+	c.ReadAheadBytes = n.readAheadBytes()
 	deps.SnapshotGate, deps.Turns = s.snapshots, s.turns
 	return shard.Open(c, shard.Deps{
 		Deps: deps, Loop: n.loops[r.id%len(n.loops)], Deliverer: n.deliverers(), Zones: n.zones, Level: n.level, Skips: &n.skips,
 		Limiter: limiter{n.quotas, n.throttles}, Meter: &n.meter, Calendar: n.calendar, TestClock: n.testClock(),
-		Room: func() error { return n.room(r.id) }, Delivered: func() { n.router.lists.fired.Store(true) },
+		Resources: shardResources{n: n, id: r.id}, Delivered: func() { n.router.lists.fired.Store(true) },
 		CalendarsLoaded: s.recurring.loaded.Load, AdmitRuns: s.recurring.gate.Admit,
 		HandOver: func(ctx context.Context, to string, o shard.Outstanding) error {
 			return n.tellOutstanding(ctx, r.id, to, o)

@@ -9,23 +9,23 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/group"
 )
 
 const (
 	// spaceEvery is how often the free space of the disk is looked at.
 	spaceEvery = 250 * time.Millisecond
-	// Without Config.MinFreeMiB the lesser of these stays free.
+	// Without Config.MinFreeMiB the lesser of these stays free, or more if the snapshot of a shard needs more.
 	minFreeBytes = 1 << 30
 	minFreeShare = 3
-	// spaceRetry is when a new timer that was refused is worth another try.
-	spaceRetry = 5 * time.Second
+	// compactEvery is how often the replicas are asked to free disk space while it is short.
+	compactEvery = 2 * time.Second
 )
 
 // space refuses new timers before a disk is full, so that those which were accepted can still fire: acks and snapshots need room, too.
 type space struct {
-	free, least atomic.Int64             // bytes of this node's disk
-	low         atomic.Pointer[[]string] // the nodes whose disks are nearly full, as gossip says
+	free, least atomic.Int64 // bytes of this node's disk
+	largest     atomic.Int64 // bytes of a snapshot of this node's largest replica
 }
 
 // diskSpace is how many bytes the file system of a folder has left, and in all.
@@ -35,21 +35,19 @@ func diskSpace(dir string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), err
 }
 
-// watchSpace tells the others while this node's disk is nearly full, and hears the same of theirs.
+// watchSpace looks at the disk, and keeps the shortages of the cluster up to date.
 func (n *Node) watchSpace(ctx context.Context) error {
-	for was := false; ctx.Err() == nil; sleep(ctx, spaceEvery) {
+	for was := false; ctx.Err() == nil; sleepUntil(ctx, spaceEvery, n.gossip.wakeSpace) {
 		if free, size, err := n.deps.DiskSpace(n.config.Dir); err == nil { // a disk that fails is found out by its writes
 			n.space.free.Store(free)
-			n.space.least.Store(cmp.Or(int64(n.config.MinFreeMiB)<<20, min(minFreeBytes, size/minFreeShare)))
+			reserve := max(min(minFreeBytes, size/minFreeShare), n.space.largest.Load()*3/2)
+			n.space.least.Store(cmp.Or(int64(n.config.MinFreeMiB)<<20, reserve))
 		}
 		if trouble := n.space.trouble(); was != (trouble != "") {
 			was = !was
 			n.log.Warn(cmp.Or(trouble, "the disk has room again: new timers are accepted"))
-			n.gossip.tell(spaceEvery, func(m *nodeMeta) { m.DiskLow = was })
 		}
-		peers := n.gossip.peers()
-		low := slices.DeleteFunc(sortedKeys(peers), func(id string) bool { return !peers[id].DiskLow })
-		n.space.low.Store(&low)
+		n.shareShortages()
 	}
 	return nil
 }
@@ -63,13 +61,26 @@ func (s *space) trouble() string {
 	return fmt.Sprintf("the disk has %d MiB free, less than --min-free %d: its shards refuse new timers, and go on firing", free>>20, least>>20)
 }
 
-// room refuses new timers for a shard if the disk of any of its replicas is nearly full.
-func (n *Node) room(id int) error {
-	if low := n.space.low.Load(); low != nil {
-		for _, node := range *low {
-			if slices.Contains(n.state().replicas(id), node) {
-				return &shard.OverloadedError{Limit: fmt.Sprintf("the disk of node %s is nearly full (--min-free)", node), RetryAfter: spaceRetry}
+// compactWhenShort frees disk space without waiting for writes, which a full disk refuses. It begins before new timers
+// are refused, so that a cluster whose timers come and go is never full of its own history.
+func (n *Node) compactWhenShort(ctx context.Context) error {
+	for ; ctx.Err() == nil; sleep(ctx, compactEvery) {
+		free, least := n.space.free.Load(), n.space.least.Load()
+		short, largest := free < least+least/2, int64(0)
+		for _, r := range n.replicas.all() {
+			open := r.open.Load()
+			if open == nil {
+				continue
 			}
+			size := open.SnapshotBytes()
+			largest = max(largest, size)
+			if short || slices.ContainsFunc(n.shortages.of(n, r.id), func(s shortage) bool { return s.disk }) {
+				open.Compact(group.Shortage{Local: short, FreeBytes: free, StateBytes: size})
+			}
+		}
+		n.space.largest.Store(largest)
+		if short && n.segments != nil {
+			n.segments.Reclaim()
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/group"
@@ -86,6 +87,8 @@ func ErrOf(r raftfsm.Result) error {
 		return &MovedError{int(r.Due)}
 	case raftfsm.NotPending:
 		return &NotPendingError{State: raftfsm.State(r.Answer)}
+	case raftfsm.NoRoom:
+		return &OverloadedError{Limit: r.Detail, RetryAfter: time.Duration(r.Due) * time.Millisecond}
 	case raftfsm.Invalid:
 		field, limit, _ := strings.Cut(r.Detail, ": ")
 		return &InvalidError{Field: field, Value: "(as given)", Limit: limit}

@@ -70,9 +70,6 @@ func (m machine) Room(adds int) error {
 		limit := fmt.Sprintf("%d pending, paused and dead timers on shard %d", m.s.c.MaxPending, m.s.c.ID)
 		return &OverloadedError{Limit: limit, RetryAfter: time.Second}
 	}
-	if m.s.d.Room != nil {
-		return m.s.d.Room()
-	}
 	return nil
 }
 
@@ -106,6 +103,7 @@ func (m machine) Form(e *group.Entry[*raftfsm.Command, raftfsm.Result]) (data, e
 		defer s.applying.Unlock()
 	}
 	e.Refuse(func(i int) *raftfsm.Result { return malformed(e.Commands[i]) })
+	s.refuseGrowth(e)
 	for i := 0; i < len(e.Commands) && s.exec.Throttled(); i++ {
 		if ack := e.Commands[i].GetComplete(); ack != nil {
 			s.exec.Answered(executor.Answer{Namespace: ack.Namespace, ID: ack.Id, Revision: ack.Revision})
@@ -128,8 +126,9 @@ func (m machine) Form(e *group.Entry[*raftfsm.Command, raftfsm.Result]) (data, e
 	return raftfsm.EncodeEntry(&entry, make([]byte, 0, entryOverhead+e.Bytes)), nil
 }
 
-// Behind implements group.State: the leader raises the table to the feature level of the cluster.
-func (m machine) Behind() bool { return m.s.d.Level() > m.s.fsm.Level() }
+// Behind implements group.State: the leader raises the table to the feature level of the cluster, and has it drop what
+// has expired while memory is short.
+func (m machine) Behind() bool { return m.s.d.Level() > m.s.fsm.Level() || m.s.wantsEmptyEntry() }
 
 // Lost implements group.Machine: what the commands would have settled is not settled.
 func (m machine) Lost(cmds []*raftfsm.Command) { m.s.fsm.ReleaseHolds(cmds) }
@@ -167,7 +166,7 @@ func (m machine) Snapshot() (group.Snapshot, error) { return m.s.fsm.Snapshot() 
 
 // Restore implements group.State.
 func (m machine) Restore(from io.Reader) (index uint64, err error) {
-	if err := m.s.fsm.Restore(from); err != nil {
+	if err := m.s.restore(from); err != nil {
 		return 0, err
 	}
 	index = m.s.count().AppliedIndex

@@ -51,8 +51,8 @@ type Deps struct {
 	Delivered func()
 	// Level is the feature level of the cluster as this node knows it. The leader brings the shard to it. May be nil: the newest.
 	Level func() uint32
-	// Room refuses new timers, with an *OverloadedError, while a disk is nearly full. It must not wait; may be nil.
-	Room func() error
+	// Resources refuse growth while memory or disk space is short; may be nil.
+	Resources Resources
 	// HandOver has the other replicas told (Expect) what is out before the leadership goes to one of them; it returns when that one
 	// knows, or all if to is empty. May be nil: then it is handed out again.
 	HandOver func(ctx context.Context, to string, o Outstanding) error
@@ -92,6 +92,9 @@ func Open(c Config, d Deps) (*Shard, error) {
 	d.SetDefaults()
 	if d.Level == nil {
 		d.Level = func() uint32 { return raftfsm.NewestLevel }
+	}
+	if d.Resources == nil {
+		d.Resources = ample{}
 	}
 	d.Logger = d.Logger.With("shard", c.ID)
 	s := &Shard{c: c, d: d, log: d.Logger}

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+// Nothing was refused when memory ran out, and the kernel killed the nodes again and again. While a follower's memory is
+// low, new and larger timers are refused by name; the others are replaced, cancelled and fired; afterwards all is well.
+func TestMemoryThatIsNearlyFull(t *testing.T) {
+	t.Parallel()
+	const limit = 1 << 40
+	c, ctx := newTestCluster(t, 1), t.Context()
+	var full atomic.Value
+	for _, id := range []string{"n1", "n2", "n3"} {
+		config := c.config(id, 3)
+		config.MemoryLimit = limit
+		c.startWith(config, Deps{MemoryInUse: func() int64 {
+			if full.Load() == id {
+				return limit / 100 * 72
+			}
+			return 0
+		}})
+	}
+	c.waitReady()
+	cl, follower := c.client(), c.nodes["n1"].state().replicas(0)[2]
+	schedule := func(id string, payload int) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		timer := client.Timer{ID: id, After: time.Hour, Queue: "q", Payload: make([]byte, payload), IfExists: client.Replace}
+		_, err := cl.Schedule(ctx, timer)
+		return err
+	}
+	refused := func(err error) bool {
+		refusal, ok := errors.AsType[*client.OverloadedError](err)
+		return ok && strings.Contains(refusal.Limit, "memory of node "+follower)
+	}
+	eventually(t, func() error { return errors.Join(schedule("fires", 100), schedule("goes", 100)) })
+	full.Store(follower)
+	count := 0
+	eventually(t, func() error {
+		count++
+		if err := schedule(fmt.Sprint(count), 1); !refused(err) {
+			return fmt.Errorf("a new timer: %v", err)
+		}
+		return nil
+	})
+	if status, err := cl.Status(ctx); !strings.Contains(fmt.Sprint(status.Troubles), "memory is nearly full") {
+		t.Errorf("troubles %v, %v", status.Troubles, err)
+	}
+	eventually(t, func() error {
+		if err := schedule("goes", 1000); !refused(err) {
+			return fmt.Errorf("a larger timer: %v", err)
+		}
+		return nil
+	})
+	eventually(t, func() error { return schedule("fires", 100) })
+	_, cancelErr := cl.Cancel(ctx, "goes")
+	_, fireErr := cl.FireNow(ctx, "fires", client.Change{})
+	if err := errors.Join(cancelErr, fireErr); err != nil {
+		t.Fatal(err)
+	}
+	work(t, cl, "q")
+	eventually(t, func() error {
+		if got, err := cl.Get(ctx, "fires"); got.State.String() != "fired" {
+			return fmt.Errorf("%v, %v", got.State, err)
+		}
+		return nil
+	})
+	full.Store("")
+	eventually(t, func() error { return schedule("new", 1) })
+}

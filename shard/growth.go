@@ -1,0 +1,83 @@
+package shard
+
+import (
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/group"
+)
+
+// This file has what a shard does while memory or disk space is short on one of its nodes.
+
+// Resources tells a shard what its nodes can afford. No method may wait.
+type Resources interface {
+	// Room refuses a kind of growth, with an *OverloadedError. What refuses any kind also refuses NewTimers.
+	Room(raftfsm.Growth) error
+	// Refused is told how many commands were refused for that.
+	Refused(commands int)
+	// FitsTwice says whether this node has memory for a second copy of the state.
+	FitsTwice() bool
+}
+
+// ample are the Resources of a shard that is given none.
+type ample struct{}
+
+func (ample) Room(raftfsm.Growth) error { return nil }
+func (ample) Refused(int)               {}
+func (ample) FitsTwice() bool           { return true }
+
+// shortErrorBytes is how much of a failed attempt's error is kept while there is no room for byproducts.
+const shortErrorBytes = 32
+
+// refuseGrowth answers the commands of an entry for which there is no room. It judges each by itself, and as late as
+// possible: cancels, acks and touches that travel with new timers go on, and what has waited in line does not slip in.
+func (s *Shard) refuseGrowth(e *group.Entry[*raftfsm.Command, raftfsm.Result]) {
+	resources := s.d.Resources
+	if resources.Room(raftfsm.NewTimers) == nil {
+		return
+	}
+	before := len(e.Commands)
+	e.Refuse(func(i int) *raftfsm.Result {
+		growth := s.fsm.GrowthOf(e.Commands[i])
+		if growth == raftfsm.NoGrowth {
+			return nil
+		}
+		limit, refused := errors.AsType[*OverloadedError](resources.Room(growth))
+		if !refused {
+			return nil
+		}
+		return &raftfsm.Result{Code: raftfsm.NoRoom, Detail: limit.Limit, Due: limit.RetryAfter.Milliseconds()}
+	})
+	resources.Refused(before - len(e.Commands))
+	if resources.Room(raftfsm.Byproducts) == nil {
+		return
+	}
+	for _, cmd := range e.Commands {
+		if nack := cmd.GetRetry(); len(nack.GetError()) > shortErrorBytes {
+			nack.Error = strings.ToValidUTF8(nack.Error[:shortErrorBytes], "")
+		}
+	}
+}
+
+// wantsEmptyEntry says whether an entry without commands would free what is short.
+func (s *Shard) wantsEmptyEntry() bool {
+	return s.d.Resources.Room(raftfsm.NewTimers) != nil && s.fsm.HasExpired(s.d.Now().UnixMilli())
+}
+
+// restore replaces the state by that of a snapshot. If the old state had to go first and the snapshot cannot be read, the
+// replica stops, and reads its disk again when it is opened.
+func (s *Shard) restore(from io.Reader) error {
+	if index, _ := s.fsm.HashAt(); index == 0 || s.d.Resources.FitsTwice() {
+		return s.fsm.Restore(from)
+	}
+	err := s.fsm.Replace(from)
+	if err != nil {
+		s.Fail(err)
+	}
+	return err
+}
+
+// SnapshotBytes is about the size of a snapshot that is taken now.
+func (s *Shard) SnapshotBytes() int64 { return s.fsm.SnapshotBytes() }
