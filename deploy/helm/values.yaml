@@ -34,6 +34,8 @@ env: []
 
 clusterDomain: cluster.local
 # No limit of CPU: a node that is throttled fires late.
+# Add limits: {memory: ...}, best as much as the request: a node refuses new timers from 70 % of it on. Without one it
+# goes by the machine's memory, and Kubernetes may evict it first.
 resources:
   requests: {cpu: 500m, memory: 512Mi}
 nodeSelector: {}

@@ -38,6 +38,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "At this rate the disk of {{ $labels.instance }} is full within four hours."
+      - alert: CarillonMemoryFull
+        expr: max_over_time(carillon_memory_low[2m]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is short of memory: its shards refuse new timers."
+      - alert: CarillonMemoryFills
+        expr: carillon_memory_used_bytes / (carillon_memory_limit_bytes > 0) > 0.6
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory. From 70 % on it refuses new timers."
       - alert: CarillonClockOff
         expr: abs(carillon_clock_offset_seconds) > 0.25
         for: 2m

@@ -17,6 +17,14 @@ tests:
       - {series: 'carillon_disk_low{job="ill"}', values: '1x30'}
       - {series: 'carillon_disk_free_bytes{job="well"}', values: '9000x30'}
       - {series: 'carillon_disk_free_bytes{job="ill"}', values: '9000-100x30'}
+      - {series: 'carillon_memory_low{job="well"}', values: '0x30'}
+      - {series: 'carillon_memory_low{job="ill"}', values: '0x28 1 0'}
+      - {series: 'carillon_memory_used_bytes{job="well"}', values: '500x30'}
+      - {series: 'carillon_memory_used_bytes{job="ill"}', values: '650x30'}
+      - {series: 'carillon_memory_used_bytes{job="unknown limit"}', values: '650x30'}
+      - {series: 'carillon_memory_limit_bytes{job="well"}', values: '1000x30'}
+      - {series: 'carillon_memory_limit_bytes{job="ill"}', values: '1000x30'}
+      - {series: 'carillon_memory_limit_bytes{job="unknown limit"}', values: '0x30'}
       - {series: 'carillon_clock_offset_seconds{job="well"}', values: '0.01x30'}
       - {series: 'carillon_clock_offset_seconds{job="ill"}', values: '-0.3x30'}
       - {series: 'carillon_tls_expiry_seconds{job="well"}', values: '0x30'}
@@ -31,5 +39,7 @@ tests:
           - {labels: '{job="ill", alertname="CarillonDeadLetters"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonDiskFull"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonDiskFills"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonMemoryFull"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonMemoryFills"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonClockOff"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonCertificateExpires"}', value: 1}
