@@ -4,14 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"os"
-	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"runtime/metrics"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unsafe"
@@ -31,17 +26,13 @@ const (
 // errNoHugePages says that the system has none to ask for, gives them to everybody, or bounds the address space.
 var errNoHugePages = errors.New("huge pages cannot be asked for")
 
-// errMemoryLimit says that memory is short: the kernel fills a huge page again of which Go has given most back, so that after a burst
-// the process would keep what it had at its peak, and the runtime would not know.
-var errMemoryLimit = errors.New("a limit of the memory is set (GOMEMLIMIT or the control group's)")
-
 // keepHugePages has the heap of this process lie in huge pages until the context ends. Go's runtime does not ask for them, and most
 // systems give them only to those who ask (transparent_hugepage "madvise"). So this has the heap grow ahead of its use: it allocates
 // much, says that this may be huge pages, and drops it untouched. That costs address space and a collection, but no memory.
+//
+// It is not for a process with a memory limit: the kernel fills a huge page again of which Go has given most back, so that after a
+// burst the process would keep what it had at its peak, and the runtime would not know.
 func keepHugePages(ctx context.Context) error {
-	if debug.SetMemoryLimit(-1) != math.MaxInt64 || groupLimitsMemory("/") {
-		return errMemoryLimit
-	}
 	if !mayAskForHugePages() {
 		return errNoHugePages
 	}
@@ -113,37 +104,3 @@ func mayAskForHugePages() bool {
 	var space unix.Rlimit
 	return unix.Getrlimit(unix.RLIMIT_AS, &space) == nil && space.Cur == unix.RLIM_INFINITY
 }
-
-// groupLimitsMemory says that this process's control group, or one above it, bounds its memory. root is where /proc and /sys are.
-func groupLimitsMemory(root string) bool {
-	groups, err := os.ReadFile(filepath.Join(root, "proc/self/cgroup"))
-	if err != nil {
-		return false
-	}
-	for line := range strings.Lines(string(groups)) { // 4:memory:/a/b, or 0::/a/b of version 2
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) < 3 {
-			continue
-		}
-		tree, file := filepath.Join(root, "sys/fs/cgroup"), "memory.max"
-		if slices.Contains(strings.Split(parts[1], ","), "memory") {
-			tree, file = filepath.Join(tree, "memory"), "memory.limit_in_bytes"
-		} else if parts[1] != "" {
-			continue
-		}
-		for group := filepath.Join("/", parts[2]); ; group = filepath.Dir(group) {
-			text, err := os.ReadFile(filepath.Join(tree, group, file))
-			limit, wrong := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64) // "max" is none
-			if err == nil && wrong == nil && limit < noLimit {
-				return true
-			}
-			if group == "/" {
-				break
-			}
-		}
-	}
-	return false
-}
-
-// noLimit is less than what version 1 says where nothing is bounded.
-const noLimit = 1 << 60

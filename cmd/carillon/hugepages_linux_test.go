@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/carillon-timers/carillon/node"
 )
 
 // advisedBytes sums up the private memory of this process that may lie in huge pages.
@@ -88,40 +89,22 @@ func resident(t *testing.T) int {
 	return pages * os.Getpagesize()
 }
 
-// TestNoHugePagesUnderALimit: the kernel filled what Go had given back after a burst up to the peak, past GOMEMLIMIT and the container's limit.
+// TestNoHugePagesUnderALimit: the kernel filled what Go had given back after a burst up to the peak, past GOMEMLIMIT and the
+// container's limit. The server asks for none if the node has a limit; package memory tests those of cgroups.
 func TestNoHugePagesUnderALimit(t *testing.T) {
-	for _, c := range []struct {
-		groups, file, limit string
-		limited             bool
-	}{
-		{"0::/\n", "memory.max", "268435456\n", true}, // in a container
-		{"0::/system.slice/carillon.service\n", "system.slice/memory.max", "1073741824\n", true},
-		{"0::/\n", "memory.max", "max\n", false},
-		{"9:name=systemd:/\n4:cpu,memory:/docker/4a\n0::/\n", "memory/memory.limit_in_bytes", "268435456\n", true},
-		{"4:memory:/docker/4a\n", "memory/docker/4a/memory.limit_in_bytes", "9223372036854771712\n", false},
-		{"4:cpu:/docker/4a\n", "cpu/docker/4a/cpu.shares", "1024\n", false},
-	} {
-		root := t.TempDir()
-		for path, text := range map[string]string{"proc/self/cgroup": c.groups, "sys/fs/cgroup/" + c.file: c.limit} {
-			path = filepath.Join(root, path)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if groupLimitsMemory(root) != c.limited {
-			t.Errorf("groups %q, %s %q: limited is %v", c.groups, c.file, c.limit, !c.limited)
-		}
+	if !node.HasMemoryLimit(node.Config{MemoryLimit: 1 << 30}) {
+		t.Error("--memory-limit is no limit")
 	}
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 50))
-	if err := keepHugePages(t.Context()); !errors.Is(err, errMemoryLimit) {
-		t.Errorf("with GOMEMLIMIT: %v", err)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
+	if !node.HasMemoryLimit(node.Config{}) {
+		t.Error("GOMEMLIMIT is no limit")
 	}
 }
 
 func TestHugePagesEndWithTheServer(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := keepHugePages(ctx); err != nil && !errors.Is(err, errNoHugePages) && !errors.Is(err, errMemoryLimit) {
+	if err := keepHugePages(ctx); err != nil && !errors.Is(err, errNoHugePages) {
 		t.Error(err)
 	}
 }

@@ -72,7 +72,7 @@ come later for it.`,
 			if err := c.Validate(); err != nil {
 				return flagError(err)
 			}
-			if huge {
+			if huge && !node.HasMemoryLimit(c) {
 				ctx, cancel := context.WithCancel(cmd.Context())
 				var pages sync.WaitGroup
 				pages.Go(func() { tellHugePages(ctx, logger) })
@@ -83,7 +83,7 @@ come later for it.`,
 		},
 	}
 	serverFlags(cmd.Flags(), &c)
-	cmd.Flags().BoolVar(&huge, "huge-pages", true, "ask Linux for huge pages for the timers, unless GOMEMLIMIT or the control group limits the memory")
+	cmd.Flags().BoolVar(&huge, "huge-pages", true, "ask Linux for huge pages for the timers, unless --memory-limit, GOMEMLIMIT or the cgroup limits the memory")
 	logs.flags(cmd.Flags(), "info")
 	return cmd
 }
@@ -114,6 +114,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	numberVar(f, &c.AppendEntries, "append-entries", 1, 64, "send a follower at most this `number` of log entries at once; fewer suit a slow link (default 16)")
 	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot of a shard after this `number` of log entries, or 64 MiB of log")
 	numberVar(f, &c.MinFreeMiB, "min-free", 1, 1<<30, "refuse new timers while fewer `MiB` of the disk are free (default 1024, or a third of a small disk)")
+	limitFlags(f, c)
 	lockFlags(f, c)
 	webhookFlags(f, &c.Webhooks)
 	zoneInfoFlag(f, &c.ZoneInfo)
