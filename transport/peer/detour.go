@@ -86,13 +86,12 @@ func (m *Mux) serveBridge(ctx context.Context, nc net.Conn, ahead *bufio.Reader,
 		return err
 	}
 	_ = nc.SetReadDeadline(noDeadline)
-	addr, known := m.c.Resolve(node)
-	if !known {
+	if _, known := m.c.Resolve(node); !known {
 		return ErrUnknownNode
 	}
 	dialling, cancel := context.WithTimeout(ctx, m.c.DialTimeout)
 	defer cancel()
-	onward, err := m.c.Dial(dialling, addr)
+	onward, _, _, err := m.dialVia(dialling, kindCarried, node, "", "")
 	if err != nil {
 		return err
 	}
@@ -106,6 +105,19 @@ func (m *Mux) serveBridge(ctx context.Context, nc net.Conn, ahead *bufio.Reader,
 	back.Go(func() { carry(nc, onward) })
 	carry(onward, ahead)
 	back.Wait()
+	return nil
+}
+
+// serveCarried takes a connection that a member carries for another, as if it had just been accepted. Every hop thus
+// begins with the hello of the node that has dialled it.
+func (m *Mux) serveCarried(ctx context.Context, nc net.Conn, own, from identity) error {
+	if own.cluster == "" || own.cluster != from.cluster {
+		return m.notMember()
+	}
+	m.handshakes.Add(1)
+	if !m.spawn(func() { m.welcome(ctx, nc) }) {
+		return ErrClosed
+	}
 	return nil
 }
 

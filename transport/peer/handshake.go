@@ -31,6 +31,7 @@ const (
 	kindOnce     connKind = 3 // one CallAddr
 	kindTunnel   connKind = 4 // one Tunnel
 	kindBridge   connKind = 5 // carries a connection to a third node
+	kindCarried  connKind = 6 // the second hop of a bridge: the handshake of another node follows
 )
 
 // identity is who a node says it is.
@@ -107,7 +108,7 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	d := &decoder{b: b[len(helloMagic):]}
 	h := hello{min: d.uint16(), max: d.uint16(), kind: connKind(d.byte()), self: d.identity(), expect: d.name(maxNameBytes)}
-	if d.err == nil && (h.kind < kindPeer || h.kind > kindBridge) {
+	if d.err == nil && (h.kind < kindPeer || h.kind > kindCarried) {
 		d.fail("unknown kind of connection")
 	}
 	h.self.disk, h.oldest = d.disk(), d.disk()

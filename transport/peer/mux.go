@@ -166,6 +166,8 @@ func (m *Mux) welcome(ctx context.Context, nc net.Conn) {
 		err = m.receiveTunnel(nc, br, own, h.self)
 	case kindBridge:
 		err = m.serveBridge(ctx, nc, br, own, h.self)
+	case kindCarried:
+		err = m.serveCarried(ctx, nc, own, h.self)
 	case kindOnce:
 		_, err = m.open(nc, br, nil, own, h.self, false)
 	default:
