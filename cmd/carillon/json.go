@@ -36,7 +36,7 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.ForecastSeries](): `namespace queue before counts after paused`,
 	reflect.TypeFor[client.Preview]():        `times more zone zone_version warnings? description? cron? end?`,
 	reflect.TypeFor[client.PreviewTime]():    `due local zone_name notes? weekday?`,
-	reflect.TypeFor[client.ClusterStatus](): `cluster_id cluster_name? node_id version ready members members_alive shards shards_with_leader pending overdue
+	reflect.TypeFor[client.ClusterStatus](): `cluster_id cluster_name? node_id version ready not_ready? members members_alive shards shards_with_leader pending overdue
 		map_version now troubles level level_held_back_by copies? copies_whole? restoring_left? moves? directory_leader?`,
 	reflect.TypeFor[client.Queue]():          `name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused paused_until?`,
 	reflect.TypeFor[client.JobPlan]():        `count first_id? first_due?`,
