@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport"
@@ -120,7 +121,7 @@ func (w *webhooks) reload() error {
 	if path == "" {
 		return nil
 	}
-	raw, err := os.ReadFile(path)
+	raw, err := input.ReadSettings(path)
 	if err != nil {
 		return fmt.Errorf("webhook secrets: %w", err)
 	}
