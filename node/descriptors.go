@@ -68,8 +68,15 @@ func (n *Node) descriptorLimit() string {
 func (n *Node) refuseDescriptor(port string, remote net.Addr) {
 	now := n.mono()
 	n.descriptors.refusedAt.Store(&now)
-	n.refusals.note(n, port, remote, fmt.Errorf("%w: %s", certs.ErrMany, n.descriptorLimit()))
+	n.refusals.note(n, port, remote, descriptorError(n.descriptorLimit()))
 }
+
+// descriptorError counts as certs.ErrMany, in words of its own.
+type descriptorError string
+
+func (e descriptorError) Error() string { return string(e) }
+
+func (descriptorError) Unwrap() error { return certs.ErrMany }
 
 // guardDial has the connections of webhooks leave the reserve alone, too.
 func (n *Node) guardDial(dial func(ctx context.Context, network, addr string) (net.Conn, error)) func(
