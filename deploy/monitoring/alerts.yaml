@@ -14,6 +14,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is down or not ready. Stop no other node until it is back."
+      - alert: CarillonRestoreUnfinished
+        expr: max by (job) (carillon_restore_phase) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A restore is held or was cut off: writes are refused and nothing fires. carillon cluster status says how to end it."
+      - alert: CarillonDataDirectoryMissing
+        expr: carillon_data_directory_missing == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The data directory of {{ $labels.instance }} was deleted while it runs. Run carillon backup before you restart any node."
+      - alert: CarillonSecondCluster
+        expr: carillon_second_cluster == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has created a cluster of its own while another expects it as a member. Its /readyz says what to do."
+      - alert: CarillonPeerUnreachable
+        expr: carillon_peers_unreachable > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot dial a member that runs. carillon cluster status names the pair."
       - alert: CarillonOverdueGrows
         expr: |
           max by (job, namespace, queue) (carillon_queue_overdue_seconds) > 60

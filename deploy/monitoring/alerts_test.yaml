@@ -9,6 +9,14 @@ tests:
       - {series: 'carillon_shard_open{job="ill", shard="0"}', values: '1x30'}
       - {series: 'carillon_ready{job="well"}', values: '1x30'}
       - {series: 'carillon_ready{job="ill"}', values: '0x30'}
+      - {series: 'carillon_restore_phase{job="well", phase="held"}', values: '0x26 1x3'}
+      - {series: 'carillon_restore_phase{job="ill", phase="held"}', values: '1x30'}
+      - {series: 'carillon_data_directory_missing{job="well"}', values: '0x30'}
+      - {series: 'carillon_data_directory_missing{job="ill"}', values: '1x30'}
+      - {series: 'carillon_second_cluster{job="well"}', values: '0x30'}
+      - {series: 'carillon_second_cluster{job="ill"}', values: '1x30'}
+      - {series: 'carillon_peers_unreachable{job="well"}', values: '0x30'}
+      - {series: 'carillon_peers_unreachable{job="ill"}', values: '1x30'}
       - {series: 'carillon_queue_overdue_seconds{job="well", namespace="n", queue="q"}', values: '9000-60x30'}
       - {series: 'carillon_queue_overdue_seconds{job="ill", namespace="n", queue="q"}', values: '0+60x30'}
       - {series: 'carillon_queue_dead_total{job="well", namespace="n", queue="q"}', values: '7x30'}
@@ -35,6 +43,10 @@ tests:
         exp_samples:
           - {labels: '{job="ill", alertname="CarillonNoLeader"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonNodeNotReady"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonRestoreUnfinished"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonDataDirectoryMissing"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonSecondCluster"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonPeerUnreachable"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonOverdueGrows"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonDeadLetters"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonDiskFull"}', value: 1}
