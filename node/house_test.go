@@ -56,6 +56,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite":              {"client", "jepsen-lite/local"},
 	"jepsen-lite/local":        {},
 	"jepsen-lite/memnet":       {},
+	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
 	"jepsen-lite/clocked":      {"node"},
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},
