@@ -30,6 +30,15 @@ func (s *state) validImported(m *logv1.Schedule) *Result {
 	return s.validDue(in.DueMs, false)
 }
 
+// markImported lets calendar changes bring an imported run forward. An export does not say whether a client chose the run, so
+// only one that is the next of its rule counts as armed by the rule.
+func (f *FSM) markImported(r *logv1.Repeat, tick int64) {
+	next, ok := f.o.Repeats.Next(r, f.lead.now)
+	if ok && next == tick {
+		r.Armed = armedAt(tick, f.lead.now)
+	}
+}
+
 // takeImported writes the state that a schedule carries into the timer that it is about to create.
 func (s *state) takeImported(m *logv1.Schedule) {
 	in := m.Imported

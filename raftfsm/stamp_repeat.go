@@ -69,6 +69,9 @@ func (f *FSM) stampFirst(c *logv1.Schedule, r *logv1.Repeat) *Result {
 			r.StartMs = -r.EveryMs // the same grid: 0 is no start
 		}
 	}
+	if marks && c.Imported.GetPlaced() {
+		f.markImported(r, c.Imported.TickMs)
+	}
 	return nil
 }
 
