@@ -134,7 +134,7 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 	case *logv1.Undo:
 		r = f.undo(&t, c, m)
 	}
-	if paused && c.endsDelivery() {
+	if paused && c.keepsJobPause() {
 		f.s.refreshPauseCopy(&t)
 	}
 	if lifted {

@@ -274,3 +274,38 @@ func TestRunsKeepTheirGateAndTheirLateness(t *testing.T) {
 		t.Error("the late run must expire, and the one that began in time must be retried")
 	}
 }
+
+// An imported timer looked as if a client had chosen its next run, so it stayed away after its calendar was corrected.
+func TestCalendarChangesReachImportedTimers(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ exported, want int64 }{
+		"at the next run of its rule": {exported: 2000 * day, want: 0},
+		"put off by a client":         {exported: 2005 * day, want: 2005 * day},
+	} {
+		w, h := newHolidayFlight(t)
+		start := w.now + hour
+		h.from, h.to = start, start+2000*day
+		due := start + c.exported
+		w.do(declared(daily(start), func(m *logv1.Schedule) {
+			m.Apply, m.First, m.DueMs = nil, false, due
+			m.Imported = &logv1.Imported{Placed: true, DueMs: due, TickMs: due}
+		}))
+		h.to = 0
+		w.expectDue(name, start+c.want)
+	}
+}
+
+// Re-arming gives a timer a new revision, which an undo took for a client's change: the timer stayed paused.
+func TestUndoResumesARearmedTimer(t *testing.T) {
+	t.Parallel()
+	w, h := newHolidayFlight(t)
+	start := w.now + hour
+	w.do(declared(daily(start)))
+	w.do(forJob("j", pauseTimer("a", false)))
+	h.from, h.to = start, start+2*day
+	w.rearm()
+	w.do(undoOf("j", "a"))
+	if got := w.stored(); got.Extra.Paused || got.NextDue != start+2*day {
+		t.Errorf("paused %v and due in %d ms, want pending and due after the holidays", got.Extra.Paused, got.NextDue-w.now)
+	}
+}

@@ -103,18 +103,21 @@ func (s *state) refile(t *target, e *edit, revision uint64) {
 // refreshLevel is the feature level from which refreshPauseCopy has an effect.
 const refreshLevel = 4
 
-// endsDelivery says that the command is an ack, a nack or the end of a lease.
-func (c *command) endsDelivery() bool {
-	switch c.message.(type) {
+// keepsJobPause says that the command is no client's change of a timer: an ack, a nack, the end of a lease, or a re-arming.
+func (c *command) keepsJobPause() bool {
+	switch m := c.message.(type) {
 	case *logv1.Complete, *logv1.Retry:
 		return true
+	case *logv1.Advance:
+		return m.Rearm != nil
 	}
 	return false
 }
 
-// refreshPauseCopy keeps a job's pause undoable when the delivery that was in flight at the pause has ended. That gave the
-// timer a new revision, which an undo would take for a client's change. Nor may the old copy come back: it would repeat a run
-// that was acked. So the copy becomes the timer as it is now, without the pause. The target is the timer as it was before.
+// refreshPauseCopy keeps a job's pause undoable when the delivery that was in flight at the pause has ended, or the timer was
+// re-armed. That gave the timer a new revision, which an undo would take for a client's change. Nor may the old copy come back:
+// it would repeat a run that was acked. So the copy becomes the timer as it is now, without the pause. The target is the timer as
+// it was before.
 func (s *state) refreshPauseCopy(was *target) {
 	if s.level < refreshLevel {
 		return
@@ -124,7 +127,7 @@ func (s *state) refreshPauseCopy(was *target) {
 		return
 	}
 	kept := s.copyAt(&t, was.record.revision)
-	if !kept.pending {
+	if !kept.pending || s.edit(&kept).extra.Paused { // the job has not paused the timer
 		return
 	}
 	e := s.edit(&t)
