@@ -14,6 +14,7 @@ type slowHeartbeats struct {
 	observed
 	hold   *atomic.Bool
 	closed chan struct{}
+	linger func() // waits for that moment
 }
 
 func (t slowHeartbeats) AppendEntries(
@@ -23,7 +24,7 @@ func (t slowHeartbeats) AppendEntries(
 		return t.observed.AppendEntries(id, target, args, resp)
 	}
 	<-t.closed
-	time.Sleep(time.Millisecond)
+	t.linger()
 	*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 	return nil
 }
@@ -60,7 +61,12 @@ func TestStopAfterManyReads(t *testing.T) {
 		}
 	}, func(c *cluster) {
 		c.deps = func(d *Deps) {
-			d.Transport = slowHeartbeats{observed: d.Transport.(observed), hold: &hold, closed: make(chan struct{})}
+			d.Transport = slowHeartbeats{
+				observed: d.Transport.(observed),
+				hold:     &hold,
+				closed:   make(chan struct{}),
+				linger:   func() { time.Sleep(time.Millisecond) },
+			}
 		}
 	})
 }
