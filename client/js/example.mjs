@@ -1,4 +1,4 @@
-import { Client } from "./carillon.mjs";
+import { Client } from "carillon";
 
 const c = new Client();
 await c.schedule("order-42/expire", { after: "2s", queue: "orders", payload: "42" });
