@@ -217,8 +217,11 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	return err
 }
 
-// imported is what an import does to a timer: a retry becomes its first attempt.
+// imported is what an import does to a timer: a retry becomes its first attempt, and of its touches only the bound stays.
 func (t *timer) imported(at span) {
+	if t.bound.empty() {
+		t.firstTouch = noSpan
+	}
 	if t.attempts > 0 {
 		t.attempts = 0
 		t.offset = 0
