@@ -23,6 +23,8 @@ ARCHES     ?= amd64 arm64
 # Debian's, which sees Debian's Selenium.
 PYTHON     ?= /usr/bin/python3
 BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN) timeout 300
+# What make proto writes for the Python and JavaScript SDKs.
+SDK_GENERATED := client/python/carillon/_contract.py client/python/carillon/models.py client/js/lib/contract.cjs client/js/lib/models.d.ts
 # Helm brings all types of Kubernetes along: without optimizing they compile much sooner.
 TOOLS      := CGO_ENABLED=0 GOFLAGS="-trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false'"
 
@@ -54,7 +56,7 @@ static:
 	go run $(STATICCHECK) ./...
 
 fresh: proto
-	@changed=$$(git status --porcelain -- proto); \
+	@changed=$$(git status --porcelain -- proto $(SDK_GENERATED)); \
 	if [ -n "$$changed" ]; then echo "generated code is not fresh, run make proto and commit:"; echo "$$changed"; exit 1; fi
 
 race: ## run all tests with the race detector

@@ -30,8 +30,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A day that is added counts at once; one that is taken
-// away counts for each repeat from its next due time on.
+// Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A change counts at once, in
+// both directions: a next run moves off a day that is added, and back to a day that is taken away.
 type CalendarsClient interface {
 	// Put makes a calendar, or replaces it.
 	Put(ctx context.Context, in *PutCalendarRequest, opts ...grpc.CallOption) (*Calendar, error)
@@ -83,8 +83,8 @@ func (c *calendarsClient) Delete(ctx context.Context, in *DeleteCalendarRequest,
 // All implementations must embed UnimplementedCalendarsServer
 // for forward compatibility.
 //
-// Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A day that is added counts at once; one that is taken
-// away counts for each repeat from its next due time on.
+// Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A change counts at once, in
+// both directions: a next run moves off a day that is added, and back to a day that is taken away.
 type CalendarsServer interface {
 	// Put makes a calendar, or replaces it.
 	Put(context.Context, *PutCalendarRequest) (*Calendar, error)

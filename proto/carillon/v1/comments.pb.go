@@ -46,7 +46,7 @@ func Comment(name string) string {
 	case "carillon.v1.Namespace.timers":
 		return "Timers and bytes are what counts for the quotas."
 	case "carillon.v1.Calendars":
-		return "Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A day that is added counts at once; one that is taken away counts for each repeat from its next due time on."
+		return "Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A change counts at once, in both directions: a next run moves off a day that is added, and back to a day that is taken away."
 	case "carillon.v1.Calendars.Put":
 		return "Put makes a calendar, or replaces it."
 	case "carillon.v1.Calendars.List":
