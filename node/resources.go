@@ -20,7 +20,8 @@ const (
 	// MinMemoryLimit is the least Config.MemoryLimit, in bytes.
 	MinMemoryLimit = 64 << 20
 	// shortageRetry is when a command that was refused for a shortage is worth another try.
-	shortageRetry = 5 * time.Second
+	// The schedules of a refused connection are held for so long, also those that need no room, so it is short.
+	shortageRetry = 500 * time.Millisecond
 	// One part in readAheadParts of the memory may hold log entries that wait to be applied, in all shards together.
 	readAheadParts = 16
 	// A node that uses less than one part in spareParts of its memory can read any snapshot beside what it has.
