@@ -98,7 +98,8 @@ func (c *testCluster) movesDirectory(id string) {
 		}
 		return nil
 	})
-	if got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1}); !strings.Contains(got, `"setLevel":{"level":3`) || !strings.Contains(got, "LastVoteTerm") {
+	got := inspect(t, n.identity.logFile(directoryGroup), Look{Shard: -1})
+	if !strings.Contains(got, fmt.Sprintf(`"setLevel":{"level":%d`, raftfsm.NewestLevel)) || !strings.Contains(got, "LastVoteTerm") {
 		t.Errorf("the log of a node that runs lacks the level or the vote:\n%s", got)
 	}
 }

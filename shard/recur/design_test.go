@@ -67,7 +67,7 @@ func TestNotes(t *testing.T) {
 		}
 	}
 	s := Series{Rule: every(t, 1500)}
-	if l := s.Rule.Local(1500); l != (Local{Time: "1970-01-01T00:00:01.5Z", Zone: "UTC"}) {
+	if l := s.Rule.Local(1500); l != (Local{Time: "1970-01-01T00:00:01.5Z", Zone: "UTC", Weekday: "Thursday"}) {
 		t.Errorf("a half second: %+v", l)
 	}
 }
