@@ -25,6 +25,8 @@ type parent struct {
 	// first is a run that is certainly not before the parent's first.
 	first     millis
 	delivered map[millis]bool
+	// imported is when the parent was last imported. Its children of before came along as plain timers, without a bound on lateness.
+	imported millis
 }
 
 func isFamily(id string) bool { return strings.HasPrefix(id, parentPrefix) }
@@ -75,7 +77,7 @@ func (t *tenant) receiveChild(d *carillonv1.Delivery) error {
 	if err != nil {
 		return err
 	}
-	if p.rule.maxLate != 0 && handedOut-run > p.rule.maxLate+childGrace {
+	if p.rule.maxLate != 0 && run > p.imported && handedOut-run > p.rule.maxLate+childGrace {
 		return fmt.Errorf("it is %s late, and its misfire policy allows %s", show(handedOut-run), show(p.rule.maxLate))
 	}
 	p.delivered[run] = true

@@ -214,6 +214,9 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	for _, tm := range t.all((*timer).live) {
 		tm.imported(since(start))
 	}
+	for _, p := range t.parents {
+		p.imported = start
+	}
 	return err
 }
 

@@ -58,9 +58,7 @@ func schedule(ctx context.Context, r *run, t *tenant) error {
 	if s.expiry != 0 && s.expiry <= at.to+delay && reasonOf(err) == carillonv1.ReasonInvalid {
 		return nil // the call was so slow that the timer would expire before it is due
 	}
-	if s.expiry == 0 { // a request that is repeated after its expiry is refused
-		remember(r, t, carillonv1.TimersClient.Schedule, request, response, err)
-	}
+	remember(r, t, carillonv1.TimersClient.Schedule, request, response, err)
 	exists := t.timer(id).live()
 	switch {
 	case exists && request.IfExists == carillonv1.IfExists_IF_EXISTS_FAIL:
@@ -299,6 +297,9 @@ func remember[Client any, Request, Response proto.Message](
 ) {
 	repeat := func(ctx context.Context) error {
 		again, _, err := call(ctx, r, m, sent)
+		if t.maxTimers != 0 && reasonOf(err) == carillonv1.ReasonLimit {
+			return nil // a quota refuses before the request ID is looked up
+		}
 		if reasonOf(err) != reasonOf(firstErr) || err == nil && revisionOf(again) != revisionOf(first) {
 			return fmt.Errorf("the first answer was %s %s", compact(first), reasonOf(firstErr))
 		}
