@@ -120,6 +120,7 @@ func (n *Node) build() error {
 			&carillonv1.Calendars_ServiceDesc: &calendars{n: n}, &carillonv1.Clock_ServiceDesc: n.clocks,
 		},
 		Signer: func() *auth.Signer { return n.state().Tenancy.signer }, AuditTimers: n.config.Auth.AuditTimers,
+		MemoryLimit: n.memory.Status().Limit.Bytes,
 	}
 	if n.config.Auth.Required {
 		c.Authenticate = n.auth.authenticate

@@ -28,7 +28,7 @@ func (a *admission) check(t *testing.T, items, bytes, waiting int) {
 func TestAdmissionOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a := newAdmission(time.Now)
+		a := newAdmission(time.Now, fullBudget)
 		a.turns = 1
 		var mu sync.Mutex
 		var order []int
@@ -96,7 +96,7 @@ func TestAdmissionOrder(t *testing.T) {
 func TestAdmissionRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a := newAdmission(time.Now)
+		a := newAdmission(time.Now, fullBudget)
 		a.turns = 3
 		first, err := a.enter(t.Context(), context.Background(), admittedItems, 1)
 		if err != nil {
@@ -160,7 +160,7 @@ func TestAdmissionRefuses(t *testing.T) {
 func TestAdmissionBoundsWhatWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a := newAdmission(time.Now)
+		a := newAdmission(time.Now, fullBudget)
 		first, err := a.enter(t.Context(), context.Background(), admittedItems, 3*waitingBytes)
 		if err != nil {
 			t.Fatal(err)
@@ -190,7 +190,7 @@ func TestAdmissionBoundsWhatWaits(t *testing.T) {
 func TestRetryGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a := newAdmission(time.Now)
+		a := newAdmission(time.Now, fullBudget)
 		hint := func() time.Duration {
 			a.mu.Lock()
 			defer a.mu.Unlock()

@@ -104,6 +104,7 @@ const (
 	// lightBytes: a request up to this size is not asked to wait. It costs less than the asking would bring.
 	lightBytes = 4 << 10
 	// admittedItems and admittedBytes bound what is being decoded, proposed and waited for; one batch alone may be larger.
+	// A node with little memory has fewer bytes here and in waitingBytes (budget.go).
 	admittedItems = 8192
 	admittedBytes = 16 << 20
 	// waitingBytes bounds the requests that wait for that, as they came.
@@ -121,9 +122,10 @@ const (
 // fire and replicate find a processor, and a bounded number of timers is on its way, so that neither memory nor the queues of the
 // shards grow with the number of callers. What waits has not been decoded.
 type admission struct {
-	now   func() time.Time // set once
-	first chan struct{}    // holds one for the batch that is first in line; the others wait to put theirs
-	freed chan struct{}    // holds a signal for it when something has become free
+	budget requestBudget    // set once
+	now    func() time.Time // set once
+	first  chan struct{}    // holds one for the batch that is first in line; the others wait to put theirs
+	freed  chan struct{}    // holds a signal for it when something has become free
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -142,8 +144,14 @@ type permit struct {
 	leave   func() // gives back all that the batch took
 }
 
-func newAdmission(now func() time.Time) *admission {
-	return &admission{now: now, turns: max(1, runtime.GOMAXPROCS(0)/2), first: make(chan struct{}, 1), freed: make(chan struct{}, 1)}
+func newAdmission(now func() time.Time, budget requestBudget) *admission {
+	return &admission{
+		budget: budget,
+		now:    now,
+		turns:  max(1, runtime.GOMAXPROCS(0)/2),
+		first:  make(chan struct{}, 1),
+		freed:  make(chan struct{}, 1),
+	}
 }
 
 var errWaited = errors.New("waited too long")
@@ -184,8 +192,8 @@ func (a *admission) enter(ctx, stopping context.Context, items, bytes int) (*per
 func (a *admission) queue(bytes int) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.line > 0 && a.waiting+bytes > waitingBytes {
-		return a.refuse(fmt.Sprintf("%s of large requests wait on this node", byteCount(waitingBytes)))
+	if a.line > 0 && a.waiting+bytes > a.budget.waiting {
+		return a.refuse(fmt.Sprintf("%s of large requests wait on this node", byteCount(a.budget.waiting)))
 	}
 	a.line++
 	a.waiting += bytes
@@ -206,14 +214,14 @@ func (a *admission) gaveUp(ctx context.Context) error {
 	if why := context.Cause(ctx); why != errWaited {
 		return why
 	}
-	return a.refuse(fmt.Sprintf("%d timers or %s of large requests are worked on by this node", admittedItems, byteCount(admittedBytes)))
+	return a.refuse(fmt.Sprintf("%d timers or %s of large requests are worked on by this node", admittedItems, byteCount(a.budget.admitted)))
 }
 
 // admit lets a batch in if there is room.
 func (a *admission) admit(items, bytes int) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.turns == 0 || a.items > 0 && (a.items+items > admittedItems || a.bytes+bytes > admittedBytes) {
+	if a.turns == 0 || a.items > 0 && (a.items+items > admittedItems || a.bytes+bytes > a.budget.admitted) {
 		return false
 	}
 	a.turns--

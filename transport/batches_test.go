@@ -376,7 +376,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 // A batch is let in only if its bytes fit beside those that are inside, too.
 func TestAdmissionBoundsBytes(t *testing.T) {
 	t.Parallel()
-	d := newAdmission(time.Now)
+	d := newAdmission(time.Now, fullBudget)
 	v, err := d.enter(t.Context(), context.Background(), 1, admittedBytes-10)
 	if err != nil {
 		t.Fatal(err)

@@ -68,6 +68,8 @@ type Config struct {
 	// Authenticate says what the secret of a call allows; nil lets anybody do anything. Signer is that of deliveries; may be nil. Neither may wait.
 	Authenticate func(secret string) (*auth.Grant, error)
 	Signer       func() *auth.Signer
+	// MemoryLimit is how many bytes the process may use, 0 if that is not known. Large requests get an eighth of it at most.
+	MemoryLimit int64
 	// AuditTimers logs who changes each timer.
 	AuditTimers bool
 	// Services are those that the node serves itself, as Admin.

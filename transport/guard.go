@@ -94,7 +94,7 @@ func (g *guard) handle(srv any, ctx context.Context, read func(any) error, next 
 // serve reads the request of a caller that may make the call, and makes it.
 func (g *guard) serve(srv any, ctx context.Context, read func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
 	s := g.server
-	raw := &rawMessage{undecoded: &s.undecoded}
+	raw := &rawMessage{undecoded: &s.undecoded, maxUndecoded: g.admission.budget.undecoded}
 	defer raw.free()
 	if err := read(raw); err != nil {
 		return nil, err

@@ -266,7 +266,7 @@ func TestUnfinishedRequestsAreBounded(t *testing.T) {
 	data := mem.BufferSlice{mem.SliceBuffer(make([]byte, maxReceiveBytes))}
 	var all []*rawMessage
 	for i := range maxUndecodedBytes/maxReceiveBytes + 2 {
-		raw := &rawMessage{undecoded: &undecoded}
+		raw := &rawMessage{undecoded: &undecoded, maxUndecoded: maxUndecodedBytes}
 		raw.keep(data)
 		if refused := raw.check(carillonv1.Deliveries_Nack_FullMethodName) != nil; refused != (i >= maxUndecodedBytes/maxReceiveBytes) {
 			t.Errorf("request %d: refused %t", i, refused)

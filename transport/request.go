@@ -27,7 +27,7 @@ const (
 	// uncountedBytes is the size up to which a message cannot have too many items: each takes two bytes.
 	uncountedBytes = 2 * MaxAnswers
 	// maxUndecodedBytes bounds the large requests that are unpacked and not yet decoded. It is above what may wait
-	// for admission, so only callers that do not finish their requests reach it.
+	// for admission, so only callers that do not finish their requests reach it. A node with little memory has less (budget.go).
 	maxUndecodedBytes = 3 * waitingBytes
 )
 
@@ -44,11 +44,6 @@ var listLimits = &codec.ListLimits{
 
 var requestCodec = codec.New()
 
-var errUndecoded = &shard.OverloadedError{
-	Limit:      byteCount(maxUndecodedBytes) + " of requests are being received by this node",
-	RetryAfter: lastRetry,
-}
-
 // rawMessage is a request as it came: in protobuf or, over HTTP, in JSON.
 type rawMessage struct {
 	data mem.BufferSlice
@@ -59,6 +54,8 @@ type rawMessage struct {
 	// undecoded counts the bytes of all large requests of the server, and may be nil; counted is this one's part.
 	undecoded *atomic.Int64
 	counted   int64
+	// maxUndecoded is the limit of undecoded.
+	maxUndecoded int
 	// dropped says that there was no room for it.
 	dropped bool
 }
@@ -70,7 +67,7 @@ func (r *rawMessage) keep(data mem.BufferSlice) {
 	r.free() // a caller may send a second message where one is expected
 	if r.undecoded != nil && data.Len() > lightBytes {
 		r.counted = int64(data.Len())
-		if r.undecoded.Add(r.counted) > maxUndecodedBytes {
+		if r.undecoded.Add(r.counted) > int64(r.maxUndecoded) {
 			r.free()
 			r.dropped = true
 			return
@@ -92,7 +89,10 @@ func (r *rawMessage) free() {
 func (r *rawMessage) check(method string) error {
 	switch {
 	case r.dropped:
-		return errUndecoded
+		return &shard.OverloadedError{
+			Limit:      byteCount(r.maxUndecoded) + " of requests are being received by this node",
+			RetryAfter: lastRetry,
+		}
 	case r.size() > maxOpenRequestBytes && isOpen(method):
 		return invalid("request", byteCount(r.size()), "at most "+byteCount(maxOpenRequestBytes))
 	}

@@ -80,8 +80,9 @@ func NewServer(c Config, b Backend) *Server {
 	if c.Tracer != nil {
 		b = tracedBackend{b, c.Tracer}
 	}
-	s := &Server{config: c, backend: b, hub: NewHub(), admission: newAdmission(c.Now), health: health.NewServer()}
-	s.otherAdmission = newAdmission(c.Now)
+	budget := budgetFor(c.MemoryLimit)
+	s := &Server{config: c, backend: b, hub: NewHub(), admission: newAdmission(c.Now, budget), health: health.NewServer()}
+	s.otherAdmission = newAdmission(c.Now, budget)
 	s.tunnels = &tunnels{conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.stopping, s.beginEnd = context.WithCancel(context.Background())
 	s.root, s.cutOff = context.WithCancel(context.Background())
