@@ -9,8 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -90,18 +88,6 @@ place in its window, a touch's bound and the counts of its runs. Attempts count 
 		}
 		return cmp.Or(err, s.print(sum, []row{{"imported", fmt.Sprint(sum.Imported)}, {"kept", fmt.Sprint(sum.Kept)}, {"failed", fmt.Sprint(sum.Failed)}}))
 	})
-}
-
-func readText(in io.Reader, name string) (b []byte, err error) {
-	if name == "-" {
-		b, err = io.ReadAll(in)
-	} else {
-		b, err = os.ReadFile(name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return input.Text(b)
 }
 
 type timerLine struct {

@@ -185,6 +185,15 @@ class PageTest(unittest.TestCase):
         self.b.press("Resume")
         self.b.sees("hands out", ".badge")
 
+    def test_queues_beyond_the_first_page_are_listed(self) -> None:
+        """The page took the first answer of queues/list for all of them."""
+        for batch in range(11):
+            names = [f"q{batch}-{i}" for i in range(1000)]
+            timers = [{"namespace": self.c.namespace, "id": n, "queue": n, "delay": "1h"} for n in names]
+            self.c.call("timers/scheduleBatch", items=[{"timer": timer} for timer in timers])
+        self.b.open("queues")
+        self.b.sees("and 10,500 more", "main small")
+
     def test_a_bulk_job_is_planned_run_and_undone(self) -> None:
         for id in "a1", "a2", "b":
             self.c.schedule(id, after="1h", queue="q")

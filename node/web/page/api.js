@@ -43,6 +43,21 @@ export async function call(name, request = {}, end = new AbortController()) {
 export const ask = (name, request = {}) => call(name, { namespace: session.namespace, ...request });
 
 /**
+ * All queues of the namespace, page by page.
+ * @returns {Promise<Json[]>}
+ */
+export async function listQueues() {
+  const pages = [];
+  let cursor = "";
+  do {
+    const page = await ask("queues/list", { cursor });
+    pages.push(page.queues ?? []);
+    cursor = page.nextCursor;
+  } while (cursor);
+  return pages.flat();
+}
+
+/**
  * Reads "a=1, b=2".
  * @param {string} text
  */

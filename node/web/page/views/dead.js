@@ -1,6 +1,6 @@
 // Dead letters, and their way back or out.
 
-import { ask, session } from "../api.js";
+import { ask, listQueues, session } from "../api.js";
 import { h, live } from "../dom.js";
 import { count } from "../format.js";
 import { button, card, field, form, heading, pager, sure, table, tell, time, to } from "../parts.js";
@@ -38,8 +38,7 @@ export default function dead(params) {
 
   /** What "all" means now, with its number. */
   async function all() {
-    /** @type {Json[]} */
-    const queues = (await ask("queues/list")).queues ?? [];
+    const queues = await listQueues();
     const letters = queues.filter((q) => !queue || q.name === queue).reduce((sum, q) => sum + Number(q.dead ?? 0), 0);
     return `all dead letters of the ${queue ? `queue ${queue}` : `namespace ${session.namespace}`} (${count(letters)} now)`;
   }

@@ -1,6 +1,6 @@
 // One queue: its depth, its limits and its pause.
 
-import { ask, session } from "../api.js";
+import { ask, listQueues, session } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, span } from "../format.js";
 import { badge, button, card, field, figure, form, heading, tell, time, to } from "../parts.js";
@@ -10,7 +10,7 @@ import { badge, button, card, field, figure, form, heading, tell, time, to } fro
 /** @param {Record<string, string>} params */
 export default function queue({ name }) {
   /** @returns {Promise<Json>} */
-  const read = async () => (await ask("queues/list")).queues?.find((/** @type {Json} */ q) => q.name === name) ?? {};
+  const read = async () => (await listQueues()).find((/** @type {Json} */ q) => q.name === name) ?? {};
   /** @param {string} call @param {Json} request @returns {Promise<void>} */
   const change = (call, request = {}) => ask(call, { queue: name, ...request }).then(state.refresh);
   const state = live(async () => {

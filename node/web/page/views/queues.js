@@ -1,6 +1,6 @@
 // The queues of the namespace.
 
-import { ask } from "../api.js";
+import { listQueues } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, span } from "../format.js";
 import { badge, card, heading, table, to } from "../parts.js";
@@ -16,8 +16,7 @@ export default function queues() {
  * @param {number} most
  */
 export async function queueTable(most) {
-  /** @type {Json[]} */
-  const all = (await ask("queues/list")).queues ?? [];
+  const all = await listQueues();
   return [table(all.sort((a, b) => (b.ready ?? 0) - (a.ready ?? 0)).slice(0, most), {
     Queue: (q) => [h("a.name", { href: to("queue", { name: q.name }) }, q.name), " ", warning(q)],
     "#Timers": (q) => count(q.timers),

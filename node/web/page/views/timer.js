@@ -1,6 +1,6 @@
 // One timer with its story, and a consumer in the browser for trying things out.
 
-import { ask, call, session } from "../api.js";
+import { ask, call, listQueues, session } from "../api.js";
 import { h, live, update } from "../dom.js";
 import { count, local, span, word } from "../format.js";
 import { badge, button, card, facts, heading, stateBadge, sure, table, tags, tell, time, to } from "../parts.js";
@@ -87,7 +87,7 @@ async function receiveWhileShown(queue, element) {
  * @param {string} queue @returns {Promise<boolean>}
  */
 async function confirmReceiving(queue) {
-  const { queues = [] } = await ask("queues/list");
+  const queues = await listQueues();
   const depth = queues.find((/** @type {Json} */ q) => q.name === queue);
   const stake = depth ? `It has ${count(depth.ready)} due now, of ${count(depth.timers)} in all.` : "How many it has is not known.";
   const question = `Receive and ack every timer that falls due on the queue ${queue}, not only this one? ${stake}`;

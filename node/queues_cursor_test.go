@@ -1,0 +1,39 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// The list of queues ended after one page without a word. Its cursor leads to each queue once, in order.
+func TestQueueCursorReachesEveryQueue(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2)
+	c.startAll(1)
+	cl, ctx := c.client(), t.Context()
+	timers := make([]client.Timer, maxListed+50)
+	for i := range timers {
+		name := fmt.Sprintf("q%06d", i)
+		timers[i] = client.Timer{ID: name, Queue: name, After: time.Hour}
+	}
+	for batch := range slices.Chunk(timers, 1000) {
+		sure(cl.ScheduleBatch(ctx, batch))
+	}
+	service := &queues{n: c.nodes["n1"].Node}
+	first := sure(service.List(ctx, &carillonv1.ListQueuesRequest{}))
+	if len(first.Queues) > maxListed || first.NextCursor == "" {
+		t.Errorf("the first page has %d queues and the cursor %q", len(first.Queues), first.NextCursor)
+	}
+	all := sure(cl.Queues(ctx))
+	if !slices.EqualFunc(all, timers, func(q client.Queue, timer client.Timer) bool { return q.Name == timer.Queue }) {
+		t.Errorf("%d queues are listed, want %d in the order of their names", len(all), len(timers))
+	}
+	if _, err := service.List(ctx, &carillonv1.ListQueuesRequest{Cursor: "no cursor"}); err == nil {
+		t.Error("a cursor that no page gave is accepted")
+	}
+}
