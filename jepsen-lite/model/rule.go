@@ -40,9 +40,6 @@ type rule struct {
 
 func (r rule) recurs() bool { return r.every != 0 }
 
-// spawns says that each run becomes a timer of its own.
-func (r rule) spawns() bool { return r.overlap == carillonv1.Overlap_OVERLAP_ALLOW }
-
 // sameRuns says that two rules differ at most in their policies.
 func (r rule) sameRuns(other rule) bool {
 	return r.start == other.start && r.every == other.every && r.skipYear == other.skipYear
