@@ -67,7 +67,7 @@ func (f *FSM) enlarges(m *logv1.Schedule) bool {
 		return true
 	}
 	old := f.s.table.body(&t.record)
-	return QuotaBytes(m)+int64(m.Extra.SizeVT()) > old.quotaBytes()+int64(len(old.extra))+sameSizeSlack
+	return contentBytes(m)+int64(m.Extra.SizeVT()) > old.contentBytes()+int64(len(old.extra))+sameSizeSlack
 }
 
 // buriesRun says whether a failed attempt makes a dead letter of a recurring timer, which stays. Called with mu held.
@@ -87,13 +87,13 @@ func (f *FSM) spawns(m *logv1.Advance) bool {
 	return t.pending && f.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
 }
 
-// QuotaBytes is what a timer counts for the bytes of its namespace: its payload, headers and labels as they are stored.
-func QuotaBytes(m *logv1.Schedule) int64 {
+// contentBytes is the size of a timer's payload, headers and labels as they are stored.
+func contentBytes(m *logv1.Schedule) int64 {
 	return int64(len(m.Payload) + pairsBytes(m.Headers) + pairsBytes(m.Labels))
 }
 
-// quotaBytes is QuotaBytes of a timer in the table.
-func (c *body) quotaBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
+// contentBytes is the same for a timer in the table.
+func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
 
 // pairsBytes is the length of what appendPairs writes.
 func pairsBytes(pairs []*logv1.Pair) int {

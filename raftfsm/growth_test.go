@@ -64,15 +64,3 @@ func TestReplace(t *testing.T) {
 		t.Errorf("it goes on without a state: snapshot %v, apply %v", err, applyErr)
 	}
 }
-
-// Only payloads counted for --max-bytes, so 8 KB of headers were free. What is admitted is what is counted afterwards.
-func TestHeadersCountForTheQuota(t *testing.T) {
-	t.Parallel()
-	r, timer := newReplica(t, Options{}), withHeader("a", 5000)
-	admitted := QuotaBytes(timer)
-	r.one(1, 1000, scheduleOf(timer))
-	counted := r.f.Usage("default").Namespaces[0].Bytes
-	if admitted < 5000 || counted != admitted || r.f.UsageOf("default", "a").Bytes != admitted {
-		t.Errorf("%d bytes were admitted, %d are counted", admitted, counted)
-	}
-}

@@ -18,7 +18,7 @@ type RunRequest struct {
 	Namespace, ID, Queue string
 	Revision             uint64
 	Attempt              uint32
-	// Runs is how many are due; each has PayloadBytes of payload, headers and labels.
+	// Runs is how many are due; each has a payload of PayloadBytes.
 	Runs         int
 	PayloadBytes int64
 }
@@ -67,7 +67,7 @@ func (f *FSM) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
 		Revision:     c.Revision,
 		Attempt:      c.Attempt,
 		Runs:         runs,
-		PayloadBytes: e.body.quotaBytes(),
+		PayloadBytes: int64(len(e.body.payload)),
 	})
 }
 

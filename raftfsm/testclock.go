@@ -67,11 +67,8 @@ func (f *FSM) Look(namespace string, opens func(queue string) int64, room Usage,
 		if due <= now && f.lead.notes.at(slot) == 0 {
 			f.arm(slot, &r)
 		}
-		if g.Spawns {
-			body := t.body(&r)
-			if room.Timers < 1 || room.Bytes < body.quotaBytes() {
-				due = expiry
-			}
+		if g.Spawns && (room.Timers < 1 || room.Bytes < int64(len(t.body(&r).payload))) {
+			due = expiry
 		}
 		o.Sum += r.revision * r.accepted
 		if o.ID == "" || due < o.Due {

@@ -7,7 +7,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Usage is a number of timers, and the bytes of their payloads, headers and labels.
+// Usage is a number of timers, and the bytes of their payloads.
 type Usage struct{ Timers, Bytes int64 }
 
 // Plus is the sum.
@@ -69,8 +69,7 @@ func (f *FSM) UsageOf(namespace, id string) Usage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if t := f.s.find(namespace, id); t.pending {
-		c := f.s.table.body(&t.record)
-		return Usage{Timers: 1, Bytes: c.quotaBytes()}
+		return Usage{1, int64(len(f.s.table.body(&t.record).payload))}
 	}
 	return Usage{}
 }

@@ -46,7 +46,7 @@ func settingsFlags(f *pflag.FlagSet, s *client.NamespaceSettings) {
 	span := func(to **time.Duration, name, usage string) { optionalVar(f, to, input.Span, spanText, name, usage) }
 	f.SortFlags = false
 	number(&s.MaxTimers, "max-timers", "refuse new timers beyond this `number` of pending ones and dead letters")
-	number(&s.MaxBytes, "max-bytes", "the same beyond this `size` of their payloads, headers and labels")
+	number(&s.MaxBytes, "max-bytes", "the same beyond this `size` of their payloads")
 	number(&s.ScheduleRate, "schedule-rate", "the same beyond this `number` a second")
 	number(&s.DeliveryRate, "delivery-rate", "let deliveries wait beyond this `number` a second")
 	span(&s.Lease, "lease", "the `time` to answer a delivery, for timers that say none")
