@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,12 +29,16 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 	}
 	total := 0
 	only = true
+	nearlyFull := m.s.kept.Load()+int64(len(cmds)) > int64(m.s.c.MaxPending)
 	for i, cmd := range cmds {
 		if cmd != nil {
 			sizes[i] = cmd.SizeVT() + commandOverhead
 		}
 		total += sizes[i]
 		n := addedBy(cmd)
+		if nearlyFull && m.s.hasTimerOf(cmd.GetSchedule()) {
+			n = 0 // a touch, an apply or a replacement must pass the limit
+		}
 		adds += n
 		only = only && n > 0
 	}
@@ -41,6 +46,11 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 		return 0, false, &InvalidError{Field: "batch", Value: fmt.Sprintf("%d bytes", total), Limit: fmt.Sprintf("at most %d bytes", raftfsm.MaxBatchBytes)}
 	}
 	return adds, only, nil
+}
+
+// hasTimerOf says whether a schedule is for a timer that is pending or paused; false for nil.
+func (s *Shard) hasTimerOf(m *logv1.Schedule) bool {
+	return m != nil && s.fsm.UsageOf(cmp.Or(m.Namespace, raftfsm.DefaultNamespace), m.Id).Timers > 0
 }
 
 // addedBy is how many timers a command may add to those that are kept.

@@ -163,6 +163,11 @@ func TestOverload(t *testing.T) {
 		if !errors.As(err, &overloaded) || overloaded.Limit != "10 pending, paused and dead timers on shard 7" || overloaded.RetryAfter <= 0 {
 			t.Fatalf("the eleventh timer: %v", err)
 		}
+		replacement := after("3", 2*time.Hour)
+		replacement.GetSchedule().IfExists = 1 // replace
+		if _, err := s.Propose(t.Context(), []*raftfsm.Command{replacement}); err != nil {
+			t.Fatalf("a change of a timer that exists: %v", err)
+		}
 		if r := c.propose(cancelOf("3"))[0]; r.Answer != raftfsm.AnswerCancelled {
 			t.Fatalf("cancel: %+v", r)
 		}
