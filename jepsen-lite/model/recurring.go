@@ -15,6 +15,8 @@ type recurrence struct {
 	candidates span
 	// displaced is the earliest run that an apply has taken away since the last one fired; a later apply may bring it back.
 	displaced millis
+	// chosen is a run that a client has set and a holiday may have displaced; it comes back with its day.
+	chosen millis
 	// judged is the earliest instant at which the misfire policy may have been applied to the run; 0 if it has not been.
 	judged millis
 }
@@ -152,8 +154,15 @@ func (t *timer) followCalendar(h holidays, at span) {
 	run := t.nextDue().shifted(-t.offset).hull(t.candidates)
 	next := t.runsAfter(h, at)
 	onGrid := t.candidates.empty() && t.rule.gridPoint(t.run) == t.run
+	if !onGrid && t.candidates.empty() {
+		t.chosen = t.run
+	}
 	if t.state == pending && onGrid && run.from > at.to {
 		t.awaitRun(next, at)
+		if t.chosen > at.from {
+			t.otherwise = before
+			t.otherwise.adopt(t.chosen, t.chosen)
+		}
 		return
 	}
 	// The manual leaves open what becomes of a run that has come, was moved by hand, or is paused.
