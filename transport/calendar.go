@@ -41,7 +41,7 @@ func ReadCalendar(ctx context.Context, r *carillonv1.PutCalendarRequest, zones *
 	case err != nil:
 		return nil, nil, RuleError(err)
 	case len(days) == 0 && len(events) > 0:
-		return nil, nil, invalid("days", "0", fmt.Sprintf("at least one, but only and skip leave none of the %d events", len(events)))
+		return nil, nil, invalid("days", "0", fmt.Sprintf("expected at least one, but the filters leave none of the %d events", len(events)))
 	case len(days) == 0 || len(days) > 2*maxCalendarRanges:
 		return nil, nil, invalid("days", fmt.Sprint(len(days)/2), fmt.Sprintf("1 to %d dates and ranges", maxCalendarRanges))
 	}

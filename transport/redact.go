@@ -64,7 +64,7 @@ func redactTimer(t *carillonv1.Timer) {
 
 // checkNotRedacted refuses a webhook that a reader has exported: it would be posted without its credentials.
 func checkNotRedacted(t *carillonv1.Timer) error {
-	const limit = "the real credential: export with a token that has the role schedule"
+	const limit = "expected the real credential; export with a token that has the role schedule"
 	if strings.Contains(t.GetWebhook(), "="+redacted) {
 		return invalid("webhook", redacted, limit)
 	}
