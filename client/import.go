@@ -48,11 +48,15 @@ func (b *ops) importOne(status *TimerStatus) *op {
 	})
 }
 
-// needsPlace says that a plain Schedule would move or refuse the due time of an exported timer.
+// needsPlace says that a plain Schedule would move or refuse the due time of an exported timer, or take it for a client's
+// choice, which no change of a calendar brings forward.
 func needsPlace(t *Timer) bool {
 	if t.Due.IsZero() {
 		return false
 	}
+	if t.Window != 0 || t.Repeat.Except != "" {
+		return true
+	}
 	start, end := t.Repeat.Start, t.Repeat.End
-	return t.Window != 0 || !start.IsZero() && t.Due.Before(start) || !end.IsZero() && t.Due.After(end)
+	return !start.IsZero() && t.Due.Before(start) || !end.IsZero() && t.Due.After(end)
 }
