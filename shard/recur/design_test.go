@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The table of DESIGN.md says what happens.
@@ -67,7 +68,7 @@ func TestNotes(t *testing.T) {
 		}
 	}
 	s := Series{Rule: every(t, 1500)}
-	if l := s.Rule.Local(1500); l != (Local{Time: "1970-01-01T00:00:01.5Z", Zone: "UTC", Weekday: "Thursday"}) {
+	if l := s.Rule.Local(1500); l != (Local{Time: "1970-01-01T00:00:01.5Z", Zone: "UTC", Weekday: time.Thursday}) {
 		t.Errorf("a half second: %+v", l)
 	}
 }
