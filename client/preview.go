@@ -52,7 +52,13 @@ func (c *Client) Preview(ctx context.Context, q PreviewQuery) (Preview, error) {
 	}
 	pb, err := once(ctx, c, "preview", &op{asked: true}, (*endpoint).Preview, request, []error{q.Repeat.check()})
 	times := each(pb.GetTimes(), func(t *carillonv1.PreviewTime) PreviewTime {
-		return PreviewTime{Due: timeOf(t.GetDue()), Local: t.GetLocal(), ZoneName: t.GetZoneName(), Notes: t.GetNotes(), Weekday: t.GetWeekday()}
+		return PreviewTime{
+			Due:      timeOf(t.GetDue()),
+			Local:    t.GetLocal(),
+			ZoneName: t.GetZoneName(),
+			Notes:    t.GetNotes(),
+			Weekday:  t.GetWeekday(),
+		}
 	})
 	return Preview{
 		Times:       times,

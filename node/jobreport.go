@@ -98,7 +98,8 @@ func jobWarnings(j *logv1.Job) (warnings []string) {
 		return nil
 	}
 	if j.InFlight > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d of the changed timers may have been with a worker: %s", j.InFlight, inFlightEffects[j.Action]))
+		effect := inFlightEffects[j.Action]
+		warnings = append(warnings, fmt.Sprintf("%d of the changed timers may have been with a worker: %s", j.InFlight, effect))
 	}
 	if j.Skipped > 0 {
 		warnings = append(warnings, fmt.Sprintf("%d of the selected timers could not be changed; the last refusal says why", j.Skipped))

@@ -162,15 +162,18 @@ func validMemoryLimit(bytes int64) error {
 // resourceMetrics are those of the memory, and of what is refused or dropped to keep it and the disk bounded.
 func resourceMetrics(n *Node) []metric {
 	return []metric{
-		{"memory_limit_bytes", "", "Memory that the node may use: --memory-limit, else the least of its cgroup's, GOMEMLIMIT and the machine's; 0 if unknown.",
+		{"memory_limit_bytes", "",
+			"Memory that the node may use: --memory-limit, else the least of its cgroup's, GOMEMLIMIT and the machine's; 0 if unknown.",
 			func() any { return n.memory.Status().Limit.Bytes }},
 		{"memory_used_bytes", "", "Memory that counts against that: all that the last garbage collection could not free.",
 			func() any { return n.memory.Status().Used }},
 		{"memory_low", "", "1 while new timers are refused: from 70 % of the limit until it is below 66 %.",
 			func() any { return n.memory.Status().Level >= memory.Low }},
-		{"memory_critical", "", "1 from 78 % until below 74 %: restores, bulk jobs, and new children and dead letters of recurring timers wait, too.",
+		{"memory_critical", "",
+			"1 from 78 % until below 74 %: restores, bulk jobs, and new children and dead letters of recurring timers wait, too.",
 			func() any { return n.memory.Status().Level >= memory.Critical }},
-		{"dead_letters_dropped_total", "", "Oldest dead letters of recurring timers that shards led here have dropped; each keeps its newest 100.",
+		{"dead_letters_dropped_total", "",
+			"Oldest dead letters of recurring timers that shards led here have dropped; each keeps its newest 100.",
 			func() any { return n.skips.Letters.Load() }},
 		{"shortage_refused_total", "", "Commands that shards led here have refused because a node is short of memory or disk space.",
 			func() any { return n.shortages.refused.Load() }},

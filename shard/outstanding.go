@@ -83,7 +83,8 @@ func (m machine) Pause(epoch uint64, to string) (tell func(context.Context)) {
 	}
 	return func(ctx context.Context) {
 		if err := m.s.d.HandOver(ctx, to, Outstanding{Epoch: epoch, InFlight: out}); err != nil {
-			m.s.log.Info("shard: the next leader does not know what is out, and hands it out again", "to", to, "count", len(out.Out), "error", err)
+			m.s.log.Info("shard: the next leader does not know what is out, and hands it out again",
+				"to", to, "count", len(out.Out), "error", err)
 		}
 	}
 }

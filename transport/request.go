@@ -157,7 +157,8 @@ func (r *rawMessage) items() int {
 	n, seen := 0, 0
 	for first := r.data[0].ReadOnlyData(); ; n++ {
 		_, kind, size := protowire.ConsumeField(first[seen:])
-		if size <= 0 || kind != protowire.BytesType { // the rest of it is cut off, or not a message; what is no protobuf the decoder finds out
+		// The rest is cut off, or is not a message. The decoder reports what is not protobuf.
+		if size <= 0 || kind != protowire.BytesType {
 			break
 		}
 		seen += size

@@ -26,7 +26,8 @@ func (s *session) fromTheStart(ctx context.Context, file *os.File, do func() err
 		}
 		err := do()
 		_, timedOut := errors.AsType[*timeoutError](err)
-		if attempt == streamAttempts || ctx.Err() != nil || timedOut || !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrUnknown) {
+		retriable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknown)
+		if attempt == streamAttempts || ctx.Err() != nil || timedOut || !retriable {
 			return err
 		}
 		fmt.Fprintln(s.errs, "begins again after: "+oneLine(err.Error()))

@@ -65,7 +65,11 @@ func (s *session) importPaused(ctx context.Context, l *timerLine) (client.Schedu
 		}
 	}
 	if l.Due.IsZero() || t.Due.Before(soon) {
-		return client.Scheduled{}, &client.InvalidError{Field: "state", Value: "paused", Limit: "only with due, and at least a minute before the timer expires or ends"}
+		return client.Scheduled{}, &client.InvalidError{
+			Field: "state",
+			Value: "paused",
+			Limit: "only with due, and at least a minute before the timer expires or ends",
+		}
 	}
 	if (t.Repeat.Every > 0 || t.Repeat.Period != "") && t.Repeat.Start.IsZero() {
 		t.Repeat.Start = l.Due

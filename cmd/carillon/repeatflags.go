@@ -24,10 +24,13 @@ func (r *ruleFlags) flags(f *pflag.FlagSet, startDefault string) {
 	positiveVar(f, &r.Every, "every", "repeat each `time`, to the millisecond: 1500ms, 5s, 1h30m, 2d, 1w")
 	f.BoolVar(&r.FixedDelay, "fixed-delay", false, "count --every from the ack of the delivery before, not from its due time")
 	f.StringVar(&r.Cron, "cron", "", "repeat by a cron `expression`: \"0 9 * * 1-5\", @daily; several are parted by ;")
-	f.StringVar(&r.dialect, "dialect", "", "the `system` for which --cron was written: cron or spring (weekday 1 is Monday), quartz or aws (1 is Sunday)")
+	f.StringVar(&r.dialect, "dialect", "",
+		"the `system` for which --cron was written: cron or spring (weekday 1 is Monday), quartz or aws (1 is Sunday)")
 	f.StringVar(&r.Period, "period", "", "repeat each `period` by the calendar, at the same local time: 3d, 2w, 1mo, 1y")
 	f.StringArrayVar(&r.except, "except", nil, "leave these `days` out: 2030-05-01, 2030-08-01..2030-08-15, or a calendar; can be repeated")
-	f.StringVar(&r.Zone, "zone", "", "the IANA time `zone` of --cron, --period and --except (default UTC; for --period that of --start) and of local times: Europe/Berlin")
+	f.StringVar(&r.Zone, "zone", "",
+		"the IANA time `zone` of --cron, --period and --except "+
+			"(default UTC; for --period that of --start) and of local times: Europe/Berlin")
 	f.StringVar(&r.start, "start", "", "the earliest `instant`; a period counts from it (default "+startDefault+")")
 	f.StringVar(&r.end, "end", "", "the latest `instant`")
 }

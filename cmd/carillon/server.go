@@ -83,7 +83,8 @@ come later for it.`,
 		},
 	}
 	serverFlags(cmd.Flags(), &c)
-	cmd.Flags().BoolVar(&huge, "huge-pages", true, "ask Linux for huge pages for the timers, unless --memory-limit, GOMEMLIMIT or the cgroup limits the memory")
+	cmd.Flags().BoolVar(&huge, "huge-pages", true,
+		"ask Linux for huge pages for the timers, unless --memory-limit, GOMEMLIMIT or the cgroup limits the memory")
 	logs.flags(cmd.Flags(), "info")
 	return cmd
 }
@@ -97,7 +98,8 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.GossipAddr, "gossip", c.GossipAddr, "listen here for gossip, `host:port` (TCP and UDP)")
 	f.StringVar(&c.HTTPAddr, "http", c.HTTPAddr, "listen here for the web page, the HTTP API and metrics, `host:port`; empty for none")
 	f.StringVar(&c.Cluster, "cluster", "", "the cluster's `name`, the same on all nodes; nodes with another are ignored (default the one that the folder keeps, else none)")
-	f.StringVar(&c.ClusterID, "cluster-id", "", "belong only to the cluster with this `ID`, as carillon cluster status shows it, and never create one")
+	f.StringVar(&c.ClusterID, "cluster-id", "",
+		"belong only to the cluster with this `ID`, as carillon cluster status shows it, and never create one")
 	f.StringSliceVar(&c.Join, "join", nil, "gossip `addresses` of other nodes, parted by commas; this node's own does no harm")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "create a cluster of `N` nodes if there is none")
 	numberVar(f, &c.Shards, "shards", 1, node.MaxShards, fmt.Sprintf("shard `count` with which the cluster is created (default %d)", node.DefaultShards))

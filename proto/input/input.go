@@ -165,7 +165,8 @@ func Rate(text string) (gap time.Duration, err error) {
 
 var comments = regexp.MustCompile(`(?m)(^|\s)#.*`)
 
-// Secret is the one word of a file, as os.ReadFile returns it, beside comments that begin with #. No error names the file: somebody may have given the secret in its place.
+// Secret is the one word of a file, as os.ReadFile returns it, beside comments that begin with #. No error names the
+// file: somebody may have given the secret in its place.
 func Secret(file []byte, err error) (string, error) {
 	if unread, ok := errors.AsType[*fs.PathError](err); ok {
 		err = unread.Err

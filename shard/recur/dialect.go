@@ -199,7 +199,8 @@ func DialectWarning(dialect Dialect, expr string) string {
 		here, there := weekdayWords(written), weekdayWords(quartz)
 		if here != there && there != "" {
 			return fmt.Sprintf("day of week %q is read as in cron and Spring (1 is Monday): %s. In Quartz and AWS (1 is Sunday) it is %s. "+
-				"Write %s for that, or set the dialect to quartz; the dialect cron or spring ends this warning", written, here, there, quartz)
+				"Write %s for that, or set the dialect to quartz; the dialect cron or spring ends this warning",
+				written, here, there, quartz)
 		}
 	}
 	return ""

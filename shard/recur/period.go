@@ -12,7 +12,8 @@ var periods = regexp.MustCompile(`^(\d{1,5}) ?(d|days?|w|weeks?|mo|months?|y|yea
 // isoPeriods are P3D, P2W, P1M and P1Y of ISO 8601.
 var isoPeriods = regexp.MustCompile(`^p(\d{1,5})([dwmy])$`)
 
-// Period reads one by the calendar, "3d", "2w", "1mo" or "1y" (also "P1M"), which keeps the local time of its series' start. Errors are of type *Error.
+// Period reads one by the calendar, "3d", "2w", "1mo" or "1y" (also "P1M"), which keeps the local time of its
+// series' start. Errors are of type *Error.
 func (z *Zones) Period(text, zone string) (*Rule, error) {
 	in, err := z.Zone(zone)
 	if err != nil {

@@ -65,7 +65,11 @@ func CheckHeaders(contentType string, headers map[string]string) error {
 			return &shard.InvalidError{Field: field, Value: "(not shown)", Limit: "not with a webhook: it is " + why}
 		}
 		if !httpguts.ValidHeaderFieldValue(headers[name]) {
-			return &shard.InvalidError{Field: field, Value: "(not shown)", Limit: "a webhook's header must be what HTTP can carry: text in one line"}
+			return &shard.InvalidError{
+				Field: field,
+				Value: "(not shown)",
+				Limit: "a webhook's header must be what HTTP can carry: text in one line",
+			}
 		}
 	}
 	return nil
