@@ -38,6 +38,33 @@ type ClusterStatus struct {
 	Moves []ReplicaMove
 	// DirectoryLeader leads the metadata group. It is empty if the responding node knows no leader.
 	DirectoryLeader string
+	// Survives says which failures the cluster would survive now. An older server leaves it empty.
+	Survives Survival
+	// ReplaceDeadAfter is how long a node may be down before the cluster replaces it; 0 if it never does. DeadNodes
+	// lists the nodes that it is going to replace, or is replacing.
+	ReplaceDeadAfter time.Duration
+	DeadNodes        []DeadNode
+}
+
+// Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts
+// the replicas that vote and are in sync at this moment.
+type Survival struct {
+	// NodeFailures and DomainFailures are how many nodes or failure domains may fail, whichever they are.
+	NodeFailures, DomainFailures int
+	// Domains lists the failure domains of the nodes that are meant to hold replicas.
+	Domains []string
+	// Summary says it in words, such as "any one node; any one of 3 domains". Reason says why no node may fail, or
+	// else why no domain may.
+	Summary, Reason string
+}
+
+// DeadNode is a member that is down while dead nodes are replaced automatically.
+type DeadNode struct {
+	Node string
+	// Reason says when the node will be replaced, what its replacement waits for, or that it is under way.
+	Reason string
+	// Blocked is true if the node's time is up, and its replacement cannot begin.
+	Blocked bool
 }
 
 // ReplicaTrouble is an unhealthy replica: it has failed, is not open or lags, or its node does not respond.
@@ -65,6 +92,8 @@ type Member struct {
 	Troubles []ReplicaTrouble
 	// Drained is true if the node is giving up its replicas, or has done so.
 	Drained bool
+	// FailureDomain is empty if the node has none.
+	FailureDomain string
 }
 
 // Shard is a shard with its replicas.
@@ -107,7 +136,18 @@ func memberOf(pb *carillonv1.Member) Member {
 		BootID:         pb.GetBootId(),
 		DirectoryVoter: pb.GetDirectoryVoter(),
 		Drained:        pb.GetDrained(),
+		FailureDomain:  pb.GetFailureDomain(),
 		Troubles:       problemsOf(pb.GetTroubles()),
+	}
+}
+
+func survivalOf(pb *carillonv1.Survival) Survival {
+	return Survival{
+		NodeFailures:   int(pb.GetNodeFailures()),
+		DomainFailures: int(pb.GetDomainFailures()),
+		Domains:        pb.GetDomains(),
+		Summary:        pb.GetSummary(),
+		Reason:         pb.GetReason(),
 	}
 }
 
@@ -136,6 +176,11 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		CopiesWhole:      int(pb.GetCopiesWhole()),
 		RestoringLeft:    pb.GetRestoringLeft().AsDuration(),
 		DirectoryLeader:  pb.GetDirectoryLeader(),
+		Survives:         survivalOf(pb.GetSurvives()),
+		ReplaceDeadAfter: pb.GetReplaceDeadAfter().AsDuration(),
+		DeadNodes: each(pb.GetDeadNodes(), func(d *carillonv1.DeadNode) DeadNode {
+			return DeadNode{Node: d.GetNode(), Reason: d.GetReason(), Blocked: d.GetBlocked()}
+		}),
 		Moves: each(pb.GetMoves(), func(m *carillonv1.Move) ReplicaMove {
 			return ReplicaMove{Shard: int(m.GetShard()), From: m.GetFrom(), To: m.GetTo(), Reason: m.GetReason()}
 		}),

@@ -315,6 +315,9 @@ const MESSAGES = {
     restoringLeft: "duration?",
     moves: "Move[]",
     directoryLeader: "string",
+    survives: "Survival?",
+    replaceDeadAfter: "duration?",
+    deadNodes: "DeadNode[]",
   },
   ReplicaTrouble: {
     node: "string",
@@ -327,6 +330,18 @@ const MESSAGES = {
     from: "string[]",
     to: "string[]",
     reason: "string",
+  },
+  Survival: {
+    nodeFailures: "int",
+    domainFailures: "int",
+    domains: "string[]",
+    summary: "string",
+    reason: "string",
+  },
+  DeadNode: {
+    node: "string",
+    reason: "string",
+    blocked: "bool",
   },
   MembersRequest: {
   },
@@ -349,6 +364,7 @@ const MESSAGES = {
     directoryVoter: "bool",
     troubles: "ReplicaTrouble[]",
     drained: "bool",
+    failureDomain: "string",
   },
   ShardsRequest: {
   },

@@ -164,6 +164,14 @@ export interface StatusResponse {
   moves: Move[];
   /** Directory_leader is the node that leads the directory; empty if the asked one knows none. */
   directoryLeader: string;
+  /** Survives says which failures the cluster would survive now. */
+  survives?: Survival;
+  /**
+   * Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that
+   * option is off. Dead_nodes are the members that the leader is going to replace, or is replacing.
+   */
+  replaceDeadAfter?: Milliseconds;
+  deadNodes: DeadNode[];
 }
 
 /**
@@ -194,6 +202,38 @@ export interface Move {
   reason: string;
 }
 
+/**
+ * Survival says how much may fail at once, so that each shard and the metadata group still have a majority.
+ * It counts the replicas that vote and are in sync at this moment, not those that are planned.
+ */
+export interface Survival {
+  /** Node_failures is how many nodes may fail, whichever they are. */
+  nodeFailures: number;
+  /**
+   * Domain_failures is how many failure domains may fail, whichever they are. It is 0 while a node that votes
+   * has none.
+   */
+  domainFailures: number;
+  /** Domains are the failure domains of the members that are meant to hold replicas, sorted. */
+  domains: string[];
+  /** Summary says it in words, such as "any one node; any one of 3 domains". */
+  summary: string;
+  /**
+   * Reason says why no node may fail, or else why no domain may. It is empty if one of each may, and if a
+   * node may and there are no domains.
+   */
+  reason: string;
+}
+
+/** DeadNode is a member that is down while dead nodes are replaced automatically. */
+export interface DeadNode {
+  node: string;
+  /** Reason says when the node will be replaced, what its replacement waits for, or that it is under way. */
+  reason: string;
+  /** Blocked is true if the node's time is up, and its replacement cannot begin. */
+  blocked: boolean;
+}
+
 export interface MembersResponse {
   members: Member[];
   mapVersion: number;
@@ -219,6 +259,8 @@ export interface Member {
   troubles: ReplicaTrouble[];
   /** Drained is true if it gives its replicas up, or has done so. */
   drained: boolean;
+  /** Failure_domain is the node's --failure-domain; empty if it has none. */
+  failureDomain: string;
 }
 
 export interface ShardsResponse {

@@ -319,6 +319,9 @@ MESSAGES: dict[str, dict[str, str]] = {
         "restoring_left": "duration?",
         "moves": "Move[]",
         "directory_leader": "string",
+        "survives": "Survival?",
+        "replace_dead_after": "duration?",
+        "dead_nodes": "DeadNode[]",
     },
     "ReplicaTrouble": {
         "node": "string",
@@ -331,6 +334,18 @@ MESSAGES: dict[str, dict[str, str]] = {
         "from": "string[]",
         "to": "string[]",
         "reason": "string",
+    },
+    "Survival": {
+        "node_failures": "int",
+        "domain_failures": "int",
+        "domains": "string[]",
+        "summary": "string",
+        "reason": "string",
+    },
+    "DeadNode": {
+        "node": "string",
+        "reason": "string",
+        "blocked": "bool",
     },
     "MembersRequest": {
     },
@@ -353,6 +368,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "directory_voter": "bool",
         "troubles": "ReplicaTrouble[]",
         "drained": "bool",
+        "failure_domain": "string",
     },
     "ShardsRequest": {
     },

@@ -194,6 +194,13 @@ class StatusResponse:
     """Moves are the groups that are not yet as they are to be."""
     directory_leader: str
     """Directory_leader is the node that leads the directory; empty if the asked one knows none."""
+    survives: Survival | None
+    """Survives says which failures the cluster would survive now."""
+    replace_dead_after: timedelta | None
+    """Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that
+    option is off. Dead_nodes are the members that the leader is going to replace, or is replacing.
+    """
+    dead_nodes: list[DeadNode]
 
 
 @dataclass(frozen=True)
@@ -225,6 +232,37 @@ class Move:
 
 
 @dataclass(frozen=True)
+class Survival:
+    """Survival says how much may fail at once, so that each shard and the metadata group still have a majority.
+    It counts the replicas that vote and are in sync at this moment, not those that are planned.
+    """
+    node_failures: int
+    """Node_failures is how many nodes may fail, whichever they are."""
+    domain_failures: int
+    """Domain_failures is how many failure domains may fail, whichever they are. It is 0 while a node that votes
+    has none.
+    """
+    domains: list[str]
+    """Domains are the failure domains of the members that are meant to hold replicas, sorted."""
+    summary: str
+    """Summary says it in words, such as 'any one node; any one of 3 domains'."""
+    reason: str
+    """Reason says why no node may fail, or else why no domain may. It is empty if one of each may, and if a
+    node may and there are no domains.
+    """
+
+
+@dataclass(frozen=True)
+class DeadNode:
+    """DeadNode is a member that is down while dead nodes are replaced automatically."""
+    node: str
+    reason: str
+    """Reason says when the node will be replaced, what its replacement waits for, or that it is under way."""
+    blocked: bool
+    """Blocked is true if the node's time is up, and its replacement cannot begin."""
+
+
+@dataclass(frozen=True)
 class MembersResponse:
     members: list[Member]
     map_version: int
@@ -251,6 +289,8 @@ class Member:
     """Troubles are those of its replicas that do not do their part."""
     drained: bool
     """Drained is true if it gives its replicas up, or has done so."""
+    failure_domain: str
+    """Failure_domain is the node's --failure-domain; empty if it has none."""
 
 
 @dataclass(frozen=True)

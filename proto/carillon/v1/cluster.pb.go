@@ -97,8 +97,14 @@ type StatusResponse struct {
 	Moves []*Move `protobuf:"bytes,19,rep,name=moves,proto3" json:"moves,omitempty"`
 	// Directory_leader is the node that leads the directory; empty if the asked one knows none.
 	DirectoryLeader string `protobuf:"bytes,20,opt,name=directory_leader,json=directoryLeader,proto3" json:"directory_leader,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Survives says which failures the cluster would survive now.
+	Survives *Survival `protobuf:"bytes,60,opt,name=survives,proto3" json:"survives,omitempty"`
+	// Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that option is
+	// off. Dead_nodes are the members that the leader is going to replace, or is replacing.
+	ReplaceDeadAfter *durationpb.Duration `protobuf:"bytes,61,opt,name=replace_dead_after,json=replaceDeadAfter,proto3" json:"replace_dead_after,omitempty"`
+	DeadNodes        []*DeadNode          `protobuf:"bytes,62,rep,name=dead_nodes,json=deadNodes,proto3" json:"dead_nodes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -285,6 +291,27 @@ func (x *StatusResponse) GetDirectoryLeader() string {
 	return ""
 }
 
+func (x *StatusResponse) GetSurvives() *Survival {
+	if x != nil {
+		return x.Survives
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetReplaceDeadAfter() *durationpb.Duration {
+	if x != nil {
+		return x.ReplaceDeadAfter
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetDeadNodes() []*DeadNode {
+	if x != nil {
+		return x.DeadNodes
+	}
+	return nil
+}
+
 // ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer.
 type ReplicaTrouble struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -357,6 +384,153 @@ func (x *ReplicaTrouble) GetReason() string {
 	return ""
 }
 
+// Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts
+// the replicas that vote and are in sync at this moment, not those that are planned.
+type Survival struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node_failures is how many nodes may fail, whichever they are.
+	NodeFailures int32 `protobuf:"varint,1,opt,name=node_failures,json=nodeFailures,proto3" json:"node_failures,omitempty"`
+	// Domain_failures is how many failure domains may fail, whichever they are. It is 0 while a node that votes has none.
+	DomainFailures int32 `protobuf:"varint,2,opt,name=domain_failures,json=domainFailures,proto3" json:"domain_failures,omitempty"`
+	// Domains are the failure domains of the members that are meant to hold replicas, sorted.
+	Domains []string `protobuf:"bytes,3,rep,name=domains,proto3" json:"domains,omitempty"`
+	// Summary says it in words, such as "any one node; any one of 3 domains".
+	Summary string `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	// Reason says why no node may fail, or else why no domain may. It is empty if one of each may, and if a node may
+	// and there are no domains.
+	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Survival) Reset() {
+	*x = Survival{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Survival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Survival) ProtoMessage() {}
+
+func (x *Survival) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Survival.ProtoReflect.Descriptor instead.
+func (*Survival) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Survival) GetNodeFailures() int32 {
+	if x != nil {
+		return x.NodeFailures
+	}
+	return 0
+}
+
+func (x *Survival) GetDomainFailures() int32 {
+	if x != nil {
+		return x.DomainFailures
+	}
+	return 0
+}
+
+func (x *Survival) GetDomains() []string {
+	if x != nil {
+		return x.Domains
+	}
+	return nil
+}
+
+func (x *Survival) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *Survival) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// DeadNode is a member that is down while dead nodes are replaced automatically.
+type DeadNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Reason says when the node will be replaced, what its replacement waits for, or that it is under way.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Blocked is true if the node's time is up, and its replacement cannot begin.
+	Blocked       bool `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadNode) Reset() {
+	*x = DeadNode{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadNode) ProtoMessage() {}
+
+func (x *DeadNode) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadNode.ProtoReflect.Descriptor instead.
+func (*DeadNode) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DeadNode) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DeadNode) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeadNode) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 type MembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -365,7 +539,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +551,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +564,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 type MembersResponse struct {
@@ -405,7 +579,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +591,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +604,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -472,14 +646,16 @@ type Member struct {
 	// Troubles are those of its replicas that do not do their part.
 	Troubles []*ReplicaTrouble `protobuf:"bytes,12,rep,name=troubles,proto3" json:"troubles,omitempty"`
 	// Drained is true if it gives its replicas up, or has done so.
-	Drained       bool `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`
+	Drained bool `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`
+	// Failure_domain is the node's --failure-domain; empty if it has none.
+	FailureDomain string `protobuf:"bytes,60,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +667,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +680,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Member) GetId() string {
@@ -598,6 +774,13 @@ func (x *Member) GetDrained() bool {
 	return false
 }
 
+func (x *Member) GetFailureDomain() string {
+	if x != nil {
+		return x.FailureDomain
+	}
+	return ""
+}
+
 type ShardsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -606,7 +789,7 @@ type ShardsRequest struct {
 
 func (x *ShardsRequest) Reset() {
 	*x = ShardsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +801,7 @@ func (x *ShardsRequest) String() string {
 func (*ShardsRequest) ProtoMessage() {}
 
 func (x *ShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +814,7 @@ func (x *ShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsRequest.ProtoReflect.Descriptor instead.
 func (*ShardsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 type ShardsResponse struct {
@@ -644,7 +827,7 @@ type ShardsResponse struct {
 
 func (x *ShardsResponse) Reset() {
 	*x = ShardsResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -656,7 +839,7 @@ func (x *ShardsResponse) String() string {
 func (*ShardsResponse) ProtoMessage() {}
 
 func (x *ShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -669,7 +852,7 @@ func (x *ShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsResponse.ProtoReflect.Descriptor instead.
 func (*ShardsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShardsResponse) GetShards() []*Shard {
@@ -706,7 +889,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +901,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +914,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Shard) GetId() int32 {
@@ -814,7 +997,7 @@ type ForecastRequest struct {
 
 func (x *ForecastRequest) Reset() {
 	*x = ForecastRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +1009,7 @@ func (x *ForecastRequest) String() string {
 func (*ForecastRequest) ProtoMessage() {}
 
 func (x *ForecastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +1022,7 @@ func (x *ForecastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRequest.ProtoReflect.Descriptor instead.
 func (*ForecastRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ForecastRequest) GetNamespace() string {
@@ -891,7 +1074,7 @@ type ForecastResponse struct {
 
 func (x *ForecastResponse) Reset() {
 	*x = ForecastResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1086,7 @@ func (x *ForecastResponse) String() string {
 func (*ForecastResponse) ProtoMessage() {}
 
 func (x *ForecastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1099,7 @@ func (x *ForecastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastResponse.ProtoReflect.Descriptor instead.
 func (*ForecastResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ForecastResponse) GetStart() *timestamppb.Timestamp {
@@ -957,7 +1140,7 @@ type ForecastSeries struct {
 
 func (x *ForecastSeries) Reset() {
 	*x = ForecastSeries{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1152,7 @@ func (x *ForecastSeries) String() string {
 func (*ForecastSeries) ProtoMessage() {}
 
 func (x *ForecastSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1165,7 @@ func (x *ForecastSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastSeries.ProtoReflect.Descriptor instead.
 func (*ForecastSeries) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ForecastSeries) GetNamespace() string {
@@ -1043,7 +1226,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1238,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1251,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Move) GetShard() int32 {
@@ -1109,7 +1292,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1304,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1317,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeResponse) GetMapVersion() int64 {
@@ -1157,7 +1340,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1352,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1365,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DrainRequest) GetNode() string {
@@ -1218,7 +1401,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1413,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1426,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1277,7 +1460,7 @@ type SetCopiesRequest struct {
 
 func (x *SetCopiesRequest) Reset() {
 	*x = SetCopiesRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1472,7 @@ func (x *SetCopiesRequest) String() string {
 func (*SetCopiesRequest) ProtoMessage() {}
 
 func (x *SetCopiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1485,7 @@ func (x *SetCopiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCopiesRequest.ProtoReflect.Descriptor instead.
 func (*SetCopiesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetCopiesRequest) GetCopies() int32 {
@@ -1322,7 +1505,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1334,7 +1517,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1347,7 +1530,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SplitRequest) GetShards() int32 {
@@ -1365,7 +1548,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1560,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1573,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 // BackupChunk has the next bytes of a backup, with which so many of its timers are done.
@@ -1405,7 +1588,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1600,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1613,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BackupChunk) GetData() []byte {
@@ -1466,7 +1649,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1661,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1674,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RestoreRequest) GetData() []byte {
@@ -1521,7 +1704,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1716,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1729,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RestoreResponse) GetMapVersion() int64 {
@@ -1579,7 +1762,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1774,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1787,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EndRestoreRequest) GetAbort() bool {
@@ -1622,7 +1805,7 @@ type VitalsRequest struct {
 
 func (x *VitalsRequest) Reset() {
 	*x = VitalsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1817,7 @@ func (x *VitalsRequest) String() string {
 func (*VitalsRequest) ProtoMessage() {}
 
 func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1830,7 @@ func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsRequest.ProtoReflect.Descriptor instead.
 func (*VitalsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 type VitalsResponse struct {
@@ -1661,7 +1844,7 @@ type VitalsResponse struct {
 
 func (x *VitalsResponse) Reset() {
 	*x = VitalsResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1856,7 @@ func (x *VitalsResponse) String() string {
 func (*VitalsResponse) ProtoMessage() {}
 
 func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1869,7 @@ func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsResponse.ProtoReflect.Descriptor instead.
 func (*VitalsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VitalsResponse) GetNodes() []*NodeVitals {
@@ -1726,7 +1909,7 @@ type NodeVitals struct {
 
 func (x *NodeVitals) Reset() {
 	*x = NodeVitals{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1921,7 @@ func (x *NodeVitals) String() string {
 func (*NodeVitals) ProtoMessage() {}
 
 func (x *NodeVitals) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1934,7 @@ func (x *NodeVitals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVitals.ProtoReflect.Descriptor instead.
 func (*NodeVitals) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeVitals) GetNode() string {
@@ -1836,7 +2019,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +2031,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +2044,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1883,7 +2066,7 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\x8d\x06\n" +
+	"\rStatusRequest\"\xbf\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -1909,18 +2092,32 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\fcopies_whole\x18\x11 \x01(\x05R\vcopiesWhole\x12@\n" +
 	"\x0erestoring_left\x18\x12 \x01(\v2\x19.google.protobuf.DurationR\rrestoringLeft\x12'\n" +
 	"\x05moves\x18\x13 \x03(\v2\x11.carillon.v1.MoveR\x05moves\x12)\n" +
-	"\x10directory_leader\x18\x14 \x01(\tR\x0fdirectoryLeader\"j\n" +
+	"\x10directory_leader\x18\x14 \x01(\tR\x0fdirectoryLeader\x121\n" +
+	"\bsurvives\x18< \x01(\v2\x15.carillon.v1.SurvivalR\bsurvives\x12G\n" +
+	"\x12replace_dead_after\x18= \x01(\v2\x19.google.protobuf.DurationR\x10replaceDeadAfter\x124\n" +
+	"\n" +
+	"dead_nodes\x18> \x03(\v2\x15.carillon.v1.DeadNodeR\tdeadNodes\"j\n" +
 	"\x0eReplicaTrouble\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x05R\x05shard\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x10\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xa4\x01\n" +
+	"\bSurvival\x12#\n" +
+	"\rnode_failures\x18\x01 \x01(\x05R\fnodeFailures\x12'\n" +
+	"\x0fdomain_failures\x18\x02 \x01(\x05R\x0edomainFailures\x12\x18\n" +
+	"\adomains\x18\x03 \x03(\tR\adomains\x12\x18\n" +
+	"\asummary\x18\x04 \x01(\tR\asummary\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"P\n" +
+	"\bDeadNode\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\ablocked\x18\x03 \x01(\bR\ablocked\"\x10\n" +
 	"\x0eMembersRequest\"y\n" +
 	"\x0fMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.carillon.v1.MemberR\amembers\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x03R\n" +
 	"mapVersion\x12\x16\n" +
-	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\x8b\x03\n" +
+	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\xb2\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
@@ -1937,7 +2134,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	" \x01(\tR\x06bootId\x12'\n" +
 	"\x0fdirectory_voter\x18\v \x01(\bR\x0edirectoryVoter\x127\n" +
 	"\btroubles\x18\f \x03(\v2\x1b.carillon.v1.ReplicaTroubleR\btroubles\x12\x18\n" +
-	"\adrained\x18\x14 \x01(\bR\adrained\"\x0f\n" +
+	"\adrained\x18\x14 \x01(\bR\adrained\x12%\n" +
+	"\x0efailure_domain\x18< \x01(\tR\rfailureDomain\"\x0f\n" +
 	"\rShardsRequest\"]\n" +
 	"\x0eShardsResponse\x12*\n" +
 	"\x06shards\x18\x01 \x03(\v2\x12.carillon.v1.ShardR\x06shards\x12\x1f\n" +
@@ -2056,87 +2254,92 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
 	(*ReplicaTrouble)(nil),        // 2: carillon.v1.ReplicaTrouble
-	(*MembersRequest)(nil),        // 3: carillon.v1.MembersRequest
-	(*MembersResponse)(nil),       // 4: carillon.v1.MembersResponse
-	(*Member)(nil),                // 5: carillon.v1.Member
-	(*ShardsRequest)(nil),         // 6: carillon.v1.ShardsRequest
-	(*ShardsResponse)(nil),        // 7: carillon.v1.ShardsResponse
-	(*Shard)(nil),                 // 8: carillon.v1.Shard
-	(*ForecastRequest)(nil),       // 9: carillon.v1.ForecastRequest
-	(*ForecastResponse)(nil),      // 10: carillon.v1.ForecastResponse
-	(*ForecastSeries)(nil),        // 11: carillon.v1.ForecastSeries
-	(*Move)(nil),                  // 12: carillon.v1.Move
-	(*ChangeResponse)(nil),        // 13: carillon.v1.ChangeResponse
-	(*DrainRequest)(nil),          // 14: carillon.v1.DrainRequest
-	(*RemoveRequest)(nil),         // 15: carillon.v1.RemoveRequest
-	(*SetCopiesRequest)(nil),      // 16: carillon.v1.SetCopiesRequest
-	(*SplitRequest)(nil),          // 17: carillon.v1.SplitRequest
-	(*BackupRequest)(nil),         // 18: carillon.v1.BackupRequest
-	(*BackupChunk)(nil),           // 19: carillon.v1.BackupChunk
-	(*RestoreRequest)(nil),        // 20: carillon.v1.RestoreRequest
-	(*RestoreResponse)(nil),       // 21: carillon.v1.RestoreResponse
-	(*EndRestoreRequest)(nil),     // 22: carillon.v1.EndRestoreRequest
-	(*VitalsRequest)(nil),         // 23: carillon.v1.VitalsRequest
-	(*VitalsResponse)(nil),        // 24: carillon.v1.VitalsResponse
-	(*NodeVitals)(nil),            // 25: carillon.v1.NodeVitals
-	(*SetLogLevelRequest)(nil),    // 26: carillon.v1.SetLogLevelRequest
-	nil,                           // 27: carillon.v1.NodeVitals.LatenessEntry
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
+	(*Survival)(nil),              // 3: carillon.v1.Survival
+	(*DeadNode)(nil),              // 4: carillon.v1.DeadNode
+	(*MembersRequest)(nil),        // 5: carillon.v1.MembersRequest
+	(*MembersResponse)(nil),       // 6: carillon.v1.MembersResponse
+	(*Member)(nil),                // 7: carillon.v1.Member
+	(*ShardsRequest)(nil),         // 8: carillon.v1.ShardsRequest
+	(*ShardsResponse)(nil),        // 9: carillon.v1.ShardsResponse
+	(*Shard)(nil),                 // 10: carillon.v1.Shard
+	(*ForecastRequest)(nil),       // 11: carillon.v1.ForecastRequest
+	(*ForecastResponse)(nil),      // 12: carillon.v1.ForecastResponse
+	(*ForecastSeries)(nil),        // 13: carillon.v1.ForecastSeries
+	(*Move)(nil),                  // 14: carillon.v1.Move
+	(*ChangeResponse)(nil),        // 15: carillon.v1.ChangeResponse
+	(*DrainRequest)(nil),          // 16: carillon.v1.DrainRequest
+	(*RemoveRequest)(nil),         // 17: carillon.v1.RemoveRequest
+	(*SetCopiesRequest)(nil),      // 18: carillon.v1.SetCopiesRequest
+	(*SplitRequest)(nil),          // 19: carillon.v1.SplitRequest
+	(*BackupRequest)(nil),         // 20: carillon.v1.BackupRequest
+	(*BackupChunk)(nil),           // 21: carillon.v1.BackupChunk
+	(*RestoreRequest)(nil),        // 22: carillon.v1.RestoreRequest
+	(*RestoreResponse)(nil),       // 23: carillon.v1.RestoreResponse
+	(*EndRestoreRequest)(nil),     // 24: carillon.v1.EndRestoreRequest
+	(*VitalsRequest)(nil),         // 25: carillon.v1.VitalsRequest
+	(*VitalsResponse)(nil),        // 26: carillon.v1.VitalsResponse
+	(*NodeVitals)(nil),            // 27: carillon.v1.NodeVitals
+	(*SetLogLevelRequest)(nil),    // 28: carillon.v1.SetLogLevelRequest
+	nil,                           // 29: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	28, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	30, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	29, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
-	12, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
-	5,  // 4: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
-	2,  // 5: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
-	8,  // 6: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
-	2,  // 7: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	28, // 8: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	29, // 9: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	28, // 10: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	29, // 11: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
-	11, // 12: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	25, // 13: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
-	29, // 14: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
-	27, // 15: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
-	0,  // 16: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	3,  // 17: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	6,  // 18: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	9,  // 19: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	23, // 20: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
-	26, // 21: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
-	14, // 22: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	15, // 23: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	16, // 24: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	17, // 25: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	18, // 26: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	20, // 27: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	22, // 28: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 29: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	4,  // 30: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	7,  // 31: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	10, // 32: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	24, // 33: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
-	24, // 34: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
-	13, // 35: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	13, // 36: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	13, // 37: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	13, // 38: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	19, // 39: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	21, // 40: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	13, // 41: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	29, // [29:42] is the sub-list for method output_type
-	16, // [16:29] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	31, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	14, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
+	3,  // 4: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
+	31, // 5: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
+	4,  // 6: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
+	7,  // 7: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
+	2,  // 8: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
+	10, // 9: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
+	2,  // 10: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
+	30, // 11: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	31, // 12: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	30, // 13: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	31, // 14: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	13, // 15: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
+	27, // 16: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
+	31, // 17: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	29, // 18: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	0,  // 19: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	5,  // 20: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	8,  // 21: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	11, // 22: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	25, // 23: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	28, // 24: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	16, // 25: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	17, // 26: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	18, // 27: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	19, // 28: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	20, // 29: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	22, // 30: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	24, // 31: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 32: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	6,  // 33: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	9,  // 34: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	12, // 35: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	26, // 36: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	26, // 37: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	15, // 38: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	15, // 39: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	15, // 40: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	15, // 41: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	21, // 42: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	23, // 43: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	15, // 44: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	32, // [32:45] is the sub-list for method output_type
+	19, // [19:32] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -2150,7 +2353,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

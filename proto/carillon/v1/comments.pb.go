@@ -137,6 +137,10 @@ func Comment(name string) string {
 		return "Moves are the groups that are not yet as they are to be."
 	case "carillon.v1.StatusResponse.directory_leader":
 		return "Directory_leader is the node that leads the directory; empty if the asked one knows none."
+	case "carillon.v1.StatusResponse.survives":
+		return "Survives says which failures the cluster would survive now."
+	case "carillon.v1.StatusResponse.replace_dead_after":
+		return "Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that option is off. Dead_nodes are the members that the leader is going to replace, or is replacing."
 	case "carillon.v1.ReplicaTrouble":
 		return "ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer."
 	case "carillon.v1.ReplicaTrouble.shard":
@@ -145,6 +149,24 @@ func Comment(name string) string {
 		return "Failed is true if it stays closed until somebody helps, as when it is damaged; else the node goes on trying."
 	case "carillon.v1.ReplicaTrouble.reason":
 		return "Reason says why, in words."
+	case "carillon.v1.Survival":
+		return "Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts the replicas that vote and are in sync at this moment, not those that are planned."
+	case "carillon.v1.Survival.node_failures":
+		return "Node_failures is how many nodes may fail, whichever they are."
+	case "carillon.v1.Survival.domain_failures":
+		return "Domain_failures is how many failure domains may fail, whichever they are. It is 0 while a node that votes has none."
+	case "carillon.v1.Survival.domains":
+		return "Domains are the failure domains of the members that are meant to hold replicas, sorted."
+	case "carillon.v1.Survival.summary":
+		return "Summary says it in words, such as \"any one node; any one of 3 domains\"."
+	case "carillon.v1.Survival.reason":
+		return "Reason says why no node may fail, or else why no domain may. It is empty if one of each may, and if a node may and there are no domains."
+	case "carillon.v1.DeadNode":
+		return "DeadNode is a member that is down while dead nodes are replaced automatically."
+	case "carillon.v1.DeadNode.reason":
+		return "Reason says when the node will be replaced, what its replacement waits for, or that it is under way."
+	case "carillon.v1.DeadNode.blocked":
+		return "Blocked is true if the node's time is up, and its replacement cannot begin."
 	case "carillon.v1.MembersResponse.shards":
 		return "Shards is the count to place timers by; during a split the one before it."
 	case "carillon.v1.Member.leads":
@@ -155,6 +177,8 @@ func Comment(name string) string {
 		return "Troubles are those of its replicas that do not do their part."
 	case "carillon.v1.Member.drained":
 		return "Drained is true if it gives its replicas up, or has done so."
+	case "carillon.v1.Member.failure_domain":
+		return "Failure_domain is the node's --failure-domain; empty if it has none."
 	case "carillon.v1.Shard.leader":
 		return "Leader is empty while there is none that the asked node knows."
 	case "carillon.v1.Shard.firing":

@@ -296,7 +296,9 @@ type DirectoryMember struct {
 	// Level is the highest feature level that the node knows. It is not in the log or a snapshot at level 0.
 	Level uint32 `protobuf:"varint,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Disk_number says how many disks the node has had before this one. It is not in the log or a snapshot at level 0.
-	DiskNumber    uint64 `protobuf:"varint,11,opt,name=disk_number,json=diskNumber,proto3" json:"disk_number,omitempty"`
+	DiskNumber uint64 `protobuf:"varint,11,opt,name=disk_number,json=diskNumber,proto3" json:"disk_number,omitempty"`
+	// Failure_domain names the nodes that may fail together. It is not in the log or a snapshot below level 4.
+	FailureDomain string `protobuf:"bytes,60,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +408,13 @@ func (x *DirectoryMember) GetDiskNumber() uint64 {
 		return x.DiskNumber
 	}
 	return 0
+}
+
+func (x *DirectoryMember) GetFailureDomain() string {
+	if x != nil {
+		return x.FailureDomain
+	}
+	return ""
 }
 
 // ShardReplicas are the nodes that hold a shard; the first is the preferred leader.
@@ -1501,7 +1510,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x05level\x18\x06 \x01(\rR\x05level\":\n" +
 	"\bSetLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc3\x02\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xf0\x02\n" +
 	"\x0fDirectoryMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1b\n" +
 	"\tdisk_uuid\x18\x02 \x01(\tR\bdiskUuid\x12\x17\n" +
@@ -1517,7 +1526,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x05level\x18\n" +
 	" \x01(\rR\x05level\x12\x1f\n" +
 	"\vdisk_number\x18\v \x01(\x04R\n" +
-	"diskNumber\"\xae\x01\n" +
+	"diskNumber\x12+\n" +
+	"\x0efailure_domain\x18< \x01(\tB\x04\x88\xb5\x18\x04R\rfailureDomain\"\xae\x01\n" +
 	"\rShardReplicas\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\ajoining\x18\x02 \x03(\tR\ajoining\x12\x18\n" +

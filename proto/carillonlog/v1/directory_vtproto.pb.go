@@ -304,6 +304,15 @@ func (m *DirectoryMember) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.FailureDomain) > 0 {
+		i -= len(m.FailureDomain)
+		copy(dAtA[i:], m.FailureDomain)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.FailureDomain)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe2
+	}
 	if m.DiskNumber != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DiskNumber))
 		i--
@@ -1539,6 +1548,10 @@ func (m *DirectoryMember) SizeVT() (n int) {
 	}
 	if m.DiskNumber != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DiskNumber))
+	}
+	l = len(m.FailureDomain)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2836,6 +2849,38 @@ func (m *DirectoryMember) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 60:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FailureDomain", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.FailureDomain = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

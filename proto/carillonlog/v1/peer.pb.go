@@ -1274,9 +1274,12 @@ type NodeReport struct {
 	// Directory is how its replica of the directory stands; not set unless that is open.
 	Directory *ReplicaReport `protobuf:"bytes,20,opt,name=directory,proto3" json:"directory,omitempty"`
 	// MapFloor is the version below which no map makes it delete a replica any more, not even after a start.
-	MapFloor      uint64 `protobuf:"varint,21,opt,name=map_floor,json=mapFloor,proto3" json:"map_floor,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MapFloor uint64 `protobuf:"varint,21,opt,name=map_floor,json=mapFloor,proto3" json:"map_floor,omitempty"`
+	// ReplaceDeadAfterMs is its --replace-dead-after; 0 if that is off. Only the metadata group's leader lists dead nodes.
+	ReplaceDeadAfterMs int64             `protobuf:"varint,61,opt,name=replace_dead_after_ms,json=replaceDeadAfterMs,proto3" json:"replace_dead_after_ms,omitempty"`
+	DeadNodes          []*DeadNodeReport `protobuf:"bytes,62,rep,name=dead_nodes,json=deadNodes,proto3" json:"dead_nodes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -1449,6 +1452,81 @@ func (x *NodeReport) GetMapFloor() uint64 {
 	return 0
 }
 
+func (x *NodeReport) GetReplaceDeadAfterMs() int64 {
+	if x != nil {
+		return x.ReplaceDeadAfterMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDeadNodes() []*DeadNodeReport {
+	if x != nil {
+		return x.DeadNodes
+	}
+	return nil
+}
+
+// DeadNodeReport is carillon.v1.DeadNode.
+type DeadNodeReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Blocked       bool                   `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadNodeReport) Reset() {
+	*x = DeadNodeReport{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadNodeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadNodeReport) ProtoMessage() {}
+
+func (x *DeadNodeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadNodeReport.ProtoReflect.Descriptor instead.
+func (*DeadNodeReport) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *DeadNodeReport) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DeadNodeReport) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeadNodeReport) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 // UsageQuery asks a node for a NodeUsage. Nodes below feature level 4 know the namespace alone.
 type UsageQuery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1464,7 +1542,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1554,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1567,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UsageQuery) GetNamespace() string {
@@ -1525,7 +1603,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1615,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1628,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeUsage) GetShards() []*ShardUsage {
@@ -1580,7 +1658,7 @@ type ShardUsage struct {
 
 func (x *ShardUsage) Reset() {
 	*x = ShardUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1670,7 @@ func (x *ShardUsage) String() string {
 func (*ShardUsage) ProtoMessage() {}
 
 func (x *ShardUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1683,7 @@ func (x *ShardUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
 func (*ShardUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ShardUsage) GetShard() uint32 {
@@ -1649,7 +1727,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1739,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1752,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NamespaceUsage) GetName() string {
@@ -1716,7 +1794,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1806,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1819,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Demand) GetSchedules() []string {
@@ -1768,7 +1846,7 @@ type QueueDepths struct {
 
 func (x *QueueDepths) Reset() {
 	*x = QueueDepths{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1858,7 @@ func (x *QueueDepths) String() string {
 func (*QueueDepths) ProtoMessage() {}
 
 func (x *QueueDepths) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1871,7 @@ func (x *QueueDepths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepths.ProtoReflect.Descriptor instead.
 func (*QueueDepths) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *QueueDepths) GetQueues() []*QueueDepth {
@@ -1818,7 +1896,7 @@ type QueueDepth struct {
 
 func (x *QueueDepth) Reset() {
 	*x = QueueDepth{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1908,7 @@ func (x *QueueDepth) String() string {
 func (*QueueDepth) ProtoMessage() {}
 
 func (x *QueueDepth) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1921,7 @@ func (x *QueueDepth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepth.ProtoReflect.Descriptor instead.
 func (*QueueDepth) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueueDepth) GetName() string {
@@ -1905,7 +1983,7 @@ type Claims struct {
 
 func (x *Claims) Reset() {
 	*x = Claims{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +1995,7 @@ func (x *Claims) String() string {
 func (*Claims) ProtoMessage() {}
 
 func (x *Claims) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2008,7 @@ func (x *Claims) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claims.ProtoReflect.Descriptor instead.
 func (*Claims) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Claims) GetClaims() []*Claim {
@@ -1953,7 +2031,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2043,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2056,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Claim) GetNamespace() string {
@@ -2048,7 +2126,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2138,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2151,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -2202,7 +2280,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2292,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2305,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -2269,7 +2347,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2359,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2372,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -2316,7 +2394,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2406,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2419,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -2378,7 +2456,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2468,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2481,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -2446,7 +2524,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2536,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2549,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BackupStep) GetId() string {
@@ -2599,7 +2677,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xe1\x05\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xd3\x06\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2623,10 +2701,17 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\brestored\x18\v \x01(\rR\brestored\x12!\n" +
 	"\frestoring_ms\x18\f \x01(\x03R\vrestoringMs\x12;\n" +
 	"\tdirectory\x18\x14 \x01(\v2\x1d.carillonlog.v1.ReplicaReportR\tdirectory\x12\x1b\n" +
-	"\tmap_floor\x18\x15 \x01(\x04R\bmapFloor\x1a7\n" +
+	"\tmap_floor\x18\x15 \x01(\x04R\bmapFloor\x121\n" +
+	"\x15replace_dead_after_ms\x18= \x01(\x03R\x12replaceDeadAfterMs\x12=\n" +
+	"\n" +
+	"dead_nodes\x18> \x03(\v2\x1e.carillonlog.v1.DeadNodeReportR\tdeadNodes\x1a7\n" +
 	"\tSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"a\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"V\n" +
+	"\x0eDeadNodeReport\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\ablocked\x18\x03 \x01(\bR\ablocked\"a\n" +
 	"\n" +
 	"UsageQuery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12#\n" +
@@ -2736,7 +2821,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -2755,53 +2840,55 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*ForecastCounts)(nil),  // 14: carillonlog.v1.ForecastCounts
 	(*ForecastRow)(nil),     // 15: carillonlog.v1.ForecastRow
 	(*NodeReport)(nil),      // 16: carillonlog.v1.NodeReport
-	(*UsageQuery)(nil),      // 17: carillonlog.v1.UsageQuery
-	(*NodeUsage)(nil),       // 18: carillonlog.v1.NodeUsage
-	(*ShardUsage)(nil),      // 19: carillonlog.v1.ShardUsage
-	(*NamespaceUsage)(nil),  // 20: carillonlog.v1.NamespaceUsage
-	(*Demand)(nil),          // 21: carillonlog.v1.Demand
-	(*QueueDepths)(nil),     // 22: carillonlog.v1.QueueDepths
-	(*QueueDepth)(nil),      // 23: carillonlog.v1.QueueDepth
-	(*Claims)(nil),          // 24: carillonlog.v1.Claims
-	(*Claim)(nil),           // 25: carillonlog.v1.Claim
-	(*ReplicaReport)(nil),   // 26: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 27: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 28: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 29: carillonlog.v1.Servers
-	(*Step)(nil),            // 30: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 31: carillonlog.v1.BackupStep
-	nil,                     // 32: carillonlog.v1.NodeReport.SeenEntry
-	nil,                     // 33: carillonlog.v1.ShardUsage.QuotaBytesEntry
-	(*DirectoryMember)(nil), // 34: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 35: carillonlog.v1.Record
-	(*EpochStart)(nil),      // 36: carillonlog.v1.EpochStart
-	(*Filter)(nil),          // 37: carillonlog.v1.Filter
+	(*DeadNodeReport)(nil),  // 17: carillonlog.v1.DeadNodeReport
+	(*UsageQuery)(nil),      // 18: carillonlog.v1.UsageQuery
+	(*NodeUsage)(nil),       // 19: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 20: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 21: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 22: carillonlog.v1.Demand
+	(*QueueDepths)(nil),     // 23: carillonlog.v1.QueueDepths
+	(*QueueDepth)(nil),      // 24: carillonlog.v1.QueueDepth
+	(*Claims)(nil),          // 25: carillonlog.v1.Claims
+	(*Claim)(nil),           // 26: carillonlog.v1.Claim
+	(*ReplicaReport)(nil),   // 27: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 28: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 29: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 30: carillonlog.v1.Servers
+	(*Step)(nil),            // 31: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 32: carillonlog.v1.BackupStep
+	nil,                     // 33: carillonlog.v1.NodeReport.SeenEntry
+	nil,                     // 34: carillonlog.v1.ShardUsage.QuotaBytesEntry
+	(*DirectoryMember)(nil), // 35: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 36: carillonlog.v1.Record
+	(*EpochStart)(nil),      // 37: carillonlog.v1.EpochStart
+	(*Filter)(nil),          // 38: carillonlog.v1.Filter
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	34, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	35, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	36, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
+	35, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	36, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	37, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
-	37, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
+	38, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
 	4,  // 5: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
 	11, // 6: carillonlog.v1.HandedOver.permits:type_name -> carillonlog.v1.HeldPermit
-	35, // 7: carillonlog.v1.UnsentTimers.records:type_name -> carillonlog.v1.Record
+	36, // 7: carillonlog.v1.UnsentTimers.records:type_name -> carillonlog.v1.Record
 	15, // 8: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	26, // 9: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	32, // 10: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	26, // 11: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	19, // 12: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
-	20, // 13: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
-	20, // 14: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
-	33, // 15: carillonlog.v1.ShardUsage.quota_bytes:type_name -> carillonlog.v1.ShardUsage.QuotaBytesEntry
-	23, // 16: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
-	25, // 17: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
-	29, // 18: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	27, // 9: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	33, // 10: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	27, // 11: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	17, // 12: carillonlog.v1.NodeReport.dead_nodes:type_name -> carillonlog.v1.DeadNodeReport
+	20, // 13: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	21, // 14: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
+	21, // 15: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	34, // 16: carillonlog.v1.ShardUsage.quota_bytes:type_name -> carillonlog.v1.ShardUsage.QuotaBytesEntry
+	24, // 17: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
+	26, // 18: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
+	30, // 19: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2817,7 +2904,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -52,7 +52,11 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.ClusterStatus](): `
 		cluster_id cluster_name? node_id version ready not_ready? members members_alive shards shards_with_leader
 		pending overdue map_version now troubles level level_held_back_by copies? copies_whole? restoring_left?
-		moves? directory_leader?`,
+		moves? directory_leader? survives? replace_dead_after? dead_nodes?`,
+
+	reflect.TypeFor[client.Survival](): `node_failures domain_failures domains summary reason?`,
+
+	reflect.TypeFor[client.DeadNode](): `node reason blocked`,
 
 	reflect.TypeFor[client.Queue](): `
 		name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused
@@ -76,7 +80,7 @@ var jsonFields = map[reflect.Type]string{
 
 	reflect.TypeFor[client.Member](): `
 		id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id
-		troubles drained?`,
+		troubles drained? failure_domain?`,
 
 	reflect.TypeFor[client.Shard](): `
 		id leader firing epoch replicas pending overdue applied_index troubles`,
