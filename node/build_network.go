@@ -224,6 +224,7 @@ func (n *Node) buildClientPort() {
 		Partitioned:         n.health.Partitioned,
 		Unsent:              n.limits.Unsent(),
 		QueueLimits:         n.limits.DescribeQueue,
+		Retention:           n.limits.Retention,
 		CheckWebhookURL:     n.webhooks.Policy().CheckURL,
 		CheckWebhookHeaders: webhook.CheckHeaders,
 		Zones:               n.zones,

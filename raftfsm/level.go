@@ -32,6 +32,25 @@ func (o *Options) knownLevel(level uint32) error {
 // none.
 func Above(level uint32, c *Command) (field, value string) { return above(level, c.ProtoReflect()) }
 
+// byTimeLevel is the feature level from which all nodes can list by time.
+const byTimeLevel = 4
+
+// Above names a part of a query that a node of the level may not know, as the public contract calls it, and its value;
+// the name is empty if there is none.
+func (q ListQuery) Above(level uint32) (field, value string) {
+	switch {
+	case level >= NewestLevel:
+		return "", ""
+	case q.ByTime == nil || level >= byTimeLevel:
+		return above(level, q.Filter.ProtoReflect())
+	case q.Dead:
+		return "newest_first", "true"
+	case q.Finished:
+		return "call", "ListFinished"
+	}
+	return "sort", "due"
+}
+
 func above(level uint32, m protoreflect.Message) (field, value string) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {

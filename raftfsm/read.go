@@ -24,6 +24,11 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 			return f.deadStatus(namespace, id)
 		}
 	}
+	return f.finishedStatus(namespace, id, it), true
+}
+
+// finishedStatus is the status of a timer that has finished. Called with mu held.
+func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 	l := it.known()
 	record := &Record{
 		Namespace: strings.Clone(namespace),
@@ -53,7 +58,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 		Epochs:        f.s.epochs,
 		DeadRuns:      l.deadRuns,
 		Returned:      f.returnedOf(namespace, id, it.created),
-	}, true
+	}
 }
 
 // letterOf is the dead letter of a timer that died in the entry of the revision; nil if it is gone.
@@ -121,23 +126,28 @@ func (f *FSM) orderStep() bool {
 // List returns a page of pending timers, or their number. A limit that is not positive, or above MaxPageItems, means
 // MaxPageItems; a page holds at least one timer, if one is found among those that the call looks at.
 func (f *FSM) List(q ListQuery) ListPage {
-	namespace, chosen := space(q.Namespace), q
-	if q.Dead {
-		namespace, q.Prefix = deadNamespace(namespace), ""
-	}
 	if q.Limit <= 0 || q.Limit > MaxPageItems {
 		q.Limit = MaxPageItems
 	}
 	if q.ScanLimit <= 0 || q.ScanLimit > MaxScan {
 		q.ScanLimit = MaxScan
 	}
-	start, size, looked := q.Prefix, 0, 0
+	for f.orderStep() {
+	}
+	if q.ByTime != nil {
+		return f.listByTime(q)
+	}
+	return f.listByID(q)
+}
+
+// listByID is List in the order in which the table is indexed.
+func (f *FSM) listByID(q ListQuery) ListPage {
+	namespace, prefix := q.indexRange()
+	start, size, looked := prefix, 0, 0
 	if q.After >= start && q.After != "" {
 		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte
 	}
 	last := noSlot
-	for f.orderStep() {
-	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t := &f.s.table
@@ -145,12 +155,12 @@ func (f *FSM) List(q ListQuery) ListPage {
 	if !q.Count {
 		page.Timers = make([]Status, 0, min(q.Limit, t.count()))
 	}
-	fits := f.choice(chosen)
+	fits := f.choice(q)
 	var one record
 	f.s.order.from(namespace, start, func(slot uint32) bool {
 		one = t.at(slot)
 		r := &one
-		if t.namespace(r) != namespace || !strings.HasPrefix(borrow(t.id(r)), q.Prefix) {
+		if t.namespace(r) != namespace || !strings.HasPrefix(borrow(t.id(r)), prefix) {
 			return false
 		}
 		looked++
@@ -184,6 +194,17 @@ func (f *FSM) List(q ListQuery) ListPage {
 		page.Last = string(id)
 	}
 	return page
+}
+
+// indexRange is where the records of a query lie in the index: their namespace, and what their keys begin with.
+func (q ListQuery) indexRange() (namespace, prefix string) {
+	switch {
+	case q.Dead:
+		return deadNamespace(space(q.Namespace)), ""
+	case q.Finished:
+		return receiptMark + space(q.Namespace), q.Prefix
+	}
+	return space(q.Namespace), q.Prefix
 }
 
 // noSlot is no number of a slot.

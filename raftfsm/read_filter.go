@@ -4,24 +4,25 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
-	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// choice is filter for a query, which may be for dead letters.
+// choice is filter for a query, which may be for dead letters or finished timers, and may search for a text.
 func (f *FSM) choice(q ListQuery) func(slot uint32, r *record) bool {
-	if !q.Dead {
-		return f.filter(q.Filter)
-	}
-	if !q.Filter.GetOfLetters() {
+	switch {
+	case q.Finished:
+		return f.finishedFilter(q.Filter)
+	case q.Dead && q.Filter.GetOfLetters():
+		return f.letterFilter(q.Filter, q.Prefix)
+	case q.Dead:
 		return f.filter(&logv1.Filter{Queue: q.Filter.GetQueue()})
 	}
-	fits := f.filter(q.Filter)
-	return func(slot uint32, r *record) bool {
-		c := f.s.table.body(r)
-		return fits(slot, r) && strings.HasPrefix(c.more().GetDead().GetId(), q.Prefix)
+	fits, search := f.filter(q.Filter), newSearch(q.Filter)
+	if search == "" {
+		return fits
 	}
+	return func(slot uint32, r *record) bool { return search.finds(borrow(f.s.table.id(r))) && fits(slot, r) }
 }
 
 // filter tells which records are chosen. What a profile or a record tells is looked at before the blob. Called with mu

@@ -222,6 +222,11 @@ type ListQuery struct {
 	Count, First bool
 	// Dead asks for dead letters; of prefix and filter only the queue counts, unless the filter says otherwise.
 	Dead bool
+	// Finished asks for the finished timers that have a receipt; only with ByTime. The filter's bounds are then on the
+	// time at which a timer finished, and its labels do not count.
+	Finished bool
+	// ByTime asks for the timers that come first by time, among those that the call looks at, and for their number.
+	ByTime *logv1.ByTime
 	// Shards is how many the reader knows of: it would miss what has gone to a later one.
 	Shards int
 }
@@ -232,8 +237,12 @@ type ListPage struct {
 	Timers []Status
 	More   bool
 	Last   string
-	// Count is how many timers fit, if that was asked for.
+	// Count is how many timers fit, if that or a list by time was asked for.
 	Count int64
+	// End is the position up to which a list by time is complete; nil if no timer was left out.
+	End *logv1.ListPosition
+	// Groups count the dead letters by their errors, if that was asked for.
+	Groups ErrorGroups
 }
 
 // ForecastQuery asks what falls due when.

@@ -29,7 +29,8 @@ type Backend interface {
 
 	// Get is a linearizable read of one timer.
 	Get(ctx context.Context, namespace, id string) (raftfsm.Status, error)
-	// List reads a page from all shards. If there are more timers, the page's Last is the ID after which they begin.
+	// List reads a page from all shards. If there are more timers, the page's Last is the ID after which they begin;
+	// in a list by time, its End is that position.
 	List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.ListPage, error)
 	// ListShard reads a page from one shard.
 	ListShard(ctx context.Context, shard int, query raftfsm.ListQuery) (raftfsm.ListPage, error)

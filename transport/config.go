@@ -81,6 +81,8 @@ type Config struct {
 	Tracer *tracing.Tracer
 	// QueueLimits describes the limits of a queue to a person, for Explain.
 	QueueLimits func(namespace, queue string) string
+	// Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
+	Retention func(namespace string) int64
 
 	// The fields below are those of convert.Config.
 

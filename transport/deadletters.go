@@ -45,22 +45,92 @@ func errNoLetterKey(field, text string) error {
 	return apierr.Invalid(field, apierr.Quote(text), "the key of a dead letter, as carillon dead list shows it")
 }
 
-// lettersQuery asks a shard for dead letters; of all queues if none is named.
-func lettersQuery(namespace, queue string, limit int) raftfsm.ListQuery {
-	query := raftfsm.ListQuery{Namespace: convert.Namespace(namespace), Limit: limit, Dead: true}
-	if queue != "" {
-		query.Filter = &logv1.Filter{Queue: convert.StoredQueue(queue)}
+// letterSelection is what the requests about dead letters select by.
+type letterSelection interface {
+	GetNamespace() string
+	GetQueue() string
+	GetSearch() string
+	GetErrorGroup() string
+}
+
+// selectsByText reports whether a selection needs more than a queue, which is all that a log command can select by.
+func selectsByText(r letterSelection) bool { return r.GetSearch() != "" || r.GetErrorGroup() != "" }
+
+// lettersQuery asks for the dead letters of a selection.
+func lettersQuery(r letterSelection, limit int) raftfsm.ListQuery {
+	query := raftfsm.ListQuery{Namespace: convert.Namespace(r.GetNamespace()), Limit: limit, Dead: true}
+	if r.GetQueue() != "" || selectsByText(r) {
+		query.Filter = &logv1.Filter{
+			Queue:      convert.StoredQueue(r.GetQueue()),
+			Search:     r.GetSearch(),
+			ErrorGroup: r.GetErrorGroup(),
+			OfLetters:  selectsByText(r),
+		}
 	}
 	return query
 }
 
-// ListDeadLetters reads one shard after the other until the page is full.
+// lettersChecksum is the checksum in the cursors of a list of dead letters. Fields that earlier versions lack are added
+// only if they are set, so that their cursors stay valid.
+func lettersChecksum(r *carillonv1.ListDeadLettersRequest) string {
+	parts := []string{convert.Namespace(r.Namespace), r.Queue}
+	if selectsByText(r) || r.NewestFirst {
+		parts = append(parts, r.Search, r.ErrorGroup, strconv.FormatBool(r.NewestFirst))
+	}
+	return convert.QueryChecksum(parts...)
+}
+
 func (d *deliveryService) ListDeadLetters(
+	ctx context.Context, r *carillonv1.ListDeadLettersRequest,
+) (*carillonv1.ListDeadLettersResponse, error) {
+	switch {
+	case r.NewestFirst:
+		return d.listNewestLetters(ctx, r)
+	case r.GroupErrors:
+		return nil, apierr.InvalidBecause("group_errors", "true", "only with newest_first")
+	}
+	return d.listLettersByShard(ctx, r)
+}
+
+// maxErrorGroups is how many groups of dead letters a response has at most.
+const maxErrorGroups = 100
+
+func (d *deliveryService) listNewestLetters(
+	ctx context.Context, r *carillonv1.ListDeadLettersRequest,
+) (*carillonv1.ListDeadLettersResponse, error) {
+	backend, checksum := d.server.backend, lettersChecksum(r)
+	after, err := convert.ParseTimeCursor(r.Cursor, checksum)
+	if err != nil {
+		return nil, err
+	}
+	query := lettersQuery(r, cmp.Or(int(r.Limit), defaultPageItems))
+	query.ByTime = &logv1.ByTime{After: after, GroupErrors: r.GroupErrors}
+	page, err := backend.List(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	resp := &carillonv1.ListDeadLettersResponse{Total: page.Count}
+	resp.Letters, resp.NextCursor = pageByTime(page, checksum, func(status raftfsm.Status) *carillonv1.DeadLetter {
+		return deadLetter(backend.ShardOf(query.Namespace, status.Record.Extra.GetDead().GetId()), status)
+	})
+	groups := page.Groups.Sorted()
+	for _, group := range groups[:min(len(groups), maxErrorGroups)] {
+		resp.Groups = append(resp.Groups, &carillonv1.ErrorGroup{
+			Name:     group.Name,
+			Count:    group.Count,
+			LastDied: convert.Timestamp(group.LastDiedMs),
+		})
+	}
+	return resp, nil
+}
+
+// listLettersByShard reads one shard after the other until the page is full.
+func (d *deliveryService) listLettersByShard(
 	ctx context.Context, r *carillonv1.ListDeadLettersRequest,
 ) (*carillonv1.ListDeadLettersResponse, error) {
 	backend := d.server.backend
 	shards := max(backend.Shards(), 1)
-	checksum := convert.QueryChecksum(convert.Namespace(r.Namespace), r.Queue)
+	checksum := lettersChecksum(r)
 	position, _, err := convert.ParseCursor(r.Cursor, checksum)
 	var last letterKey // everything up to it is in this page or an earlier one
 	if err == nil && position != "" {
@@ -71,7 +141,7 @@ func (d *deliveryService) ListDeadLetters(
 	}
 	resp := &carillonv1.ListDeadLettersResponse{}
 	size := 0
-	query := lettersQuery(r.Namespace, r.Queue, cmp.Or(int(r.Limit), defaultPageItems))
+	query := lettersQuery(r, cmp.Or(int(r.Limit), defaultPageItems))
 	for last.shard < max(shards, backend.Shards()) { // a read may reveal that the shards were split
 		query.After = last.key
 		page, err := backend.ListShard(ctx, last.shard, query)
@@ -138,9 +208,8 @@ func (d *deliveryService) Purge(ctx context.Context, r *carillonv1.PurgeRequest)
 
 // letterRequest is a request to redrive or to purge.
 type letterRequest interface {
-	GetNamespace() string
+	letterSelection
 	GetKeys() []string
-	GetQueue() string
 	GetRequestId() string
 }
 
@@ -167,6 +236,8 @@ func (d *deliveryService) processLetters(
 		case b.done >= convert.MaxListItems:
 			b.more = true // the remaining shards may have letters
 			return b, nil
+		case selectsByText(r):
+			err = b.processListed(ctx, n, "")
 		default:
 			err = b.processShard(ctx, n)
 		}
@@ -183,8 +254,14 @@ func keysByShard(r letterRequest, shards int) (map[int][]string, error) {
 	if err := convert.CheckCount("keys", len(texts)); err != nil || len(texts) == 0 {
 		return nil, err
 	}
-	if queue := r.GetQueue(); queue != "" {
-		return nil, apierr.InvalidBecause("queue", apierr.Quote(queue), "only without keys")
+	const withoutKeys = "only without keys"
+	switch {
+	case r.GetQueue() != "":
+		return nil, apierr.InvalidBecause("queue", apierr.Quote(r.GetQueue()), withoutKeys)
+	case r.GetSearch() != "":
+		return nil, apierr.InvalidBecause("search", apierr.Quote(r.GetSearch()), withoutKeys)
+	case r.GetErrorGroup() != "":
+		return nil, apierr.InvalidBecause("error_group", apierr.Quote(r.GetErrorGroup()), withoutKeys)
 	}
 	keys := make(map[int][]string)
 	for i, text := range texts {
@@ -210,6 +287,8 @@ type letterBatch struct {
 	command func(*logv1.Purge) *raftfsm.Command
 	// commandsSent counts the commands to the current shard.
 	commandsSent int
+	// remembered says that a shard has answered a command with keys from its memory of request IDs.
+	remembered bool
 
 	done   int64
 	failed []*carillonv1.LetterError
@@ -240,6 +319,7 @@ func (b *letterBatch) send(ctx context.Context, n int, keys []string, limit int)
 		return outcome.Result, fmt.Errorf("shard %d, with %d letters done before: %w", n, b.done, err)
 	}
 	b.done += outcome.Count
+	b.remembered = b.remembered || (len(keys) > 0 && len(outcome.Items) == 0)
 	return outcome.Result, nil
 }
 
@@ -302,9 +382,16 @@ func (b *letterBatch) processShard(ctx context.Context, n int) error {
 		b.more = true
 		return nil
 	}
-	after := result.Items[len(result.Items)-1].Key
+	return b.processListed(ctx, n, result.Items[len(result.Items)-1].Key)
+}
+
+// processListed lists the selected letters of shard n that come after a key, and processes them by their keys.
+//
+// A retry lists other letters than the first try did, because those are gone. The shard answers such a command from its
+// memory and leaves the letters, so the caller is told that there are more.
+func (b *letterBatch) processListed(ctx context.Context, n int, after string) error {
 	for b.capacity() > 0 {
-		query := lettersQuery(b.request.GetNamespace(), b.request.GetQueue(), b.capacity())
+		query := lettersQuery(b.request, b.capacity())
 		query.After = after
 		page, err := b.backend.ListShard(ctx, n, query)
 		if err != nil {
@@ -317,6 +404,7 @@ func (b *letterBatch) processShard(ctx context.Context, n int) error {
 		if err := b.processKeys(ctx, n, keys); err != nil {
 			return err
 		}
+		b.more = b.more || b.remembered
 		if !page.More || page.Last <= after {
 			return nil
 		}

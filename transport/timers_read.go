@@ -3,8 +3,10 @@ package transport
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/convert"
 )
@@ -52,6 +54,10 @@ func (t *timerService) List(ctx context.Context, r *carillonv1.ListRequest) (*ca
 	if err != nil {
 		return nil, err
 	}
+	if query.ByTime != nil {
+		timers, cursor := pageByTime(page, convert.ListChecksum(r), t.timerStatus)
+		return &carillonv1.ListResponse{Timers: timers, NextCursor: cursor, Total: page.Count}, nil
+	}
 	resp := &carillonv1.ListResponse{}
 	size := 0
 	for _, status := range page.Timers {
@@ -77,21 +83,70 @@ func (t *timerService) listQuery(ctx context.Context, r *carillonv1.ListRequest)
 	if err != nil {
 		return raftfsm.ListQuery{}, err
 	}
-	namespace := convert.Namespace(r.Namespace)
-	after, err := convert.ListPosition(r, func(id string) error {
-		_, err := t.server.backend.Get(ctx, namespace, id)
-		return err
-	})
-	if err != nil {
-		return raftfsm.ListQuery{}, err
-	}
-	return raftfsm.ListQuery{
-		Namespace: namespace,
+	query := raftfsm.ListQuery{
+		Namespace: convert.Namespace(r.Namespace),
 		Prefix:    r.Prefix,
-		After:     after,
 		Limit:     cmp.Or(int(r.Limit), defaultPageItems),
 		Filter:    filter,
-	}, nil
+	}
+	if r.Sort == carillonv1.Sort_SORT_DUE {
+		query.ByTime = &logv1.ByTime{}
+		query.ByTime.After, err = convert.ParseTimeCursor(r.Cursor, convert.ListChecksum(r))
+		return query, err
+	}
+	query.After, err = convert.ListPosition(r, func(id string) error {
+		_, err := t.server.backend.Get(ctx, query.Namespace, id)
+		return err
+	})
+	return query, err
+}
+
+func (t *timerService) ListFinished(
+	ctx context.Context, r *carillonv1.ListFinishedRequest,
+) (*carillonv1.ListFinishedResponse, error) {
+	filter, err := convert.FinishedFilter(r)
+	if err != nil {
+		return nil, err
+	}
+	namespace := convert.Namespace(r.Namespace)
+	checksum := convert.QueryChecksum("finished", namespace, r.Prefix, r.Search, r.Queue, fmt.Sprint(filter.States))
+	after, err := convert.ParseTimeCursor(r.Cursor, checksum)
+	if err != nil {
+		return nil, err
+	}
+	page, err := t.server.backend.List(ctx, raftfsm.ListQuery{
+		Namespace: namespace,
+		Prefix:    r.Prefix,
+		Limit:     cmp.Or(int(r.Limit), defaultPageItems),
+		Filter:    filter,
+		Finished:  true,
+		ByTime:    &logv1.ByTime{After: after},
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := &carillonv1.ListFinishedResponse{Total: page.Count}
+	resp.Timers, resp.NextCursor = pageByTime(page, checksum, t.timerStatus)
+	if retention := t.server.config.Retention; retention != nil && retention(namespace) > 0 {
+		resp.Retention = convert.Duration(retention(namespace))
+	}
+	return resp, nil
+}
+
+// pageByTime converts as many timers of a list by time as fit into a response, and returns the cursor behind them.
+func pageByTime[T interface{ SizeVT() int }](
+	page raftfsm.ListPage, checksum string, show func(raftfsm.Status) T,
+) (items []T, cursor string) {
+	size := 0
+	for i, status := range page.Timers {
+		item := show(status)
+		size += item.SizeVT()
+		if i > 0 && size > maxMessageBytes {
+			return items, convert.TimeCursor(page.Timers[i-1].Position(), checksum)
+		}
+		items = append(items, item)
+	}
+	return items, convert.TimeCursor(page.End, checksum)
 }
 
 // Count scans all matching timers, for as long as the call may last.

@@ -29,13 +29,14 @@ var idempotentCalls = []string{
 // slowCalls look at many timers, so silence does not mean that the node hangs.
 var slowCalls = []string{
 	"timers/count", "cluster/forecast", "jobs/plan", "jobs/start", "deliveries/redrive", "deliveries/purge",
+	"timers/listFinished",
 }
 
 // alwaysSet are the message fields that every answer has. The SDKs type all others as optional.
 var alwaysSet = []string{
 	"ClockResponse.now", "DeadLetter.died", "DeadLetter.timer", "Event.at", "FireNowResponse.due", "ForecastResponse.start",
 	"ForecastResponse.step", "Job.started", "PreviewTime.due", "RescheduleResponse.due", "ResumeResponse.due",
-	"TimerStatus.timer",
+	"TimerStatus.timer", "ErrorGroup.last_died",
 }
 
 // sdkContract is the unary part of the public contract.

@@ -67,6 +67,12 @@ func CheckFields(m proto.Message) error {
 	if r, ok := m.(interface{ GetQueue() string }); ok {
 		first.check(CheckText("queue", r.GetQueue(), raftfsm.MaxQueueBytes))
 	}
+	if r, ok := m.(interface{ GetSearch() string }); ok {
+		first.check(CheckText("search", r.GetSearch(), maxSearchBytes))
+	}
+	if r, ok := m.(interface{ GetErrorGroup() string }); ok {
+		first.check(CheckText("error_group", r.GetErrorGroup(), maxSearchBytes))
+	}
 	if r, ok := m.(interface{ GetRequestId() string }); ok {
 		first.check(CheckText("request_id", r.GetRequestId(), raftfsm.MaxRequestIDBytes))
 	}

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strconv"
 	"strings"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -22,7 +24,7 @@ const (
 	// checksumBytes is the size of the separator and the checksum. A position that leaves no room for them goes without.
 	checksumBytes = 9
 
-	expectedCursor = "next_cursor of the page before, for the same namespace, prefix, labels, states and queue; " +
+	expectedCursor = "next_cursor of the page before, for the same namespace, prefix, filter and sort; " +
 		"without it the list starts again"
 )
 
@@ -39,6 +41,13 @@ func ListChecksum(r *carillonv1.ListRequest) string {
 	}
 	for _, state := range slices.Sorted(slices.Values(r.Filter.GetStates())) {
 		parts = append(parts, state.String())
+	}
+	// Fields that earlier versions lack are added only if they are set, so that their cursors stay valid.
+	if search := r.Filter.GetSearch(); search != "" {
+		parts = append(parts, "search", search)
+	}
+	if r.Sort == carillonv1.Sort_SORT_DUE {
+		parts = append(parts, r.Sort.String())
 	}
 	return QueryChecksum(parts...)
 }
@@ -65,6 +74,12 @@ func ParseCursor(cursor, checksum string) (position string, hasChecksum bool, er
 
 // CheckList checks the fields of a ListRequest that neither CheckFields nor Filter checks.
 func CheckList(r *carillonv1.ListRequest) error {
+	if r.Sort == carillonv1.Sort_SORT_DUE {
+		return nil // ParseTimeCursor checks the cursor
+	}
+	if err := CheckUpTo("sort", r.Sort, carillonv1.Sort_SORT_DUE); err != nil {
+		return err
+	}
 	return CheckText("cursor", r.Cursor, raftfsm.MaxIDBytes)
 }
 
@@ -86,4 +101,32 @@ func ListPosition(r *carillonv1.ListRequest, lookUp func(id string) error) (stri
 		err = apierr.Invalid("cursor", apierr.Quote(position), expectedCursor)
 	}
 	return position, err
+}
+
+// maxTimeCursorBytes is above the longest cursor of a list by time.
+const maxTimeCursorBytes = 512
+
+// TimeCursor returns the cursor for a position in a list by time; empty for nil.
+func TimeCursor(position *logv1.ListPosition, checksum string) string {
+	if position == nil {
+		return ""
+	}
+	return fmt.Sprintf("%d:%s%s", position.Ms, position.Name, checksum)
+}
+
+// ParseTimeCursor undoes TimeCursor.
+func ParseTimeCursor(cursor, checksum string) (*logv1.ListPosition, error) {
+	if cursor == "" {
+		return nil, nil
+	}
+	if err := CheckText("cursor", cursor, maxTimeCursorBytes); err != nil {
+		return nil, err
+	}
+	position, hasChecksum := strings.CutSuffix(cursor, checksum)
+	number, name, hasName := strings.Cut(position, ":")
+	ms, err := strconv.ParseInt(number, 10, 64)
+	if !hasChecksum || !hasName || err != nil {
+		return nil, apierr.Invalid("cursor", apierr.Quote(cursor), expectedCursor)
+	}
+	return &logv1.ListPosition{Ms: ms, Name: name}, nil
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
+// maxSearchBytes bounds a text to search for, and the name of an error group.
+const maxSearchBytes = 255
+
 // filterStates are the states that a filter may name.
 var filterStates = []carillonv1.State{
 	carillonv1.State_STATE_PENDING,
@@ -22,10 +25,11 @@ func Filter(r *carillonv1.Filter) (*logv1.Filter, error) {
 	if r == nil {
 		return nil, nil
 	}
-	filter := &logv1.Filter{Labels: sortedPairs(r.Labels), Queue: StoredQueue(r.Queue)}
+	filter := &logv1.Filter{Labels: sortedPairs(r.Labels), Queue: StoredQueue(r.Queue), Search: r.Search}
 	var first firstError
 	first.check(checkNoUnknownFields(r))
 	first.check(CheckText("filter.queue", r.Queue, raftfsm.MaxQueueBytes))
+	first.check(CheckText("filter.search", r.Search, maxSearchBytes))
 	first.check(checkFilterLabels(filter.Labels))
 	first.check(setFilterStates(filter, r.States))
 	first.check(setFilterDueRange(filter, r))
@@ -74,4 +78,35 @@ func setFilterDueRange(filter *logv1.Filter, r *carillonv1.Filter) error {
 		return apierr.InvalidBecause("filter.due_before", formatTimestamp(r.DueBefore), "not before due_from")
 	}
 	return first.err
+}
+
+// finishedStates are the states in which a timer can end.
+var finishedStates = []carillonv1.State{
+	carillonv1.State_STATE_FIRED,
+	carillonv1.State_STATE_CANCELLED,
+	carillonv1.State_STATE_DEAD,
+	carillonv1.State_STATE_EXPIRED,
+}
+
+// FinishedFilter checks what a request for finished timers selects, and returns that as a filter with sorted states.
+func FinishedFilter(r *carillonv1.ListFinishedRequest) (*logv1.Filter, error) {
+	filter := &logv1.Filter{Queue: StoredQueue(r.Queue), Search: r.Search}
+	var first firstError
+	for i, state := range r.States {
+		if !slices.Contains(finishedStates, state) {
+			field := fmt.Sprintf("states[%d]", i)
+			first.check(apierr.Invalid(field, state.String(), "STATE_FIRED, STATE_CANCELLED, STATE_DEAD or STATE_EXPIRED"))
+		}
+		filter.States = append(filter.States, uint32(state))
+	}
+	slices.Sort(filter.States)
+	filter.States = slices.Compact(filter.States)
+	filter.HasFrom = r.FinishedFrom != nil
+	filter.FromMs = first.millis(ceilMillis("finished_from", r.FinishedFrom))
+	filter.HasBefore = r.FinishedBefore != nil
+	filter.BeforeMs = first.millis(ceilMillis("finished_before", r.FinishedBefore))
+	if first.err == nil && filter.HasFrom && filter.HasBefore && filter.BeforeMs < filter.FromMs {
+		first.check(apierr.InvalidBecause("finished_before", formatTimestamp(r.FinishedBefore), "not before finished_from"))
+	}
+	return filter, first.err
 }

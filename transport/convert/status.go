@@ -44,6 +44,7 @@ func TimerStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 		fillExtra(status, record.Extra, record.Due)
 	}
 	if s.FinishedAt != 0 { // a finished timer has no next delivery
+		status.Finished = Timestamp(s.FinishedAt)
 		return status
 	}
 	if !record.Extra.GetPaused() {

@@ -53,6 +53,7 @@ var examples = map[string]string{
 	"/v1/timers/cancelBatch":     `{"items":[{"id":"egg"}]}`,
 	"/v1/timers/reschedule":      `{"id":"tea","delay":"5m"}`,
 	"/v1/timers/list":            `{"prefix":"t","filter":{"queue":"kitchen"},"limit":10}`,
+	"/v1/timers/listFinished":    `{"queue":"kitchen","states":["dead","expired"],"limit":10}`,
 	"/v1/timers/preview":         `{"repeat":{"cron":"0 9 * * 1-5","zone":"Europe/Berlin"},"count":3}`,
 	"/v1/deliveries/receive":     `{"queue":"kitchen","max":10,"wait":"5s"}`,
 	"/v1/deliveries/ack":         `{"tokens":["TOKEN-OF-THE-DELIVERY"]}`,

@@ -91,6 +91,9 @@ const METHODS = {
   "timers/list": {
     request: "ListRequest", response: "ListResponse", idempotent: true, slow: false,
   },
+  "timers/listFinished": {
+    request: "ListFinishedRequest", response: "ListFinishedResponse", idempotent: true, slow: true,
+  },
   "timers/cancel": {
     request: "CancelRequest", response: "CancelResponse", idempotent: true, slow: false,
   },
@@ -177,6 +180,7 @@ const ENUM_PREFIXES = {
   IfExists: "IF_EXISTS_",
   Effect: "EFFECT_",
   State: "STATE_",
+  Sort: "SORT_",
   CancelOutcome: "CANCEL_OUTCOME_",
   SettleOutcome: "SETTLE_OUTCOME_",
   DeadReason: "DEAD_REASON_",
@@ -575,6 +579,7 @@ const MESSAGES = {
     deadRuns: "int",
     ruleDue: "instant?",
     retryDue: "instant?",
+    finished: "instant?",
   },
   ListRequest: {
     namespace: "string",
@@ -582,6 +587,7 @@ const MESSAGES = {
     limit: "int",
     cursor: "string",
     filter: "Filter?",
+    sort: "Sort",
   },
   Filter: {
     labels: "map",
@@ -589,10 +595,29 @@ const MESSAGES = {
     dueFrom: "instant?",
     dueBefore: "instant?",
     queue: "string",
+    search: "string",
   },
   ListResponse: {
     timers: "TimerStatus[]",
     nextCursor: "string",
+    total: "int",
+  },
+  ListFinishedRequest: {
+    namespace: "string",
+    prefix: "string",
+    search: "string",
+    queue: "string",
+    states: "State[]",
+    finishedFrom: "instant?",
+    finishedBefore: "instant?",
+    limit: "int",
+    cursor: "string",
+  },
+  ListFinishedResponse: {
+    timers: "TimerStatus[]",
+    nextCursor: "string",
+    total: "int",
+    retention: "duration?",
   },
   CancelRequest: {
     namespace: "string",
@@ -779,10 +804,16 @@ const MESSAGES = {
     queue: "string",
     limit: "int",
     cursor: "string",
+    newestFirst: "bool",
+    search: "string",
+    errorGroup: "string",
+    groupErrors: "bool",
   },
   ListDeadLettersResponse: {
     letters: "DeadLetter[]",
     nextCursor: "string",
+    total: "int",
+    groups: "ErrorGroup[]",
   },
   DeadLetter: {
     key: "string",
@@ -794,11 +825,18 @@ const MESSAGES = {
     shard: "int",
     text: "string",
   },
+  ErrorGroup: {
+    name: "string",
+    count: "int",
+    lastDied: "instant",
+  },
   RedriveRequest: {
     namespace: "string",
     keys: "string[]",
     queue: "string",
     requestId: "string",
+    search: "string",
+    errorGroup: "string",
   },
   RedriveResponse: {
     redriven: "int",
@@ -814,6 +852,8 @@ const MESSAGES = {
     keys: "string[]",
     queue: "string",
     requestId: "string",
+    search: "string",
+    errorGroup: "string",
   },
   PurgeResponse: {
     purged: "int",

@@ -9,6 +9,7 @@ export type Guarantee = "" | "at_least_once" | "at_most_once";
 export type IfExists = "" | "fail" | "replace" | "keep" | "touch" | "apply";
 export type Effect = "" | "made" | "moved" | "at_bound" | "fired_before" | "changed" | "unchanged" | "ended";
 export type State = "" | "pending" | "firing" | "fired" | "cancelled" | "paused" | "dead" | "expired";
+export type Sort = "" | "id" | "due";
 export type CancelOutcome = "" | "cancelled" | "firing" | "fired";
 export type SettleOutcome = "" | "done" | "stale" | "failed";
 export type DeadReason = "" | "attempts" | "refused";
@@ -448,6 +449,8 @@ export interface TimerStatus {
    * is unset unless the timer is paused, is not frozen, and has a failed attempt.
    */
   retryDue?: Date;
+  /** Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished. */
+  finished?: Date;
 }
 
 /** Timer is what a client schedules. */
@@ -618,6 +621,18 @@ export interface ListResponse {
   timers: TimerStatus[];
   /** NextCursor is empty on the last page. */
   nextCursor: string;
+  /** Total counts the timers of all pages; only with SORT_DUE. */
+  total: number;
+}
+
+export interface ListFinishedResponse {
+  timers: TimerStatus[];
+  /** NextCursor is empty on the last page. */
+  nextCursor: string;
+  /** Total counts the timers of all pages. */
+  total: number;
+  /** Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed. */
+  retention?: Milliseconds;
 }
 
 export interface CancelResponse {
@@ -784,6 +799,13 @@ export interface Extended {
 export interface ListDeadLettersResponse {
   letters: DeadLetter[];
   nextCursor: string;
+  /** Total counts the letters of all pages; only with newest_first. */
+  total: number;
+  /**
+   * Groups are the 100 largest groups among the letters of all pages, the largest first. If there are more
+   * than 1,000 groups, some letters are counted in none.
+   */
+  groups: ErrorGroup[];
 }
 
 export interface DeadLetter {
@@ -798,6 +820,19 @@ export interface DeadLetter {
   shard: number;
   /** Text is the payload of the timer if that is a text; only in answers over HTTP. */
   text: string;
+}
+
+/** ErrorGroup counts the dead letters whose last errors are alike. */
+export interface ErrorGroup {
+  /**
+   * Name is the first line of the error, at most 200 bytes, with "*" in place of each word that has a digit,
+   * except for status codes: "order * not found", "HTTP 503 Service Unavailable". It is "(no error)" for an
+   * empty error.
+   */
+  name: string;
+  count: number;
+  /** LastDied is when the newest of them died. */
+  lastDied: Date;
 }
 
 export interface RedriveResponse {

@@ -99,6 +99,9 @@ METHODS: dict[str, Method] = {
     "timers/list": Method(
         "ListRequest", "ListResponse", idempotent=True, slow=False,
     ),
+    "timers/listFinished": Method(
+        "ListFinishedRequest", "ListFinishedResponse", idempotent=True, slow=True,
+    ),
     "timers/cancel": Method(
         "CancelRequest", "CancelResponse", idempotent=True, slow=False,
     ),
@@ -184,6 +187,7 @@ ENUM_PREFIXES: dict[str, str] = {
     "IfExists": "IF_EXISTS_",
     "Effect": "EFFECT_",
     "State": "STATE_",
+    "Sort": "SORT_",
     "CancelOutcome": "CANCEL_OUTCOME_",
     "SettleOutcome": "SETTLE_OUTCOME_",
     "DeadReason": "DEAD_REASON_",
@@ -579,6 +583,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "dead_runs": "int",
         "rule_due": "instant?",
         "retry_due": "instant?",
+        "finished": "instant?",
     },
     "ListRequest": {
         "namespace": "string",
@@ -586,6 +591,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "limit": "int",
         "cursor": "string",
         "filter": "Filter?",
+        "sort": "Sort",
     },
     "Filter": {
         "labels": "map",
@@ -593,10 +599,29 @@ MESSAGES: dict[str, dict[str, str]] = {
         "due_from": "instant?",
         "due_before": "instant?",
         "queue": "string",
+        "search": "string",
     },
     "ListResponse": {
         "timers": "TimerStatus[]",
         "next_cursor": "string",
+        "total": "int",
+    },
+    "ListFinishedRequest": {
+        "namespace": "string",
+        "prefix": "string",
+        "search": "string",
+        "queue": "string",
+        "states": "State[]",
+        "finished_from": "instant?",
+        "finished_before": "instant?",
+        "limit": "int",
+        "cursor": "string",
+    },
+    "ListFinishedResponse": {
+        "timers": "TimerStatus[]",
+        "next_cursor": "string",
+        "total": "int",
+        "retention": "duration?",
     },
     "CancelRequest": {
         "namespace": "string",
@@ -783,10 +808,16 @@ MESSAGES: dict[str, dict[str, str]] = {
         "queue": "string",
         "limit": "int",
         "cursor": "string",
+        "newest_first": "bool",
+        "search": "string",
+        "error_group": "string",
+        "group_errors": "bool",
     },
     "ListDeadLettersResponse": {
         "letters": "DeadLetter[]",
         "next_cursor": "string",
+        "total": "int",
+        "groups": "ErrorGroup[]",
     },
     "DeadLetter": {
         "key": "string",
@@ -798,11 +829,18 @@ MESSAGES: dict[str, dict[str, str]] = {
         "shard": "int",
         "text": "string",
     },
+    "ErrorGroup": {
+        "name": "string",
+        "count": "int",
+        "last_died": "instant",
+    },
     "RedriveRequest": {
         "namespace": "string",
         "keys": "string[]",
         "queue": "string",
         "request_id": "string",
+        "search": "string",
+        "error_group": "string",
     },
     "RedriveResponse": {
         "redriven": "int",
@@ -818,6 +856,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "keys": "string[]",
         "queue": "string",
         "request_id": "string",
+        "search": "string",
+        "error_group": "string",
     },
     "PurgeResponse": {
         "purged": "int",

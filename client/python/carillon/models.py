@@ -29,6 +29,9 @@ Effect = Literal[
 State = Literal[
     "", "pending", "firing", "fired", "cancelled", "paused", "dead", "expired",
 ]
+Sort = Literal[
+    "", "id", "due",
+]
 CancelOutcome = Literal[
     "", "cancelled", "firing", "fired",
 ]
@@ -479,6 +482,8 @@ class TimerStatus:
     """RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It
     is unset unless the timer is paused, is not frozen, and has a failed attempt.
     """
+    finished: datetime | None
+    """Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."""
 
 
 @dataclass(frozen=True)
@@ -635,6 +640,19 @@ class ListResponse:
     timers: list[TimerStatus]
     next_cursor: str
     """NextCursor is empty on the last page."""
+    total: int
+    """Total counts the timers of all pages; only with SORT_DUE."""
+
+
+@dataclass(frozen=True)
+class ListFinishedResponse:
+    timers: list[TimerStatus]
+    next_cursor: str
+    """NextCursor is empty on the last page."""
+    total: int
+    """Total counts the timers of all pages."""
+    retention: timedelta | None
+    """Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed."""
 
 
 @dataclass(frozen=True)
@@ -818,6 +836,12 @@ class Extended:
 class ListDeadLettersResponse:
     letters: list[DeadLetter]
     next_cursor: str
+    total: int
+    """Total counts the letters of all pages; only with newest_first."""
+    groups: list[ErrorGroup]
+    """Groups are the 100 largest groups among the letters of all pages, the largest first. If there are more
+    than 1,000 groups, some letters are counted in none.
+    """
 
 
 @dataclass(frozen=True)
@@ -833,6 +857,19 @@ class DeadLetter:
     shard: int
     text: str
     """Text is the payload of the timer if that is a text; only in answers over HTTP."""
+
+
+@dataclass(frozen=True)
+class ErrorGroup:
+    """ErrorGroup counts the dead letters whose last errors are alike."""
+    name: str
+    """Name is the first line of the error, at most 200 bytes, with '*' in place of each word that has a digit,
+    except for status codes: 'order * not found', 'HTTP 503 Service Unavailable'. It is '(no error)' for an
+    empty error.
+    """
+    count: int
+    last_died: datetime
+    """LastDied is when the newest of them died."""
 
 
 @dataclass(frozen=True)

@@ -71,6 +71,9 @@ func selectionText(job *logv1.Job) string {
 	if job.Prefix != "" {
 		parts = append(parts, "prefix "+job.Prefix)
 	}
+	if filter.Search != "" {
+		parts = append(parts, "search "+filter.Search)
+	}
 	if filter.Queue != "" {
 		parts = append(parts, "queue "+convert.PublicQueue(filter.Queue))
 	}

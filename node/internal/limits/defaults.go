@@ -13,6 +13,11 @@ const (
 	defaultRetentionBytes = 256 << 20
 )
 
+// Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
+func (l *Limiter) Retention(namespace string) int64 {
+	return l.deps.Directory.State().Tenancy.Namespaces[namespace].GetRetentionMs()
+}
+
 // setRetention gives a new timer the retention of its namespace. Each shard keeps an equal part of the count and bytes.
 func setRetention(schedule *logv1.Schedule, ns *logv1.Namespace, shards int) {
 	if ns.RetentionMs == 0 {

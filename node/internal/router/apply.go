@@ -102,12 +102,14 @@ func (r *Router) apply(ctx context.Context, commands []*raftfsm.Command, outcome
 	}
 }
 
+// needsUpgrade is why a field is refused that is above the cluster's feature level.
+const needsUpgrade = `only once all nodes run a version that knows it ("carillon cluster status" names the others)`
+
 // refuseAboveLevel refuses the commands that need a higher feature level than the cluster has.
 func refuseAboveLevel(level uint32, commands []*raftfsm.Command, outcomes []transport.Outcome) {
-	const reason = `only once all nodes run a version that knows it ("carillon cluster status" names the others)`
 	for i, command := range commands {
 		if field, value := raftfsm.Above(level, command); field != "" {
-			outcomes[i].Err = apierr.InvalidBecause(field, value, reason)
+			outcomes[i].Err = apierr.InvalidBecause(field, value, needsUpgrade)
 		}
 	}
 }

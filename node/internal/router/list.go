@@ -10,13 +10,14 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
 // scanBudget is how many timers one page of a list with a filter looks at, in all shards together. It bounds the time of
 // a call; the cost is that a rare match takes many short pages.
 const scanBudget = 100_000
 
-// List returns one page of the timers of all shards, in the order of their IDs.
+// List returns one page of the timers of all shards, in the order of their IDs or by time.
 func (r *Router) List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	if query.Limit <= 0 || query.Limit > raftfsm.MaxPageItems {
 		query.Limit = raftfsm.MaxPageItems
@@ -24,6 +25,10 @@ func (r *Router) List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.Lis
 	var page raftfsm.ListPage
 	err := r.withLayout(ctx, func(layout directory.Layout) (err error) {
 		query.Shards = layout.Count
+		if query.ByTime != nil {
+			page, err = r.listByTime(ctx, layout, query)
+			return err
+		}
 		if query.Filter != nil {
 			query.ScanLimit = min(raftfsm.MaxScan, scanBudget/layout.Count)
 		}
@@ -61,27 +66,30 @@ func (r *Router) CountWithFirst(ctx context.Context, query raftfsm.ListQuery) (i
 		total = &tally{}
 		query.Shards = layout.Count
 		return eachShardOf(ctx, layout, query, func(ctx context.Context, s int) error {
-			return r.countShard(ctx, s, query, total)
+			return r.walkShard(ctx, s, func() raftfsm.ListQuery { return query }, total.add)
 		})
 	})
 	return total.count, total.first, err
 }
 
-// countShard counts one shard. A shard looks at a bounded number of timers at a time, so it is asked until it has seen all.
-func (r *Router) countShard(ctx context.Context, s int, query raftfsm.ListQuery, total *tally) error {
-	for {
+// walkShard passes all pages of one shard to add. A shard looks at a bounded number of timers at a time, so it is asked
+// until it has seen all. nextQuery is called before each page.
+func (r *Router) walkShard(ctx context.Context, s int, nextQuery func() raftfsm.ListQuery, add func(raftfsm.ListPage)) error {
+	for after := ""; ; {
+		query := nextQuery()
+		query.After = after
 		page, err := r.readPage(ctx, s, query)
 		if err != nil {
 			return err
 		}
 		if page.More && page.Last <= query.After {
-			return fmt.Errorf("count shard %d: no progress after ID %q", s, query.After)
+			return fmt.Errorf("read shard %d: no progress after ID %q", s, query.After)
 		}
-		total.add(page)
+		add(page)
 		if !page.More {
 			return nil
 		}
-		query.After = page.Last
+		after = page.Last
 	}
 }
 
@@ -106,6 +114,9 @@ func (t *tally) add(page raftfsm.ListPage) {
 
 // readPage reads a page of one shard, for a query whose Shards is set. A page that continues a list is followed by a rest.
 func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
+	if err := checkListLevel(r.deps.Cluster.Level(), query); err != nil {
+		return raftfsm.ListPage{}, err
+	}
 	list := shardRead[raftfsm.ListPage, *logv1.PageRead, *logv1.Page]{
 		local:   func(local Shard) (raftfsm.ListPage, error) { return local.List(ctx, query) },
 		method:  peerrpc.List,
@@ -117,6 +128,15 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 		defer func() { Rest(ctx, r.deps.Monotonic().Sub(began)) }()
 	}
 	return list.run(ctx, r, s)
+}
+
+// checkListLevel refuses a query that the leader of some shard may not understand. An older node skips unknown fields, so
+// it would answer with timers that were not asked for.
+func checkListLevel(level uint32, query raftfsm.ListQuery) error {
+	if field, value := query.Above(level); field != "" {
+		return apierr.InvalidBecause(field, value, needsUpgrade)
+	}
+	return nil
 }
 
 // eachShardOf is eachShard for the shards that can have timers of a query. A read costs a shard a round of Raft, which its

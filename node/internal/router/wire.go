@@ -139,6 +139,8 @@ func listQueryToProto(q raftfsm.ListQuery) *logv1.PageRead {
 		Look:      uint32(q.ScanLimit),
 		Shards:    uint32(q.Shards),
 		Bytes:     uint32(q.Bytes),
+		Finished:  q.Finished,
+		ByTime:    q.ByTime,
 	}
 }
 
@@ -155,11 +157,13 @@ func listQueryFromProto(p *logv1.PageRead) raftfsm.ListQuery {
 		ScanLimit: int(p.Look),
 		Shards:    int(p.Shards),
 		Bytes:     int(p.Bytes),
+		Finished:  p.Finished,
+		ByTime:    p.ByTime,
 	}
 }
 
 func pageToProto(page raftfsm.ListPage) *logv1.Page {
-	p := &logv1.Page{More: page.More, Last: page.Last, Count: page.Count}
+	p := &logv1.Page{More: page.More, Last: page.Last, Count: page.Count, End: page.End, Groups: page.Groups.Sorted()}
 	for _, timer := range page.Timers {
 		p.Timers = append(p.Timers, statusToProto(timer))
 	}
@@ -167,7 +171,10 @@ func pageToProto(page raftfsm.ListPage) *logv1.Page {
 }
 
 func pageFromProto(p *logv1.Page) raftfsm.ListPage {
-	page := raftfsm.ListPage{More: p.More, Last: p.Last, Count: p.Count}
+	page := raftfsm.ListPage{More: p.More, Last: p.Last, Count: p.Count, End: p.End}
+	for _, group := range p.Groups {
+		page.Groups.Add(group.Name, group.Count, group.LastDiedMs)
+	}
 	for _, timer := range p.Timers {
 		page.Timers = append(page.Timers, statusFromProto(timer))
 	}

@@ -263,6 +263,8 @@ func Comment(name string) string {
 		return "Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a linearizable read."
 	case "carillon.v1.Timers.List":
 		return "List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same."
+	case "carillon.v1.Timers.ListFinished":
+		return "ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID that was used several times, only the last timer is kept."
 	case "carillon.v1.Timers.Cancel":
 		return "Cancel takes a timer away and says how far it had come."
 	case "carillon.v1.Timers.Count":
@@ -393,6 +395,8 @@ func Comment(name string) string {
 		return "RuleDue is the time of a repeat's present run by its rule, if that is not the due time: the start of its window, or the run that follows a FireNow."
 	case "carillon.v1.TimerStatus.retry_due":
 		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt."
+	case "carillon.v1.TimerStatus.finished":
+		return "Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."
 	case "carillon.v1.Skipped":
 		return "Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted."
 	case "carillon.v1.Skipped.overlap":
@@ -454,7 +458,7 @@ func Comment(name string) string {
 	case "carillon.v1.ListRequest.limit":
 		return "Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB."
 	case "carillon.v1.ListRequest.cursor":
-		return "Cursor is next_cursor of the page before, for the same namespace, prefix, labels, states and queue; empty starts. It stays good when timers are gone."
+		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone."
 	case "carillon.v1.Filter":
 		return "Filter chooses timers; all that is set must fit."
 	case "carillon.v1.Filter.labels":
@@ -465,8 +469,30 @@ func Comment(name string) string {
 		return "DueFrom and due_before bound the next due time: from the first, before the second. A paused timer counts as if it were resumed now, so a frozen one is due after its time_left."
 	case "carillon.v1.Filter.queue":
 		return "Queue that a timer must be for, or scheme, host and port of a webhook (\"https://example.com:443\"); empty means any target."
+	case "carillon.v1.Filter.search":
+		return "Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error may contain it instead."
 	case "carillon.v1.ListResponse.next_cursor":
 		return "NextCursor is empty on the last page."
+	case "carillon.v1.ListResponse.total":
+		return "Total counts the timers of all pages; only with SORT_DUE."
+	case "carillon.v1.ListFinishedRequest":
+		return "ListFinishedRequest selects finished timers; all that is set must fit."
+	case "carillon.v1.ListFinishedRequest.prefix":
+		return "Prefix of the IDs."
+	case "carillon.v1.ListFinishedRequest.search":
+		return "Search and queue are as in Filter."
+	case "carillon.v1.ListFinishedRequest.states":
+		return "States are FIRED, CANCELLED, DEAD and EXPIRED; none means all of them."
+	case "carillon.v1.ListFinishedRequest.finished_from":
+		return "FinishedFrom and finished_before bound the time at which a timer finished: from the first, before the second."
+	case "carillon.v1.ListFinishedRequest.limit":
+		return "Limit and cursor are as in ListRequest."
+	case "carillon.v1.ListFinishedResponse.next_cursor":
+		return "NextCursor is empty on the last page."
+	case "carillon.v1.ListFinishedResponse.total":
+		return "Total counts the timers of all pages."
+	case "carillon.v1.ListFinishedResponse.retention":
+		return "Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed."
 	case "carillon.v1.CancelBatchRequest.atomic":
 		return "Atomic: as in ScheduleBatchRequest. A timer that is not known fails the batch."
 	case "carillon.v1.RescheduleResponse.warnings":
@@ -529,6 +555,8 @@ func Comment(name string) string {
 		return "IfExists says what Schedule does when a pending timer has the ID already."
 	case "carillon.v1.Effect":
 		return "Effect is what a touch or an apply has done."
+	case "carillon.v1.Sort":
+		return "Sort is the order of a list of timers."
 	case "carillon.v1.CancelOutcome":
 		return "CancelOutcome has three answers; a timer that is not known is the error NOT_FOUND."
 	case "carillon.v1.Deliveries":
@@ -544,7 +572,7 @@ func Comment(name string) string {
 	case "carillon.v1.Deliveries.ExtendLease":
 		return "ExtendLease gives deliveries more time, through any node. The death of a leader ends every lease."
 	case "carillon.v1.Deliveries.ListDeadLetters":
-		return "ListDeadLetters lists the dead letters of a namespace, shard by shard in the order in which they died, page by page."
+		return "ListDeadLetters lists the dead letters of a namespace, page by page: newest first if that is asked for, else shard by shard in the order in which they died."
 	case "carillon.v1.Deliveries.Redrive":
 		return "Redrive makes dead letters timers again: due at once, without failed attempts, under their own ID; a due time of a repeat that lives on under the ID that OVERLAP_ALLOW would give it. One whose ID is taken stays dead."
 	case "carillon.v1.Deliveries.Purge":
@@ -619,6 +647,24 @@ func Comment(name string) string {
 		return "Queue that they were for, or scheme, host and port of a webhook; empty means any target."
 	case "carillon.v1.ListDeadLettersRequest.limit":
 		return "Limit is the most of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB."
+	case "carillon.v1.ListDeadLettersRequest.newest_first":
+		return "NewestFirst sorts the letters of all shards by the time of their death, and counts them. Each page then looks at all letters of the namespace."
+	case "carillon.v1.ListDeadLettersRequest.search":
+		return "Search is a text that the timer's ID or the last error must contain, in upper or lower case; at most 255 bytes."
+	case "carillon.v1.ListDeadLettersRequest.error_group":
+		return "ErrorGroup is the name of the ErrorGroup that they must belong to."
+	case "carillon.v1.ListDeadLettersRequest.group_errors":
+		return "GroupErrors asks for the groups of the response; only with newest_first."
+	case "carillon.v1.ListDeadLettersResponse.total":
+		return "Total counts the letters of all pages; only with newest_first."
+	case "carillon.v1.ListDeadLettersResponse.groups":
+		return "Groups are the 100 largest groups among the letters of all pages, the largest first. If there are more than 1,000 groups, some letters are counted in none."
+	case "carillon.v1.ErrorGroup":
+		return "ErrorGroup counts the dead letters whose last errors are alike."
+	case "carillon.v1.ErrorGroup.name":
+		return "Name is the first line of the error, at most 200 bytes, with \"*\" in place of each word that has a digit, except for status codes: \"order * not found\", \"HTTP 503 Service Unavailable\". It is \"(no error)\" for an empty error."
+	case "carillon.v1.ErrorGroup.last_died":
+		return "LastDied is when the newest of them died."
 	case "carillon.v1.DeadLetter.key":
 		return "Key names the dead letter; opaque."
 	case "carillon.v1.DeadLetter.timer":
@@ -627,12 +673,14 @@ func Comment(name string) string {
 		return "Text is the payload of the timer if that is a text; only in answers over HTTP."
 	case "carillon.v1.RedriveRequest.keys":
 		return "Keys of the dead letters, at most 1,000; none means all (of the queue, if one is given), 1,000 a call."
+	case "carillon.v1.RedriveRequest.search":
+		return "Search and error_group narrow \"all\" as in ListDeadLettersRequest; not with keys."
 	case "carillon.v1.RedriveResponse.failed":
 		return "Failed names those that stay dead, with the reason; at most 1,000 of them."
 	case "carillon.v1.RedriveResponse.more":
 		return "More is true if there may be others behind those that were redriven; call again. Never with keys."
 	case "carillon.v1.PurgeRequest.keys":
-		return "Keys and queue as in RedriveRequest."
+		return "Keys, queue, search and error_group as in RedriveRequest."
 	case "carillon.v1.DeadReason":
 		return "DeadReason says why a timer died."
 	case "carillon.v1.Jobs":

@@ -1197,8 +1197,17 @@ type ListDeadLettersRequest struct {
 	// Queue that they were for, or scheme, host and port of a webhook; empty means any target.
 	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Limit is the most of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB.
-	Limit         int32  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	Cursor        string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Limit  int32  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Cursor string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// NewestFirst sorts the letters of all shards by the time of their death, and counts them. Each page then looks at all
+	// letters of the namespace.
+	NewestFirst bool `protobuf:"varint,35,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// Search is a text that the timer's ID or the last error must contain, in upper or lower case; at most 255 bytes.
+	Search string `protobuf:"bytes,36,opt,name=search,proto3" json:"search,omitempty"`
+	// ErrorGroup is the name of the ErrorGroup that they must belong to.
+	ErrorGroup string `protobuf:"bytes,37,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
+	// GroupErrors asks for the groups of the response; only with newest_first.
+	GroupErrors   bool `protobuf:"varint,38,opt,name=group_errors,json=groupErrors,proto3" json:"group_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1261,10 +1270,43 @@ func (x *ListDeadLettersRequest) GetCursor() string {
 	return ""
 }
 
+func (x *ListDeadLettersRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *ListDeadLettersRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListDeadLettersRequest) GetErrorGroup() string {
+	if x != nil {
+		return x.ErrorGroup
+	}
+	return ""
+}
+
+func (x *ListDeadLettersRequest) GetGroupErrors() bool {
+	if x != nil {
+		return x.GroupErrors
+	}
+	return false
+}
+
 type ListDeadLettersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Letters       []*DeadLetter          `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
-	NextCursor    string                 `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Letters    []*DeadLetter          `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
+	NextCursor string                 `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	// Total counts the letters of all pages; only with newest_first.
+	Total int64 `protobuf:"varint,35,opt,name=total,proto3" json:"total,omitempty"`
+	// Groups are the 100 largest groups among the letters of all pages, the largest first. If there are more than 1,000
+	// groups, some letters are counted in none.
+	Groups        []*ErrorGroup `protobuf:"bytes,36,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1313,6 +1355,84 @@ func (x *ListDeadLettersResponse) GetNextCursor() string {
 	return ""
 }
 
+func (x *ListDeadLettersResponse) GetTotal() int64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *ListDeadLettersResponse) GetGroups() []*ErrorGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// ErrorGroup counts the dead letters whose last errors are alike.
+type ErrorGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name is the first line of the error, at most 200 bytes, with "*" in place of each word that has a digit, except for
+	// status codes: "order * not found", "HTTP 503 Service Unavailable". It is "(no error)" for an empty error.
+	Name  string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Count int64  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// LastDied is when the newest of them died.
+	LastDied      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_died,json=lastDied,proto3" json:"last_died,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErrorGroup) Reset() {
+	*x = ErrorGroup{}
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErrorGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErrorGroup) ProtoMessage() {}
+
+func (x *ErrorGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErrorGroup.ProtoReflect.Descriptor instead.
+func (*ErrorGroup) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ErrorGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ErrorGroup) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ErrorGroup) GetLastDied() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastDied
+	}
+	return nil
+}
+
 type DeadLetter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Key names the dead letter; opaque.
@@ -1332,7 +1452,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1464,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[18]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1477,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeadLetter) GetKey() string {
@@ -1420,16 +1540,19 @@ type RedriveRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Keys of the dead letters, at most 1,000; none means all (of the queue, if one is given), 1,000 a call.
-	Keys          []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Queue         string   `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	RequestId     string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Keys      []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Queue     string   `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	RequestId string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Search and error_group narrow "all" as in ListDeadLettersRequest; not with keys.
+	Search        string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
+	ErrorGroup    string `protobuf:"bytes,36,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1564,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[19]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1577,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RedriveRequest) GetNamespace() string {
@@ -1485,6 +1608,20 @@ func (x *RedriveRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *RedriveRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *RedriveRequest) GetErrorGroup() string {
+	if x != nil {
+		return x.ErrorGroup
+	}
+	return ""
+}
+
 type RedriveResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Redriven int64                  `protobuf:"varint,1,opt,name=redriven,proto3" json:"redriven,omitempty"`
@@ -1498,7 +1635,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1647,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[20]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1660,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RedriveResponse) GetRedriven() int64 {
@@ -1557,7 +1694,7 @@ type LetterError struct {
 
 func (x *LetterError) Reset() {
 	*x = LetterError{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1706,7 @@ func (x *LetterError) String() string {
 func (*LetterError) ProtoMessage() {}
 
 func (x *LetterError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[21]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1719,7 @@ func (x *LetterError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LetterError.ProtoReflect.Descriptor instead.
 func (*LetterError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LetterError) GetKey() string {
@@ -1602,17 +1739,19 @@ func (x *LetterError) GetError() *ItemError {
 type PurgeRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Keys and queue as in RedriveRequest.
+	// Keys, queue, search and error_group as in RedriveRequest.
 	Keys          []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	Queue         string   `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	RequestId     string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Search        string   `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
+	ErrorGroup    string   `protobuf:"bytes,36,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1763,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[22]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1776,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PurgeRequest) GetNamespace() string {
@@ -1668,6 +1807,20 @@ func (x *PurgeRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *PurgeRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *PurgeRequest) GetErrorGroup() string {
+	if x != nil {
+		return x.ErrorGroup
+	}
+	return ""
+}
+
 type PurgeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Purged        int64                  `protobuf:"varint,1,opt,name=purged,proto3" json:"purged,omitempty"`
@@ -1679,7 +1832,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1844,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_deliveries_proto_msgTypes[23]
+	mi := &file_carillon_v1_deliveries_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1857,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_deliveries_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PurgeResponse) GetPurged() int64 {
@@ -1817,16 +1970,28 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x15.carillon.v1.ExtendedR\aresults\"Y\n" +
 	"\bExtended\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x127\n" +
-	"\tlease_end\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bleaseEnd\"z\n" +
+	"\tlease_end\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bleaseEnd\"\xf9\x01\n" +
 	"\x16ListDeadLettersRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x05R\x05limit\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\tR\x06cursor\"m\n" +
+	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12!\n" +
+	"\fnewest_first\x18# \x01(\bR\vnewestFirst\x12\x16\n" +
+	"\x06search\x18$ \x01(\tR\x06search\x12\x1f\n" +
+	"\verror_group\x18% \x01(\tR\n" +
+	"errorGroup\x12!\n" +
+	"\fgroup_errors\x18& \x01(\bR\vgroupErrors\"\xb4\x01\n" +
 	"\x17ListDeadLettersResponse\x121\n" +
 	"\aletters\x18\x01 \x03(\v2\x17.carillon.v1.DeadLetterR\aletters\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
-	"nextCursor\"\x8e\x02\n" +
+	"nextCursor\x12\x14\n" +
+	"\x05total\x18# \x01(\x03R\x05total\x12/\n" +
+	"\x06groups\x18$ \x03(\v2\x17.carillon.v1.ErrorGroupR\x06groups\"o\n" +
+	"\n" +
+	"ErrorGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\x127\n" +
+	"\tlast_died\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\blastDied\"\x8e\x02\n" +
 	"\n" +
 	"DeadLetter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
@@ -1837,26 +2002,32 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\battempts\x18\x05 \x01(\x05R\battempts\x12.\n" +
 	"\x04died\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04died\x12\x14\n" +
 	"\x05shard\x18\a \x01(\x05R\x05shard\x12\x12\n" +
-	"\x04text\x18\b \x01(\tR\x04text\"w\n" +
+	"\x04text\x18\b \x01(\tR\x04text\"\xb0\x01\n" +
 	"\x0eRedriveRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"s\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06search\x18# \x01(\tR\x06search\x12\x1f\n" +
+	"\verror_group\x18$ \x01(\tR\n" +
+	"errorGroup\"s\n" +
 	"\x0fRedriveResponse\x12\x1a\n" +
 	"\bredriven\x18\x01 \x01(\x03R\bredriven\x120\n" +
 	"\x06failed\x18\x02 \x03(\v2\x18.carillon.v1.LetterErrorR\x06failed\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\"M\n" +
 	"\vLetterError\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
-	"\x05error\x18\x02 \x01(\v2\x16.carillon.v1.ItemErrorR\x05error\"u\n" +
+	"\x05error\x18\x02 \x01(\v2\x16.carillon.v1.ItemErrorR\x05error\"\xae\x01\n" +
 	"\fPurgeRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"m\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06search\x18# \x01(\tR\x06search\x12\x1f\n" +
+	"\verror_group\x18$ \x01(\tR\n" +
+	"errorGroup\"m\n" +
 	"\rPurgeResponse\x12\x16\n" +
 	"\x06purged\x18\x01 \x01(\x03R\x06purged\x120\n" +
 	"\x06failed\x18\x02 \x03(\v2\x18.carillon.v1.LetterErrorR\x06failed\x12\x12\n" +
@@ -1895,7 +2066,7 @@ func file_carillon_v1_deliveries_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_deliveries_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_carillon_v1_deliveries_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_carillon_v1_deliveries_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_carillon_v1_deliveries_proto_goTypes = []any{
 	(SettleOutcome)(0),              // 0: carillon.v1.SettleOutcome
 	(DeadReason)(0),                 // 1: carillon.v1.DeadReason
@@ -1917,72 +2088,75 @@ var file_carillon_v1_deliveries_proto_goTypes = []any{
 	(*Extended)(nil),                // 17: carillon.v1.Extended
 	(*ListDeadLettersRequest)(nil),  // 18: carillon.v1.ListDeadLettersRequest
 	(*ListDeadLettersResponse)(nil), // 19: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),              // 20: carillon.v1.DeadLetter
-	(*RedriveRequest)(nil),          // 21: carillon.v1.RedriveRequest
-	(*RedriveResponse)(nil),         // 22: carillon.v1.RedriveResponse
-	(*LetterError)(nil),             // 23: carillon.v1.LetterError
-	(*PurgeRequest)(nil),            // 24: carillon.v1.PurgeRequest
-	(*PurgeResponse)(nil),           // 25: carillon.v1.PurgeResponse
-	nil,                             // 26: carillon.v1.Delivery.HeadersEntry
-	nil,                             // 27: carillon.v1.Delivery.LabelsEntry
-	(*durationpb.Duration)(nil),     // 28: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 29: google.protobuf.Timestamp
-	(Guarantee)(0),                  // 30: carillon.v1.Guarantee
-	(*Timer)(nil),                   // 31: carillon.v1.Timer
-	(*ItemError)(nil),               // 32: carillon.v1.ItemError
+	(*ErrorGroup)(nil),              // 20: carillon.v1.ErrorGroup
+	(*DeadLetter)(nil),              // 21: carillon.v1.DeadLetter
+	(*RedriveRequest)(nil),          // 22: carillon.v1.RedriveRequest
+	(*RedriveResponse)(nil),         // 23: carillon.v1.RedriveResponse
+	(*LetterError)(nil),             // 24: carillon.v1.LetterError
+	(*PurgeRequest)(nil),            // 25: carillon.v1.PurgeRequest
+	(*PurgeResponse)(nil),           // 26: carillon.v1.PurgeResponse
+	nil,                             // 27: carillon.v1.Delivery.HeadersEntry
+	nil,                             // 28: carillon.v1.Delivery.LabelsEntry
+	(*durationpb.Duration)(nil),     // 29: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
+	(Guarantee)(0),                  // 31: carillon.v1.Guarantee
+	(*Timer)(nil),                   // 32: carillon.v1.Timer
+	(*ItemError)(nil),               // 33: carillon.v1.ItemError
 }
 var file_carillon_v1_deliveries_proto_depIdxs = []int32{
-	28, // 0: carillon.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	29, // 0: carillon.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
 	10, // 1: carillon.v1.ReceiveResponse.deliveries:type_name -> carillon.v1.Delivery
 	6,  // 2: carillon.v1.WorkRequest.start:type_name -> carillon.v1.WorkStart
 	7,  // 3: carillon.v1.WorkRequest.nacks:type_name -> carillon.v1.Nack
 	5,  // 4: carillon.v1.WorkRequest.extends:type_name -> carillon.v1.Extend
-	28, // 5: carillon.v1.Extend.lease:type_name -> google.protobuf.Duration
-	28, // 6: carillon.v1.Nack.delay:type_name -> google.protobuf.Duration
+	29, // 5: carillon.v1.Extend.lease:type_name -> google.protobuf.Duration
+	29, // 6: carillon.v1.Nack.delay:type_name -> google.protobuf.Duration
 	10, // 7: carillon.v1.WorkResponse.deliveries:type_name -> carillon.v1.Delivery
 	11, // 8: carillon.v1.WorkResponse.settled:type_name -> carillon.v1.Settled
 	9,  // 9: carillon.v1.WorkResponse.heartbeat:type_name -> carillon.v1.Heartbeat
-	29, // 10: carillon.v1.Heartbeat.now:type_name -> google.protobuf.Timestamp
-	26, // 11: carillon.v1.Delivery.headers:type_name -> carillon.v1.Delivery.HeadersEntry
-	27, // 12: carillon.v1.Delivery.labels:type_name -> carillon.v1.Delivery.LabelsEntry
-	29, // 13: carillon.v1.Delivery.due:type_name -> google.protobuf.Timestamp
-	29, // 14: carillon.v1.Delivery.handed_out:type_name -> google.protobuf.Timestamp
-	29, // 15: carillon.v1.Delivery.lease_end:type_name -> google.protobuf.Timestamp
-	30, // 16: carillon.v1.Delivery.guarantee:type_name -> carillon.v1.Guarantee
+	30, // 10: carillon.v1.Heartbeat.now:type_name -> google.protobuf.Timestamp
+	27, // 11: carillon.v1.Delivery.headers:type_name -> carillon.v1.Delivery.HeadersEntry
+	28, // 12: carillon.v1.Delivery.labels:type_name -> carillon.v1.Delivery.LabelsEntry
+	30, // 13: carillon.v1.Delivery.due:type_name -> google.protobuf.Timestamp
+	30, // 14: carillon.v1.Delivery.handed_out:type_name -> google.protobuf.Timestamp
+	30, // 15: carillon.v1.Delivery.lease_end:type_name -> google.protobuf.Timestamp
+	31, // 16: carillon.v1.Delivery.guarantee:type_name -> carillon.v1.Guarantee
 	0,  // 17: carillon.v1.Settled.outcome:type_name -> carillon.v1.SettleOutcome
 	7,  // 18: carillon.v1.NackRequest.nacks:type_name -> carillon.v1.Nack
 	11, // 19: carillon.v1.SettleResponse.settled:type_name -> carillon.v1.Settled
 	5,  // 20: carillon.v1.ExtendLeaseRequest.items:type_name -> carillon.v1.Extend
 	17, // 21: carillon.v1.ExtendLeaseResponse.results:type_name -> carillon.v1.Extended
-	29, // 22: carillon.v1.Extended.lease_end:type_name -> google.protobuf.Timestamp
-	20, // 23: carillon.v1.ListDeadLettersResponse.letters:type_name -> carillon.v1.DeadLetter
-	31, // 24: carillon.v1.DeadLetter.timer:type_name -> carillon.v1.Timer
-	1,  // 25: carillon.v1.DeadLetter.reason:type_name -> carillon.v1.DeadReason
-	29, // 26: carillon.v1.DeadLetter.died:type_name -> google.protobuf.Timestamp
-	23, // 27: carillon.v1.RedriveResponse.failed:type_name -> carillon.v1.LetterError
-	32, // 28: carillon.v1.LetterError.error:type_name -> carillon.v1.ItemError
-	23, // 29: carillon.v1.PurgeResponse.failed:type_name -> carillon.v1.LetterError
-	4,  // 30: carillon.v1.Deliveries.Work:input_type -> carillon.v1.WorkRequest
-	2,  // 31: carillon.v1.Deliveries.Receive:input_type -> carillon.v1.ReceiveRequest
-	12, // 32: carillon.v1.Deliveries.Ack:input_type -> carillon.v1.AckRequest
-	13, // 33: carillon.v1.Deliveries.Nack:input_type -> carillon.v1.NackRequest
-	15, // 34: carillon.v1.Deliveries.ExtendLease:input_type -> carillon.v1.ExtendLeaseRequest
-	18, // 35: carillon.v1.Deliveries.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	21, // 36: carillon.v1.Deliveries.Redrive:input_type -> carillon.v1.RedriveRequest
-	24, // 37: carillon.v1.Deliveries.Purge:input_type -> carillon.v1.PurgeRequest
-	8,  // 38: carillon.v1.Deliveries.Work:output_type -> carillon.v1.WorkResponse
-	3,  // 39: carillon.v1.Deliveries.Receive:output_type -> carillon.v1.ReceiveResponse
-	14, // 40: carillon.v1.Deliveries.Ack:output_type -> carillon.v1.SettleResponse
-	14, // 41: carillon.v1.Deliveries.Nack:output_type -> carillon.v1.SettleResponse
-	16, // 42: carillon.v1.Deliveries.ExtendLease:output_type -> carillon.v1.ExtendLeaseResponse
-	19, // 43: carillon.v1.Deliveries.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	22, // 44: carillon.v1.Deliveries.Redrive:output_type -> carillon.v1.RedriveResponse
-	25, // 45: carillon.v1.Deliveries.Purge:output_type -> carillon.v1.PurgeResponse
-	38, // [38:46] is the sub-list for method output_type
-	30, // [30:38] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	30, // 22: carillon.v1.Extended.lease_end:type_name -> google.protobuf.Timestamp
+	21, // 23: carillon.v1.ListDeadLettersResponse.letters:type_name -> carillon.v1.DeadLetter
+	20, // 24: carillon.v1.ListDeadLettersResponse.groups:type_name -> carillon.v1.ErrorGroup
+	30, // 25: carillon.v1.ErrorGroup.last_died:type_name -> google.protobuf.Timestamp
+	32, // 26: carillon.v1.DeadLetter.timer:type_name -> carillon.v1.Timer
+	1,  // 27: carillon.v1.DeadLetter.reason:type_name -> carillon.v1.DeadReason
+	30, // 28: carillon.v1.DeadLetter.died:type_name -> google.protobuf.Timestamp
+	24, // 29: carillon.v1.RedriveResponse.failed:type_name -> carillon.v1.LetterError
+	33, // 30: carillon.v1.LetterError.error:type_name -> carillon.v1.ItemError
+	24, // 31: carillon.v1.PurgeResponse.failed:type_name -> carillon.v1.LetterError
+	4,  // 32: carillon.v1.Deliveries.Work:input_type -> carillon.v1.WorkRequest
+	2,  // 33: carillon.v1.Deliveries.Receive:input_type -> carillon.v1.ReceiveRequest
+	12, // 34: carillon.v1.Deliveries.Ack:input_type -> carillon.v1.AckRequest
+	13, // 35: carillon.v1.Deliveries.Nack:input_type -> carillon.v1.NackRequest
+	15, // 36: carillon.v1.Deliveries.ExtendLease:input_type -> carillon.v1.ExtendLeaseRequest
+	18, // 37: carillon.v1.Deliveries.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	22, // 38: carillon.v1.Deliveries.Redrive:input_type -> carillon.v1.RedriveRequest
+	25, // 39: carillon.v1.Deliveries.Purge:input_type -> carillon.v1.PurgeRequest
+	8,  // 40: carillon.v1.Deliveries.Work:output_type -> carillon.v1.WorkResponse
+	3,  // 41: carillon.v1.Deliveries.Receive:output_type -> carillon.v1.ReceiveResponse
+	14, // 42: carillon.v1.Deliveries.Ack:output_type -> carillon.v1.SettleResponse
+	14, // 43: carillon.v1.Deliveries.Nack:output_type -> carillon.v1.SettleResponse
+	16, // 44: carillon.v1.Deliveries.ExtendLease:output_type -> carillon.v1.ExtendLeaseResponse
+	19, // 45: carillon.v1.Deliveries.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	23, // 46: carillon.v1.Deliveries.Redrive:output_type -> carillon.v1.RedriveResponse
+	26, // 47: carillon.v1.Deliveries.Purge:output_type -> carillon.v1.PurgeResponse
+	40, // [40:48] is the sub-list for method output_type
+	32, // [32:40] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_deliveries_proto_init() }
@@ -1997,7 +2171,7 @@ func file_carillon_v1_deliveries_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_deliveries_proto_rawDesc), len(file_carillon_v1_deliveries_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

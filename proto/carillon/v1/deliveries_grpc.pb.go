@@ -54,7 +54,8 @@ type DeliveriesClient interface {
 	Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// ExtendLease gives deliveries more time, through any node. The death of a leader ends every lease.
 	ExtendLease(ctx context.Context, in *ExtendLeaseRequest, opts ...grpc.CallOption) (*ExtendLeaseResponse, error)
-	// ListDeadLetters lists the dead letters of a namespace, shard by shard in the order in which they died, page by page.
+	// ListDeadLetters lists the dead letters of a namespace, page by page: newest first if that is asked for, else shard by
+	// shard in the order in which they died.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
 	// Redrive makes dead letters timers again: due at once, without failed attempts, under their own ID; a due time of a
 	// repeat that lives on under the ID that OVERLAP_ALLOW would give it. One whose ID is taken stays dead.
@@ -177,7 +178,8 @@ type DeliveriesServer interface {
 	Nack(context.Context, *NackRequest) (*SettleResponse, error)
 	// ExtendLease gives deliveries more time, through any node. The death of a leader ends every lease.
 	ExtendLease(context.Context, *ExtendLeaseRequest) (*ExtendLeaseResponse, error)
-	// ListDeadLetters lists the dead letters of a namespace, shard by shard in the order in which they died, page by page.
+	// ListDeadLetters lists the dead letters of a namespace, page by page: newest first if that is asked for, else shard by
+	// shard in the order in which they died.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
 	// Redrive makes dead letters timers again: due at once, without failed attempts, under their own ID; a due time of a
 	// repeat that lives on under the ID that OVERLAP_ALLOW would give it. One whose ID is taken stays dead.

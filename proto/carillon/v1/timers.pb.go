@@ -462,6 +462,59 @@ func (Effect) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
 }
 
+// Sort is the order of a list of timers.
+type Sort int32
+
+const (
+	// Unspecified is ID.
+	Sort_SORT_UNSPECIFIED Sort = 0
+	Sort_SORT_ID          Sort = 1
+	// Due puts the timer first whose next delivery is earliest; frozen timers come last. Each page costs as much as a Count.
+	// A timer whose due time changes between two pages may be in both, or in neither.
+	Sort_SORT_DUE Sort = 2
+)
+
+// Enum value maps for Sort.
+var (
+	Sort_name = map[int32]string{
+		0: "SORT_UNSPECIFIED",
+		1: "SORT_ID",
+		2: "SORT_DUE",
+	}
+	Sort_value = map[string]int32{
+		"SORT_UNSPECIFIED": 0,
+		"SORT_ID":          1,
+		"SORT_DUE":         2,
+	}
+)
+
+func (x Sort) Enum() *Sort {
+	p := new(Sort)
+	*p = x
+	return p
+}
+
+func (x Sort) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Sort) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_timers_proto_enumTypes[7].Descriptor()
+}
+
+func (Sort) Type() protoreflect.EnumType {
+	return &file_carillon_v1_timers_proto_enumTypes[7]
+}
+
+func (x Sort) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Sort.Descriptor instead.
+func (Sort) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+}
+
 // CancelOutcome has three answers; a timer that is not known is the error NOT_FOUND.
 type CancelOutcome int32
 
@@ -503,11 +556,11 @@ func (x CancelOutcome) String() string {
 }
 
 func (CancelOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[7].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[8].Descriptor()
 }
 
 func (CancelOutcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[7]
+	return &file_carillon_v1_timers_proto_enumTypes[8]
 }
 
 func (x CancelOutcome) Number() protoreflect.EnumNumber {
@@ -516,7 +569,7 @@ func (x CancelOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CancelOutcome.Descriptor instead.
 func (CancelOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
 }
 
 // Timer is what a client schedules.
@@ -1138,7 +1191,9 @@ type TimerStatus struct {
 	RuleDue *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
 	// RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset
 	// unless the timer is paused, is not frozen, and has a failed attempt.
-	RetryDue      *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=retry_due,json=retryDue,proto3" json:"retry_due,omitempty"`
+	RetryDue *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=retry_due,json=retryDue,proto3" json:"retry_due,omitempty"`
+	// Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished.
+	Finished      *timestamppb.Timestamp `protobuf:"bytes,35,opt,name=finished,proto3" json:"finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1288,6 +1343,13 @@ func (x *TimerStatus) GetRuleDue() *timestamppb.Timestamp {
 func (x *TimerStatus) GetRetryDue() *timestamppb.Timestamp {
 	if x != nil {
 		return x.RetryDue
+	}
+	return nil
+}
+
+func (x *TimerStatus) GetFinished() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Finished
 	}
 	return nil
 }
@@ -2083,9 +2145,10 @@ type ListRequest struct {
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB.
 	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Cursor is next_cursor of the page before, for the same namespace, prefix, labels, states and queue; empty starts. It stays good when timers are gone.
+	// Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone.
 	Cursor        string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Filter        *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
+	Sort          Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2155,6 +2218,13 @@ func (x *ListRequest) GetFilter() *Filter {
 	return nil
 }
 
+func (x *ListRequest) GetSort() Sort {
+	if x != nil {
+		return x.Sort
+	}
+	return Sort_SORT_UNSPECIFIED
+}
+
 // Filter chooses timers; all that is set must fit.
 type Filter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2167,7 +2237,10 @@ type Filter struct {
 	DueFrom   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=due_from,json=dueFrom,proto3" json:"due_from,omitempty"`
 	DueBefore *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=due_before,json=dueBefore,proto3" json:"due_before,omitempty"`
 	// Queue that a timer must be for, or scheme, host and port of a webhook ("https://example.com:443"); empty means any target.
-	Queue         string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
+	Queue string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error
+	// may contain it instead.
+	Search        string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2233,6 +2306,13 @@ func (x *Filter) GetDueBefore() *timestamppb.Timestamp {
 func (x *Filter) GetQueue() string {
 	if x != nil {
 		return x.Queue
+	}
+	return ""
+}
+
+func (x *Filter) GetSearch() string {
+	if x != nil {
+		return x.Search
 	}
 	return ""
 }
@@ -2345,7 +2425,9 @@ type ListResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Timers []*TimerStatus         `protobuf:"bytes,1,rep,name=timers,proto3" json:"timers,omitempty"`
 	// NextCursor is empty on the last page.
-	NextCursor    string `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	NextCursor string `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	// Total counts the timers of all pages; only with SORT_DUE.
+	Total         int64 `protobuf:"varint,35,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2394,6 +2476,198 @@ func (x *ListResponse) GetNextCursor() string {
 	return ""
 }
 
+func (x *ListResponse) GetTotal() int64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+// ListFinishedRequest selects finished timers; all that is set must fit.
+type ListFinishedRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Prefix of the IDs.
+	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Search and queue are as in Filter.
+	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
+	Queue  string `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
+	// States are FIRED, CANCELLED, DEAD and EXPIRED; none means all of them.
+	States []State `protobuf:"varint,5,rep,packed,name=states,proto3,enum=carillon.v1.State" json:"states,omitempty"`
+	// FinishedFrom and finished_before bound the time at which a timer finished: from the first, before the second.
+	FinishedFrom   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=finished_from,json=finishedFrom,proto3" json:"finished_from,omitempty"`
+	FinishedBefore *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=finished_before,json=finishedBefore,proto3" json:"finished_before,omitempty"`
+	// Limit and cursor are as in ListRequest.
+	Limit         int32  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	Cursor        string `protobuf:"bytes,9,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFinishedRequest) Reset() {
+	*x = ListFinishedRequest{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFinishedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFinishedRequest) ProtoMessage() {}
+
+func (x *ListFinishedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFinishedRequest.ProtoReflect.Descriptor instead.
+func (*ListFinishedRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ListFinishedRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListFinishedRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListFinishedRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListFinishedRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ListFinishedRequest) GetStates() []State {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *ListFinishedRequest) GetFinishedFrom() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FinishedFrom
+	}
+	return nil
+}
+
+func (x *ListFinishedRequest) GetFinishedBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FinishedBefore
+	}
+	return nil
+}
+
+func (x *ListFinishedRequest) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListFinishedRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+type ListFinishedResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Timers []*TimerStatus         `protobuf:"bytes,1,rep,name=timers,proto3" json:"timers,omitempty"`
+	// NextCursor is empty on the last page.
+	NextCursor string `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	// Total counts the timers of all pages.
+	Total int64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed.
+	Retention     *durationpb.Duration `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFinishedResponse) Reset() {
+	*x = ListFinishedResponse{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFinishedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFinishedResponse) ProtoMessage() {}
+
+func (x *ListFinishedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFinishedResponse.ProtoReflect.Descriptor instead.
+func (*ListFinishedResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ListFinishedResponse) GetTimers() []*TimerStatus {
+	if x != nil {
+		return x.Timers
+	}
+	return nil
+}
+
+func (x *ListFinishedResponse) GetNextCursor() string {
+	if x != nil {
+		return x.NextCursor
+	}
+	return ""
+}
+
+func (x *ListFinishedResponse) GetTotal() int64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *ListFinishedResponse) GetRetention() *durationpb.Duration {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
 type CancelRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Namespace        string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -2406,7 +2680,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2418,7 +2692,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2431,7 +2705,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CancelRequest) GetNamespace() string {
@@ -2472,7 +2746,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +2758,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +2771,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelResponse) GetOutcome() CancelOutcome {
@@ -2525,7 +2799,7 @@ type CancelBatchRequest struct {
 
 func (x *CancelBatchRequest) Reset() {
 	*x = CancelBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2811,7 @@ func (x *CancelBatchRequest) String() string {
 func (*CancelBatchRequest) ProtoMessage() {}
 
 func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2824,7 @@ func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelBatchRequest) GetItems() []*CancelRequest {
@@ -2576,7 +2850,7 @@ type CancelBatchResponse struct {
 
 func (x *CancelBatchResponse) Reset() {
 	*x = CancelBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2862,7 @@ func (x *CancelBatchResponse) String() string {
 func (*CancelBatchResponse) ProtoMessage() {}
 
 func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2875,7 @@ func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchResponse.ProtoReflect.Descriptor instead.
 func (*CancelBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelBatchResponse) GetResults() []*CancelResult {
@@ -2624,7 +2898,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2910,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2923,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -2710,7 +2984,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2996,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +3009,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RescheduleRequest) GetNamespace() string {
@@ -2820,7 +3094,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +3106,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +3119,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RescheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -2890,7 +3164,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3176,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3189,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PauseRequest) GetNamespace() string {
@@ -2963,7 +3237,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3249,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3262,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PauseResponse) GetRevision() int64 {
@@ -3017,7 +3291,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3303,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3316,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -3084,7 +3358,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3370,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3383,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResumeResponse) GetDue() *timestamppb.Timestamp {
@@ -3145,7 +3419,7 @@ type FireNowRequest struct {
 
 func (x *FireNowRequest) Reset() {
 	*x = FireNowRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3431,7 @@ func (x *FireNowRequest) String() string {
 func (*FireNowRequest) ProtoMessage() {}
 
 func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3444,7 @@ func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowRequest.ProtoReflect.Descriptor instead.
 func (*FireNowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FireNowRequest) GetNamespace() string {
@@ -3212,7 +3486,7 @@ type FireNowResponse struct {
 
 func (x *FireNowResponse) Reset() {
 	*x = FireNowResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3498,7 @@ func (x *FireNowResponse) String() string {
 func (*FireNowResponse) ProtoMessage() {}
 
 func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3511,7 @@ func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowResponse.ProtoReflect.Descriptor instead.
 func (*FireNowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FireNowResponse) GetDue() *timestamppb.Timestamp {
@@ -3271,7 +3545,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3557,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3570,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExplainRequest) GetNamespace() string {
@@ -3324,7 +3598,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3336,7 +3610,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3349,7 +3623,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExplainResponse) GetTimer() *TimerStatus {
@@ -3383,7 +3657,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3395,7 +3669,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3408,7 +3682,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Event) GetAt() *timestamppb.Timestamp {
@@ -3462,7 +3736,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3748,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3761,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PreviewRequest) GetRepeat() *Repeat {
@@ -3542,7 +3816,7 @@ type PreviewResponse struct {
 
 func (x *PreviewResponse) Reset() {
 	*x = PreviewResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3828,7 @@ func (x *PreviewResponse) String() string {
 func (*PreviewResponse) ProtoMessage() {}
 
 func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3841,7 @@ func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResponse.ProtoReflect.Descriptor instead.
 func (*PreviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PreviewResponse) GetTimes() []*PreviewTime {
@@ -3644,7 +3918,7 @@ type PreviewTime struct {
 
 func (x *PreviewTime) Reset() {
 	*x = PreviewTime{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3930,7 @@ func (x *PreviewTime) String() string {
 func (*PreviewTime) ProtoMessage() {}
 
 func (x *PreviewTime) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3943,7 @@ func (x *PreviewTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTime.ProtoReflect.Descriptor instead.
 func (*PreviewTime) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PreviewTime) GetDue() *timestamppb.Timestamp {
@@ -3770,7 +4044,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\adialect\x18\x0e \x01(\x0e2\x14.carillon.v1.DialectR\adialect\x12\x1f\n" +
 	"\vlocal_start\x18\x0f \x01(\tR\n" +
 	"localStartB\x06\n" +
-	"\x04rule\"\xa7\x05\n" +
+	"\x04rule\"\xdf\x05\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x12.carillon.v1.StateR\x05state\x12\x1a\n" +
@@ -3790,7 +4064,8 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x05bound\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\x05bound\x12\x1b\n" +
 	"\tdead_runs\x18\x14 \x01(\x03R\bdeadRuns\x125\n" +
 	"\brule_due\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\aruleDue\x127\n" +
-	"\tretry_due\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\bretryDue\"i\n" +
+	"\tretry_due\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\bretryDue\x126\n" +
+	"\bfinished\x18# \x01(\v2\x1a.google.protobuf.TimestampR\bfinished\"i\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
@@ -3853,20 +4128,22 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"=\n" +
 	"\vGetResponse\x12.\n" +
-	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\x9e\x01\n" +
+	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\xc5\x01\n" +
 	"\vListRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x05R\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12+\n" +
-	"\x06filter\x18\x05 \x01(\v2\x13.carillon.v1.FilterR\x06filter\"\xb0\x02\n" +
+	"\x06filter\x18\x05 \x01(\v2\x13.carillon.v1.FilterR\x06filter\x12%\n" +
+	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\"\xc8\x02\n" +
 	"\x06Filter\x127\n" +
 	"\x06labels\x18\x01 \x03(\v2\x1f.carillon.v1.Filter.LabelsEntryR\x06labels\x12*\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x12.carillon.v1.StateR\x06states\x125\n" +
 	"\bdue_from\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\adueFrom\x129\n" +
 	"\n" +
 	"due_before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdueBefore\x12\x14\n" +
-	"\x05queue\x18\x05 \x01(\tR\x05queue\x1a9\n" +
+	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06search\x18# \x01(\tR\x06search\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +
@@ -3875,11 +4152,28 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12+\n" +
 	"\x06filter\x18\x03 \x01(\v2\x13.carillon.v1.FilterR\x06filter\"%\n" +
 	"\rCountResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x03R\x05count\"a\n" +
+	"\x05count\x18\x01 \x01(\x03R\x05count\"w\n" +
 	"\fListResponse\x120\n" +
 	"\x06timers\x18\x01 \x03(\v2\x18.carillon.v1.TimerStatusR\x06timers\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
-	"nextCursor\"\x89\x01\n" +
+	"nextCursor\x12\x14\n" +
+	"\x05total\x18# \x01(\x03R\x05total\"\xd9\x02\n" +
+	"\x13ListFinishedRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +
+	"\x06search\x18\x03 \x01(\tR\x06search\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12*\n" +
+	"\x06states\x18\x05 \x03(\x0e2\x12.carillon.v1.StateR\x06states\x12?\n" +
+	"\rfinished_from\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\ffinishedFrom\x12C\n" +
+	"\x0ffinished_before\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x0efinishedBefore\x12\x14\n" +
+	"\x05limit\x18\b \x01(\x05R\x05limit\x12\x16\n" +
+	"\x06cursor\x18\t \x01(\tR\x06cursor\"\xb8\x01\n" +
+	"\x14ListFinishedResponse\x120\n" +
+	"\x06timers\x18\x01 \x03(\v2\x18.carillon.v1.TimerStatusR\x06timers\x12\x1f\n" +
+	"\vnext_cursor\x18\x02 \x01(\tR\n" +
+	"nextCursor\x12\x14\n" +
+	"\x05total\x18\x03 \x01(\x03R\x05total\x127\n" +
+	"\tretention\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\x89\x01\n" +
 	"\rCancelRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
@@ -4019,19 +4313,24 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x13EFFECT_FIRED_BEFORE\x10\x04\x12\x12\n" +
 	"\x0eEFFECT_CHANGED\x10\x05\x12\x14\n" +
 	"\x10EFFECT_UNCHANGED\x10\x06\x12\x10\n" +
-	"\fEFFECT_ENDED\x10\a*\x82\x01\n" +
+	"\fEFFECT_ENDED\x10\a*7\n" +
+	"\x04Sort\x12\x14\n" +
+	"\x10SORT_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aSORT_ID\x10\x01\x12\f\n" +
+	"\bSORT_DUE\x10\x02*\x82\x01\n" +
 	"\rCancelOutcome\x12\x1e\n" +
 	"\x1aCANCEL_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CANCEL_OUTCOME_CANCELLED\x10\x01\x12\x19\n" +
 	"\x15CANCEL_OUTCOME_FIRING\x10\x02\x12\x18\n" +
-	"\x14CANCEL_OUTCOME_FIRED\x10\x032\xa5\b\n" +
+	"\x14CANCEL_OUTCOME_FIRED\x10\x032\xfa\b\n" +
 	"\x06Timers\x12G\n" +
 	"\bSchedule\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x12V\n" +
 	"\rScheduleBatch\x12!.carillon.v1.ScheduleBatchRequest\x1a\".carillon.v1.ScheduleBatchResponse\x12D\n" +
 	"\x05Touch\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x12D\n" +
 	"\x05Apply\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x128\n" +
 	"\x03Get\x12\x17.carillon.v1.GetRequest\x1a\x18.carillon.v1.GetResponse\x12;\n" +
-	"\x04List\x12\x18.carillon.v1.ListRequest\x1a\x19.carillon.v1.ListResponse\x12A\n" +
+	"\x04List\x12\x18.carillon.v1.ListRequest\x1a\x19.carillon.v1.ListResponse\x12S\n" +
+	"\fListFinished\x12 .carillon.v1.ListFinishedRequest\x1a!.carillon.v1.ListFinishedResponse\x12A\n" +
 	"\x06Cancel\x12\x1a.carillon.v1.CancelRequest\x1a\x1b.carillon.v1.CancelResponse\x12>\n" +
 	"\x05Count\x12\x19.carillon.v1.CountRequest\x1a\x1a.carillon.v1.CountResponse\x12P\n" +
 	"\vCancelBatch\x12\x1f.carillon.v1.CancelBatchRequest\x1a .carillon.v1.CancelBatchResponse\x12M\n" +
@@ -4055,8 +4354,8 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_timers_proto_rawDescData
 }
 
-var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
 	(Misfire)(0),                  // 1: carillon.v1.Misfire
@@ -4065,159 +4364,171 @@ var file_carillon_v1_timers_proto_goTypes = []any{
 	(State)(0),                    // 4: carillon.v1.State
 	(IfExists)(0),                 // 5: carillon.v1.IfExists
 	(Effect)(0),                   // 6: carillon.v1.Effect
-	(CancelOutcome)(0),            // 7: carillon.v1.CancelOutcome
-	(*Timer)(nil),                 // 8: carillon.v1.Timer
-	(*RetryPolicy)(nil),           // 9: carillon.v1.RetryPolicy
-	(*Repeat)(nil),                // 10: carillon.v1.Repeat
-	(*TimerStatus)(nil),           // 11: carillon.v1.TimerStatus
-	(*Skipped)(nil),               // 12: carillon.v1.Skipped
-	(*ScheduleRequest)(nil),       // 13: carillon.v1.ScheduleRequest
-	(*ImportedState)(nil),         // 14: carillon.v1.ImportedState
-	(*ScheduleResponse)(nil),      // 15: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 16: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 17: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 18: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 19: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 20: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 21: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 22: carillon.v1.ListRequest
-	(*Filter)(nil),                // 23: carillon.v1.Filter
-	(*CountRequest)(nil),          // 24: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 25: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 26: carillon.v1.ListResponse
-	(*CancelRequest)(nil),         // 27: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 28: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 29: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 30: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 31: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 32: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 33: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 34: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 35: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 36: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 37: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 38: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 39: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 40: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 41: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 42: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 43: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 44: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 45: carillon.v1.PreviewTime
-	nil,                           // 46: carillon.v1.Timer.HeadersEntry
-	nil,                           // 47: carillon.v1.Timer.LabelsEntry
-	nil,                           // 48: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 49: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
+	(Sort)(0),                     // 7: carillon.v1.Sort
+	(CancelOutcome)(0),            // 8: carillon.v1.CancelOutcome
+	(*Timer)(nil),                 // 9: carillon.v1.Timer
+	(*RetryPolicy)(nil),           // 10: carillon.v1.RetryPolicy
+	(*Repeat)(nil),                // 11: carillon.v1.Repeat
+	(*TimerStatus)(nil),           // 12: carillon.v1.TimerStatus
+	(*Skipped)(nil),               // 13: carillon.v1.Skipped
+	(*ScheduleRequest)(nil),       // 14: carillon.v1.ScheduleRequest
+	(*ImportedState)(nil),         // 15: carillon.v1.ImportedState
+	(*ScheduleResponse)(nil),      // 16: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 17: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 18: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 19: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 20: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 21: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 22: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 23: carillon.v1.ListRequest
+	(*Filter)(nil),                // 24: carillon.v1.Filter
+	(*CountRequest)(nil),          // 25: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 26: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 27: carillon.v1.ListResponse
+	(*ListFinishedRequest)(nil),   // 28: carillon.v1.ListFinishedRequest
+	(*ListFinishedResponse)(nil),  // 29: carillon.v1.ListFinishedResponse
+	(*CancelRequest)(nil),         // 30: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 31: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 32: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 33: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 34: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 35: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 36: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 37: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 38: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 39: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 40: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 41: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 42: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 43: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 44: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 45: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 46: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 47: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 48: carillon.v1.PreviewTime
+	nil,                           // 49: carillon.v1.Timer.HeadersEntry
+	nil,                           // 50: carillon.v1.Timer.LabelsEntry
+	nil,                           // 51: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 52: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 54: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	50, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	51, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	46, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	47, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
-	9,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
-	10, // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	51, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	50, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	53, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	54, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	49, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	50, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	10, // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
+	11, // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
+	54, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	53, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
 	0,  // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	51, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	51, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	51, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	51, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	50, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	50, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	54, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	54, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	54, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	54, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	53, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	53, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
 	1,  // 15: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	51, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	54, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
 	2,  // 17: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
 	3,  // 18: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
-	8,  // 19: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
+	9,  // 19: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
 	4,  // 20: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	50, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	50, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	51, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
-	12, // 24: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	50, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
-	50, // 26: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
-	50, // 27: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
-	8,  // 28: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	5,  // 29: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	51, // 30: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
-	51, // 31: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
-	14, // 32: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
-	51, // 33: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
-	50, // 34: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
-	50, // 35: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
-	12, // 36: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
-	50, // 37: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	6,  // 38: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
-	50, // 39: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
-	13, // 40: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	18, // 41: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	15, // 42: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	19, // 43: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	48, // 44: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	11, // 45: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	23, // 46: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	49, // 47: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	4,  // 48: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	50, // 49: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	50, // 50: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	23, // 51: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	11, // 52: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	7,  // 53: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	27, // 54: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	31, // 55: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	28, // 56: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	19, // 57: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	50, // 58: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	51, // 59: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	50, // 60: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	50, // 61: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	50, // 62: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	11, // 63: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	42, // 64: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	50, // 65: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	10, // 66: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	50, // 67: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	45, // 68: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	50, // 69: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
-	50, // 70: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	13, // 71: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	16, // 72: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	13, // 73: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
-	13, // 74: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
-	20, // 75: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	22, // 76: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	27, // 77: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	24, // 78: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	29, // 79: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	32, // 80: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	34, // 81: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	36, // 82: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	38, // 83: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	40, // 84: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	43, // 85: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	15, // 86: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	17, // 87: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	15, // 88: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
-	15, // 89: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
-	21, // 90: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	26, // 91: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	28, // 92: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	25, // 93: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	30, // 94: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	33, // 95: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	35, // 96: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	37, // 97: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	39, // 98: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	41, // 99: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	44, // 100: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	86, // [86:101] is the sub-list for method output_type
-	71, // [71:86] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	53, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	53, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	54, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	13, // 24: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
+	53, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	53, // 26: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
+	53, // 27: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
+	53, // 28: carillon.v1.TimerStatus.finished:type_name -> google.protobuf.Timestamp
+	9,  // 29: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	5,  // 30: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	54, // 31: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	54, // 32: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	15, // 33: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
+	54, // 34: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
+	53, // 35: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
+	53, // 36: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
+	13, // 37: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
+	53, // 38: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	6,  // 39: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	53, // 40: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
+	14, // 41: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	19, // 42: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	16, // 43: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	20, // 44: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	51, // 45: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	12, // 46: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	24, // 47: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	7,  // 48: carillon.v1.ListRequest.sort:type_name -> carillon.v1.Sort
+	52, // 49: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	4,  // 50: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	53, // 51: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	53, // 52: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	24, // 53: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	12, // 54: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	4,  // 55: carillon.v1.ListFinishedRequest.states:type_name -> carillon.v1.State
+	53, // 56: carillon.v1.ListFinishedRequest.finished_from:type_name -> google.protobuf.Timestamp
+	53, // 57: carillon.v1.ListFinishedRequest.finished_before:type_name -> google.protobuf.Timestamp
+	12, // 58: carillon.v1.ListFinishedResponse.timers:type_name -> carillon.v1.TimerStatus
+	54, // 59: carillon.v1.ListFinishedResponse.retention:type_name -> google.protobuf.Duration
+	8,  // 60: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	30, // 61: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	34, // 62: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	31, // 63: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	20, // 64: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	53, // 65: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	54, // 66: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	53, // 67: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	53, // 68: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	53, // 69: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	12, // 70: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	45, // 71: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	53, // 72: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	11, // 73: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	53, // 74: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	48, // 75: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	53, // 76: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
+	53, // 77: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	14, // 78: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	17, // 79: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	14, // 80: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	14, // 81: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	21, // 82: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	23, // 83: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	28, // 84: carillon.v1.Timers.ListFinished:input_type -> carillon.v1.ListFinishedRequest
+	30, // 85: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	25, // 86: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	32, // 87: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	35, // 88: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	37, // 89: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	39, // 90: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	41, // 91: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	43, // 92: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	46, // 93: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	16, // 94: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	18, // 95: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	16, // 96: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	16, // 97: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	22, // 98: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	27, // 99: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	29, // 100: carillon.v1.Timers.ListFinished:output_type -> carillon.v1.ListFinishedResponse
+	31, // 101: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	26, // 102: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	33, // 103: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	36, // 104: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	38, // 105: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	40, // 106: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	42, // 107: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	44, // 108: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	47, // 109: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	94, // [94:110] is the sub-list for method output_type
+	78, // [78:94] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -4240,11 +4551,11 @@ func file_carillon_v1_timers_proto_init() {
 		(*ScheduleResult_Ok)(nil),
 		(*ScheduleResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[23].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[25].OneofWrappers = []any{
 		(*CancelResult_Ok)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[24].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[26].OneofWrappers = []any{
 		(*RescheduleRequest_Due)(nil),
 		(*RescheduleRequest_Delay)(nil),
 	}
@@ -4253,8 +4564,8 @@ func file_carillon_v1_timers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   42,
+			NumEnums:      9,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	Timers_Apply_FullMethodName         = "/carillon.v1.Timers/Apply"
 	Timers_Get_FullMethodName           = "/carillon.v1.Timers/Get"
 	Timers_List_FullMethodName          = "/carillon.v1.Timers/List"
+	Timers_ListFinished_FullMethodName  = "/carillon.v1.Timers/ListFinished"
 	Timers_Cancel_FullMethodName        = "/carillon.v1.Timers/Cancel"
 	Timers_Count_FullMethodName         = "/carillon.v1.Timers/Count"
 	Timers_CancelBatch_FullMethodName   = "/carillon.v1.Timers/CancelBatch"
@@ -65,6 +66,9 @@ type TimersClient interface {
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
 	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
+	// ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID
+	// that was used several times, only the last timer is kept.
+	ListFinished(ctx context.Context, in *ListFinishedRequest, opts ...grpc.CallOption) (*ListFinishedResponse, error)
 	// Cancel takes a timer away and says how far it had come.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
 	// Count counts what List would list.
@@ -149,6 +153,16 @@ func (c *timersClient) List(ctx context.Context, in *ListRequest, opts ...grpc.C
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListResponse)
 	err := c.cc.Invoke(ctx, Timers_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *timersClient) ListFinished(ctx context.Context, in *ListFinishedRequest, opts ...grpc.CallOption) (*ListFinishedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListFinishedResponse)
+	err := c.cc.Invoke(ctx, Timers_ListFinished_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -272,6 +286,9 @@ type TimersServer interface {
 	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
 	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
 	List(context.Context, *ListRequest) (*ListResponse, error)
+	// ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID
+	// that was used several times, only the last timer is kept.
+	ListFinished(context.Context, *ListFinishedRequest) (*ListFinishedResponse, error)
 	// Cancel takes a timer away and says how far it had come.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
 	// Count counts what List would list.
@@ -319,6 +336,9 @@ func (UnimplementedTimersServer) Get(context.Context, *GetRequest) (*GetResponse
 }
 func (UnimplementedTimersServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedTimersServer) ListFinished(context.Context, *ListFinishedRequest) (*ListFinishedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListFinished not implemented")
 }
 func (UnimplementedTimersServer) Cancel(context.Context, *CancelRequest) (*CancelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Cancel not implemented")
@@ -472,6 +492,24 @@ func _Timers_List_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TimersServer).List(ctx, req.(*ListRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Timers_ListFinished_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListFinishedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TimersServer).ListFinished(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Timers_ListFinished_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TimersServer).ListFinished(ctx, req.(*ListFinishedRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -668,6 +706,10 @@ var Timers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "List",
 			Handler:    _Timers_List_Handler,
+		},
+		{
+			MethodName: "ListFinished",
+			Handler:    _Timers_ListFinished_Handler,
 		},
 		{
 			MethodName: "Cancel",

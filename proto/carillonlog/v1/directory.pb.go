@@ -1397,7 +1397,10 @@ type Filter struct {
 	BeforeMs  int64    `protobuf:"varint,6,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
 	Queue     string   `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`
 	// OfLetters has all of it count for dead letters, and the prefix, too; else only the queue does.
-	OfLetters     bool `protobuf:"varint,8,opt,name=of_letters,json=ofLetters,proto3" json:"of_letters,omitempty"`
+	OfLetters bool   `protobuf:"varint,8,opt,name=of_letters,json=ofLetters,proto3" json:"of_letters,omitempty"`
+	Search    string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
+	// ErrorGroup is the name of the group that the last error of a dead letter must belong to.
+	ErrorGroup    string `protobuf:"bytes,36,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1486,6 +1489,20 @@ func (x *Filter) GetOfLetters() bool {
 		return x.OfLetters
 	}
 	return false
+}
+
+func (x *Filter) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *Filter) GetErrorGroup() string {
+	if x != nil {
+		return x.ErrorGroup
+	}
+	return ""
 }
 
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
@@ -1631,7 +1648,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x10 \x01(\tR\trequestId\x12\x1b\n" +
 	"\tin_flight\x18\x11 \x01(\x03R\binFlight\x12\x18\n" +
-	"\askipped\x18\x12 \x01(\x03R\askipped\"\xf3\x01\n" +
+	"\askipped\x18\x12 \x01(\x03R\askipped\"\xb8\x02\n" +
 	"\x06Filter\x12,\n" +
 	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
 	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +
@@ -1642,7 +1659,10 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\tbefore_ms\x18\x06 \x01(\x03R\bbeforeMs\x12\x14\n" +
 	"\x05queue\x18\a \x01(\tR\x05queue\x12\x1d\n" +
 	"\n" +
-	"of_letters\x18\b \x01(\bR\tofLettersBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"of_letters\x18\b \x01(\bR\tofLetters\x12\x1c\n" +
+	"\x06search\x18# \x01(\tB\x04\x88\xb5\x18\x04R\x06search\x12%\n" +
+	"\verror_group\x18$ \x01(\tB\x04\x88\xb5\x18\x04R\n" +
+	"errorGroupBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once

@@ -514,7 +514,10 @@ type PageRead struct {
 	// Shards is how many the reader knows of.
 	Shards uint32 `protobuf:"varint,20,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Bytes ends the page with the timer that reaches so many; 0 for none.
-	Bytes         uint32 `protobuf:"varint,40,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint32 `protobuf:"varint,40,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Finished asks for the finished timers that have a receipt; only with by_time.
+	Finished      bool    `protobuf:"varint,35,opt,name=finished,proto3" json:"finished,omitempty"`
+	ByTime        *ByTime `protobuf:"bytes,36,opt,name=by_time,json=byTime,proto3" json:"by_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,20 +629,214 @@ func (x *PageRead) GetBytes() uint32 {
 	return 0
 }
 
+func (x *PageRead) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+func (x *PageRead) GetByTime() *ByTime {
+	if x != nil {
+		return x.ByTime
+	}
+	return nil
+}
+
+// ByTime asks for a list in the order of time: pending timers by due time, dead letters and finished timers newest first.
+type ByTime struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// After and until bound the page, where they are set: behind the first, and not behind the second.
+	After *ListPosition `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	Until *ListPosition `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
+	// GroupErrors asks for the groups of dead letters.
+	GroupErrors   bool `protobuf:"varint,3,opt,name=group_errors,json=groupErrors,proto3" json:"group_errors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ByTime) Reset() {
+	*x = ByTime{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ByTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ByTime) ProtoMessage() {}
+
+func (x *ByTime) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ByTime.ProtoReflect.Descriptor instead.
+func (*ByTime) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ByTime) GetAfter() *ListPosition {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *ByTime) GetUntil() *ListPosition {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ByTime) GetGroupErrors() bool {
+	if x != nil {
+		return x.GroupErrors
+	}
+	return false
+}
+
+// ListPosition is a place in a list by time. The name orders timers of the same millisecond.
+type ListPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ms            int64                  `protobuf:"varint,1,opt,name=ms,proto3" json:"ms,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPosition) Reset() {
+	*x = ListPosition{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPosition) ProtoMessage() {}
+
+func (x *ListPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPosition.ProtoReflect.Descriptor instead.
+func (*ListPosition) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListPosition) GetMs() int64 {
+	if x != nil {
+		return x.Ms
+	}
+	return 0
+}
+
+func (x *ListPosition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// ErrorGroup is carillon.v1.ErrorGroup.
+type ErrorGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	LastDiedMs    int64                  `protobuf:"varint,3,opt,name=last_died_ms,json=lastDiedMs,proto3" json:"last_died_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErrorGroup) Reset() {
+	*x = ErrorGroup{}
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErrorGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErrorGroup) ProtoMessage() {}
+
+func (x *ErrorGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErrorGroup.ProtoReflect.Descriptor instead.
+func (*ErrorGroup) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ErrorGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ErrorGroup) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ErrorGroup) GetLastDiedMs() int64 {
+	if x != nil {
+		return x.LastDiedMs
+	}
+	return 0
+}
+
 type Page struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Timers []*TimerRead           `protobuf:"bytes,1,rep,name=timers,proto3" json:"timers,omitempty"`
 	More   bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	// Last is the ID up to which was looked, if it is not the last timer's.
-	Last          string `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
-	Count         int64  `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	Last  string `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	Count int64  `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// End and groups are those of raftfsm.ListPage.
+	End           *ListPosition `protobuf:"bytes,35,opt,name=end,proto3" json:"end,omitempty"`
+	Groups        []*ErrorGroup `protobuf:"bytes,36,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +848,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +861,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Page) GetTimers() []*TimerRead {
@@ -695,6 +892,20 @@ func (x *Page) GetCount() int64 {
 	return 0
 }
 
+func (x *Page) GetEnd() *ListPosition {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *Page) GetGroups() []*ErrorGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // ExtendLease moves the ends of leases on the node that leads the shard.
 type ExtendLease struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -707,7 +918,7 @@ type ExtendLease struct {
 
 func (x *ExtendLease) Reset() {
 	*x = ExtendLease{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +930,7 @@ func (x *ExtendLease) String() string {
 func (*ExtendLease) ProtoMessage() {}
 
 func (x *ExtendLease) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +943,7 @@ func (x *ExtendLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendLease.ProtoReflect.Descriptor instead.
 func (*ExtendLease) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExtendLease) GetTokens() [][]byte {
@@ -759,7 +970,7 @@ type LeaseExtended struct {
 
 func (x *LeaseExtended) Reset() {
 	*x = LeaseExtended{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +982,7 @@ func (x *LeaseExtended) String() string {
 func (*LeaseExtended) ProtoMessage() {}
 
 func (x *LeaseExtended) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +995,7 @@ func (x *LeaseExtended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExtended.ProtoReflect.Descriptor instead.
 func (*LeaseExtended) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LeaseExtended) GetEndMs() []int64 {
@@ -813,7 +1024,7 @@ type HandedOver struct {
 
 func (x *HandedOver) Reset() {
 	*x = HandedOver{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +1036,7 @@ func (x *HandedOver) String() string {
 func (*HandedOver) ProtoMessage() {}
 
 func (x *HandedOver) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +1049,7 @@ func (x *HandedOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedOver.ProtoReflect.Descriptor instead.
 func (*HandedOver) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HandedOver) GetEpoch() uint64 {
@@ -891,7 +1102,7 @@ type HeldPermit struct {
 
 func (x *HeldPermit) Reset() {
 	*x = HeldPermit{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1114,7 @@ func (x *HeldPermit) String() string {
 func (*HeldPermit) ProtoMessage() {}
 
 func (x *HeldPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1127,7 @@ func (x *HeldPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPermit.ProtoReflect.Descriptor instead.
 func (*HeldPermit) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HeldPermit) GetNamespace() string {
@@ -973,7 +1184,7 @@ type UnsentTimers struct {
 
 func (x *UnsentTimers) Reset() {
 	*x = UnsentTimers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1196,7 @@ func (x *UnsentTimers) String() string {
 func (*UnsentTimers) ProtoMessage() {}
 
 func (x *UnsentTimers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1209,7 @@ func (x *UnsentTimers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsentTimers.ProtoReflect.Descriptor instead.
 func (*UnsentTimers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UnsentTimers) GetRecords() []*Record {
@@ -1034,7 +1245,7 @@ type ForecastRead struct {
 
 func (x *ForecastRead) Reset() {
 	*x = ForecastRead{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1257,7 @@ func (x *ForecastRead) String() string {
 func (*ForecastRead) ProtoMessage() {}
 
 func (x *ForecastRead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1270,7 @@ func (x *ForecastRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRead.ProtoReflect.Descriptor instead.
 func (*ForecastRead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ForecastRead) GetNamespace() string {
@@ -1120,7 +1331,7 @@ type ForecastCounts struct {
 
 func (x *ForecastCounts) Reset() {
 	*x = ForecastCounts{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1343,7 @@ func (x *ForecastCounts) String() string {
 func (*ForecastCounts) ProtoMessage() {}
 
 func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1356,7 @@ func (x *ForecastCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastCounts.ProtoReflect.Descriptor instead.
 func (*ForecastCounts) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ForecastCounts) GetRows() []*ForecastRow {
@@ -1169,7 +1380,7 @@ type ForecastRow struct {
 
 func (x *ForecastRow) Reset() {
 	*x = ForecastRow{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1392,7 @@ func (x *ForecastRow) String() string {
 func (*ForecastRow) ProtoMessage() {}
 
 func (x *ForecastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1405,7 @@ func (x *ForecastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRow.ProtoReflect.Descriptor instead.
 func (*ForecastRow) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ForecastRow) GetNamespace() string {
@@ -1284,7 +1495,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1507,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1520,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeReport) GetNodeId() string {
@@ -1478,7 +1689,7 @@ type DeadNodeReport struct {
 
 func (x *DeadNodeReport) Reset() {
 	*x = DeadNodeReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1701,7 @@ func (x *DeadNodeReport) String() string {
 func (*DeadNodeReport) ProtoMessage() {}
 
 func (x *DeadNodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1714,7 @@ func (x *DeadNodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadNodeReport.ProtoReflect.Descriptor instead.
 func (*DeadNodeReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeadNodeReport) GetNode() string {
@@ -1542,7 +1753,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1765,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1778,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UsageQuery) GetNamespace() string {
@@ -1603,7 +1814,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1826,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1839,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeUsage) GetShards() []*ShardUsage {
@@ -1658,7 +1869,7 @@ type ShardUsage struct {
 
 func (x *ShardUsage) Reset() {
 	*x = ShardUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1881,7 @@ func (x *ShardUsage) String() string {
 func (*ShardUsage) ProtoMessage() {}
 
 func (x *ShardUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1894,7 @@ func (x *ShardUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUsage.ProtoReflect.Descriptor instead.
 func (*ShardUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ShardUsage) GetShard() uint32 {
@@ -1727,7 +1938,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1950,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1963,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NamespaceUsage) GetName() string {
@@ -1794,7 +2005,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +2017,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +2030,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Demand) GetSchedules() []string {
@@ -1846,7 +2057,7 @@ type QueueDepths struct {
 
 func (x *QueueDepths) Reset() {
 	*x = QueueDepths{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2069,7 @@ func (x *QueueDepths) String() string {
 func (*QueueDepths) ProtoMessage() {}
 
 func (x *QueueDepths) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2082,7 @@ func (x *QueueDepths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepths.ProtoReflect.Descriptor instead.
 func (*QueueDepths) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *QueueDepths) GetQueues() []*QueueDepth {
@@ -1896,7 +2107,7 @@ type QueueDepth struct {
 
 func (x *QueueDepth) Reset() {
 	*x = QueueDepth{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2119,7 @@ func (x *QueueDepth) String() string {
 func (*QueueDepth) ProtoMessage() {}
 
 func (x *QueueDepth) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2132,7 @@ func (x *QueueDepth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDepth.ProtoReflect.Descriptor instead.
 func (*QueueDepth) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *QueueDepth) GetName() string {
@@ -1983,7 +2194,7 @@ type Claims struct {
 
 func (x *Claims) Reset() {
 	*x = Claims{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2206,7 @@ func (x *Claims) String() string {
 func (*Claims) ProtoMessage() {}
 
 func (x *Claims) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2219,7 @@ func (x *Claims) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claims.ProtoReflect.Descriptor instead.
 func (*Claims) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Claims) GetClaims() []*Claim {
@@ -2031,7 +2242,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2254,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2267,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Claim) GetNamespace() string {
@@ -2126,7 +2337,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2349,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2362,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReplicaReport) GetShard() uint32 {
@@ -2280,7 +2491,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2503,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2516,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Standing) GetTerm() uint64 {
@@ -2347,7 +2558,7 @@ type AskStanding struct {
 
 func (x *AskStanding) Reset() {
 	*x = AskStanding{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2570,7 @@ func (x *AskStanding) String() string {
 func (*AskStanding) ProtoMessage() {}
 
 func (x *AskStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2583,7 @@ func (x *AskStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskStanding.ProtoReflect.Descriptor instead.
 func (*AskStanding) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AskStanding) GetDiskNumber() uint64 {
@@ -2394,7 +2605,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2617,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2630,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Servers) GetIndex() uint64 {
@@ -2456,7 +2667,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2679,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2692,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Step) GetIndex() uint64 {
@@ -2524,7 +2735,7 @@ type BackupStep struct {
 
 func (x *BackupStep) Reset() {
 	*x = BackupStep{}
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2747,7 @@ func (x *BackupStep) String() string {
 func (*BackupStep) ProtoMessage() {}
 
 func (x *BackupStep) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_peer_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2760,7 @@ func (x *BackupStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
 func (*BackupStep) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BackupStep) GetId() string {
@@ -2619,7 +2830,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\rR\x05count\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\x9e\x02\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\xeb\x02\n" +
 	"\bPageRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2631,12 +2842,29 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x04look\x18\b \x01(\rR\x04look\x12\x14\n" +
 	"\x05first\x18\t \x01(\bR\x05first\x12\x16\n" +
 	"\x06shards\x18\x14 \x01(\rR\x06shards\x12\x14\n" +
-	"\x05bytes\x18( \x01(\rR\x05bytes\"w\n" +
+	"\x05bytes\x18( \x01(\rR\x05bytes\x12\x1a\n" +
+	"\bfinished\x18# \x01(\bR\bfinished\x12/\n" +
+	"\aby_time\x18$ \x01(\v2\x16.carillonlog.v1.ByTimeR\x06byTime\"\x93\x01\n" +
+	"\x06ByTime\x122\n" +
+	"\x05after\x18\x01 \x01(\v2\x1c.carillonlog.v1.ListPositionR\x05after\x122\n" +
+	"\x05until\x18\x02 \x01(\v2\x1c.carillonlog.v1.ListPositionR\x05until\x12!\n" +
+	"\fgroup_errors\x18\x03 \x01(\bR\vgroupErrors\"2\n" +
+	"\fListPosition\x12\x0e\n" +
+	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"X\n" +
+	"\n" +
+	"ErrorGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\x12 \n" +
+	"\flast_died_ms\x18\x03 \x01(\x03R\n" +
+	"lastDiedMs\"\xdb\x01\n" +
 	"\x04Page\x121\n" +
 	"\x06timers\x18\x01 \x03(\v2\x19.carillonlog.v1.TimerReadR\x06timers\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\tR\x04last\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\x03R\x05count\"@\n" +
+	"\x05count\x18\x04 \x01(\x03R\x05count\x12.\n" +
+	"\x03end\x18# \x01(\v2\x1c.carillonlog.v1.ListPositionR\x03end\x122\n" +
+	"\x06groups\x18$ \x03(\v2\x1a.carillonlog.v1.ErrorGroupR\x06groups\"@\n" +
 	"\vExtendLease\x12\x16\n" +
 	"\x06tokens\x18\x01 \x03(\fR\x06tokens\x12\x19\n" +
 	"\blease_ms\x18\x02 \x03(\x03R\aleaseMs\"&\n" +
@@ -2821,7 +3049,7 @@ func file_carillonlog_v1_peer_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_peer_proto_rawDescData
 }
 
-var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_carillonlog_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*Pledge)(nil),          // 0: carillonlog.v1.Pledge
 	(*PledgeGiven)(nil),     // 1: carillonlog.v1.PledgeGiven
@@ -2830,65 +3058,73 @@ var file_carillonlog_v1_peer_proto_goTypes = []any{
 	(*TimerRead)(nil),       // 4: carillonlog.v1.TimerRead
 	(*Returned)(nil),        // 5: carillonlog.v1.Returned
 	(*PageRead)(nil),        // 6: carillonlog.v1.PageRead
-	(*Page)(nil),            // 7: carillonlog.v1.Page
-	(*ExtendLease)(nil),     // 8: carillonlog.v1.ExtendLease
-	(*LeaseExtended)(nil),   // 9: carillonlog.v1.LeaseExtended
-	(*HandedOver)(nil),      // 10: carillonlog.v1.HandedOver
-	(*HeldPermit)(nil),      // 11: carillonlog.v1.HeldPermit
-	(*UnsentTimers)(nil),    // 12: carillonlog.v1.UnsentTimers
-	(*ForecastRead)(nil),    // 13: carillonlog.v1.ForecastRead
-	(*ForecastCounts)(nil),  // 14: carillonlog.v1.ForecastCounts
-	(*ForecastRow)(nil),     // 15: carillonlog.v1.ForecastRow
-	(*NodeReport)(nil),      // 16: carillonlog.v1.NodeReport
-	(*DeadNodeReport)(nil),  // 17: carillonlog.v1.DeadNodeReport
-	(*UsageQuery)(nil),      // 18: carillonlog.v1.UsageQuery
-	(*NodeUsage)(nil),       // 19: carillonlog.v1.NodeUsage
-	(*ShardUsage)(nil),      // 20: carillonlog.v1.ShardUsage
-	(*NamespaceUsage)(nil),  // 21: carillonlog.v1.NamespaceUsage
-	(*Demand)(nil),          // 22: carillonlog.v1.Demand
-	(*QueueDepths)(nil),     // 23: carillonlog.v1.QueueDepths
-	(*QueueDepth)(nil),      // 24: carillonlog.v1.QueueDepth
-	(*Claims)(nil),          // 25: carillonlog.v1.Claims
-	(*Claim)(nil),           // 26: carillonlog.v1.Claim
-	(*ReplicaReport)(nil),   // 27: carillonlog.v1.ReplicaReport
-	(*Standing)(nil),        // 28: carillonlog.v1.Standing
-	(*AskStanding)(nil),     // 29: carillonlog.v1.AskStanding
-	(*Servers)(nil),         // 30: carillonlog.v1.Servers
-	(*Step)(nil),            // 31: carillonlog.v1.Step
-	(*BackupStep)(nil),      // 32: carillonlog.v1.BackupStep
-	nil,                     // 33: carillonlog.v1.NodeReport.SeenEntry
-	nil,                     // 34: carillonlog.v1.ShardUsage.QuotaBytesEntry
-	(*DirectoryMember)(nil), // 35: carillonlog.v1.DirectoryMember
-	(*Record)(nil),          // 36: carillonlog.v1.Record
-	(*EpochStart)(nil),      // 37: carillonlog.v1.EpochStart
-	(*Filter)(nil),          // 38: carillonlog.v1.Filter
+	(*ByTime)(nil),          // 7: carillonlog.v1.ByTime
+	(*ListPosition)(nil),    // 8: carillonlog.v1.ListPosition
+	(*ErrorGroup)(nil),      // 9: carillonlog.v1.ErrorGroup
+	(*Page)(nil),            // 10: carillonlog.v1.Page
+	(*ExtendLease)(nil),     // 11: carillonlog.v1.ExtendLease
+	(*LeaseExtended)(nil),   // 12: carillonlog.v1.LeaseExtended
+	(*HandedOver)(nil),      // 13: carillonlog.v1.HandedOver
+	(*HeldPermit)(nil),      // 14: carillonlog.v1.HeldPermit
+	(*UnsentTimers)(nil),    // 15: carillonlog.v1.UnsentTimers
+	(*ForecastRead)(nil),    // 16: carillonlog.v1.ForecastRead
+	(*ForecastCounts)(nil),  // 17: carillonlog.v1.ForecastCounts
+	(*ForecastRow)(nil),     // 18: carillonlog.v1.ForecastRow
+	(*NodeReport)(nil),      // 19: carillonlog.v1.NodeReport
+	(*DeadNodeReport)(nil),  // 20: carillonlog.v1.DeadNodeReport
+	(*UsageQuery)(nil),      // 21: carillonlog.v1.UsageQuery
+	(*NodeUsage)(nil),       // 22: carillonlog.v1.NodeUsage
+	(*ShardUsage)(nil),      // 23: carillonlog.v1.ShardUsage
+	(*NamespaceUsage)(nil),  // 24: carillonlog.v1.NamespaceUsage
+	(*Demand)(nil),          // 25: carillonlog.v1.Demand
+	(*QueueDepths)(nil),     // 26: carillonlog.v1.QueueDepths
+	(*QueueDepth)(nil),      // 27: carillonlog.v1.QueueDepth
+	(*Claims)(nil),          // 28: carillonlog.v1.Claims
+	(*Claim)(nil),           // 29: carillonlog.v1.Claim
+	(*ReplicaReport)(nil),   // 30: carillonlog.v1.ReplicaReport
+	(*Standing)(nil),        // 31: carillonlog.v1.Standing
+	(*AskStanding)(nil),     // 32: carillonlog.v1.AskStanding
+	(*Servers)(nil),         // 33: carillonlog.v1.Servers
+	(*Step)(nil),            // 34: carillonlog.v1.Step
+	(*BackupStep)(nil),      // 35: carillonlog.v1.BackupStep
+	nil,                     // 36: carillonlog.v1.NodeReport.SeenEntry
+	nil,                     // 37: carillonlog.v1.ShardUsage.QuotaBytesEntry
+	(*DirectoryMember)(nil), // 38: carillonlog.v1.DirectoryMember
+	(*Record)(nil),          // 39: carillonlog.v1.Record
+	(*EpochStart)(nil),      // 40: carillonlog.v1.EpochStart
+	(*Filter)(nil),          // 41: carillonlog.v1.Filter
 }
 var file_carillonlog_v1_peer_proto_depIdxs = []int32{
-	35, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
-	36, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
-	37, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
+	38, // 0: carillonlog.v1.PledgeGiven.member:type_name -> carillonlog.v1.DirectoryMember
+	39, // 1: carillonlog.v1.TimerRead.record:type_name -> carillonlog.v1.Record
+	40, // 2: carillonlog.v1.TimerRead.epochs:type_name -> carillonlog.v1.EpochStart
 	5,  // 3: carillonlog.v1.TimerRead.returned:type_name -> carillonlog.v1.Returned
-	38, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
-	4,  // 5: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
-	11, // 6: carillonlog.v1.HandedOver.permits:type_name -> carillonlog.v1.HeldPermit
-	36, // 7: carillonlog.v1.UnsentTimers.records:type_name -> carillonlog.v1.Record
-	15, // 8: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
-	27, // 9: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
-	33, // 10: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
-	27, // 11: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
-	17, // 12: carillonlog.v1.NodeReport.dead_nodes:type_name -> carillonlog.v1.DeadNodeReport
-	20, // 13: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
-	21, // 14: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
-	21, // 15: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
-	34, // 16: carillonlog.v1.ShardUsage.quota_bytes:type_name -> carillonlog.v1.ShardUsage.QuotaBytesEntry
-	24, // 17: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
-	26, // 18: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
-	30, // 19: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	41, // 4: carillonlog.v1.PageRead.filter:type_name -> carillonlog.v1.Filter
+	7,  // 5: carillonlog.v1.PageRead.by_time:type_name -> carillonlog.v1.ByTime
+	8,  // 6: carillonlog.v1.ByTime.after:type_name -> carillonlog.v1.ListPosition
+	8,  // 7: carillonlog.v1.ByTime.until:type_name -> carillonlog.v1.ListPosition
+	4,  // 8: carillonlog.v1.Page.timers:type_name -> carillonlog.v1.TimerRead
+	8,  // 9: carillonlog.v1.Page.end:type_name -> carillonlog.v1.ListPosition
+	9,  // 10: carillonlog.v1.Page.groups:type_name -> carillonlog.v1.ErrorGroup
+	14, // 11: carillonlog.v1.HandedOver.permits:type_name -> carillonlog.v1.HeldPermit
+	39, // 12: carillonlog.v1.UnsentTimers.records:type_name -> carillonlog.v1.Record
+	18, // 13: carillonlog.v1.ForecastCounts.rows:type_name -> carillonlog.v1.ForecastRow
+	30, // 14: carillonlog.v1.NodeReport.replicas:type_name -> carillonlog.v1.ReplicaReport
+	36, // 15: carillonlog.v1.NodeReport.seen:type_name -> carillonlog.v1.NodeReport.SeenEntry
+	30, // 16: carillonlog.v1.NodeReport.directory:type_name -> carillonlog.v1.ReplicaReport
+	20, // 17: carillonlog.v1.NodeReport.dead_nodes:type_name -> carillonlog.v1.DeadNodeReport
+	23, // 18: carillonlog.v1.NodeUsage.shards:type_name -> carillonlog.v1.ShardUsage
+	24, // 19: carillonlog.v1.NodeUsage.reserved:type_name -> carillonlog.v1.NamespaceUsage
+	24, // 20: carillonlog.v1.ShardUsage.namespaces:type_name -> carillonlog.v1.NamespaceUsage
+	37, // 21: carillonlog.v1.ShardUsage.quota_bytes:type_name -> carillonlog.v1.ShardUsage.QuotaBytesEntry
+	27, // 22: carillonlog.v1.QueueDepths.queues:type_name -> carillonlog.v1.QueueDepth
+	29, // 23: carillonlog.v1.Claims.claims:type_name -> carillonlog.v1.Claim
+	33, // 24: carillonlog.v1.ReplicaReport.servers:type_name -> carillonlog.v1.Servers
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_peer_proto_init() }
@@ -2904,7 +3140,7 @@ func file_carillonlog_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_peer_proto_rawDesc), len(file_carillonlog_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
