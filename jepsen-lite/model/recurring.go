@@ -25,9 +25,7 @@ type recurrence struct {
 func (t *timer) awaitRun(candidates, at interval) {
 	t.due = noInterval
 	t.candidates = candidates
-	if t.frozen {
-		t.left = t.nextDue().leftAt(at)
-	}
+	t.keepLeft(at)
 }
 
 // runsAfter are the runs that may be the first one after a call.
@@ -129,7 +127,8 @@ func (t *timer) apply(s settings, h holidays, at interval) {
 	if sameRuns || t.attempts > 0 || t.delivery != nil {
 		return
 	}
-	if run.to < at.from && !t.frozen {
+	at = t.ownTime(at)
+	if run.to < at.from {
 		t.candidates = t.candidates.hull(exactly(t.run)) // the window may place the run anew
 		return
 	}
@@ -153,6 +152,7 @@ func (t *timer) followCalendar(h holidays, at interval) {
 	if !t.rule.skipHolidays || t.attempts > 0 || t.delivery != nil {
 		return
 	}
+	at = t.ownTime(at)
 	before := t.copy()
 	run := t.nextDue().shifted(-t.offset).hull(t.candidates)
 	next := t.runsAfter(h, interval{from: at.from - t.window, to: at.to}) // a run also comes back while its window is open
@@ -175,7 +175,4 @@ func (t *timer) followCalendar(h holidays, at interval) {
 	t.awaitRun(next.hull(interval{from: run.from, to: t.rule.next(run.to, h)}), at)
 	t.due = before.due
 	t.left = t.left.hull(before.left)
-	if t.frozen && t.left.from <= t.rule.every {
-		t.left.from = 0 // the run that comes back is the next one after the freeze, not after now
-	}
 }

@@ -38,9 +38,11 @@ type timer struct {
 	settings
 	state carillonv1.State
 	// due is when the next delivery may start. Of a frozen timer left counts instead.
-	due      interval
-	frozen   bool
-	left     interval
+	due    interval
+	frozen bool
+	left   interval
+	// frozenAt is the instant at which the time of a frozen timer stands: left counts from there.
+	frozenAt interval
 	attempts int32
 	// lapsed says that a lease has ended without an answer, so its consumer may still be at work.
 	lapsed bool
@@ -134,10 +136,24 @@ func (t *timer) setDue(due, at interval) {
 	t.due = due
 	t.slack = 0
 	t.candidates = noInterval
-	if t.frozen {
-		t.left = due.leftAt(at)
-	}
+	t.keepLeft(at)
 	t.noteChange(at)
+}
+
+// keepLeft stops the countdown of a frozen timer at an instant.
+func (t *timer) keepLeft(at interval) {
+	if t.frozen {
+		t.frozenAt = at
+		t.left = t.nextDue().leftAt(at)
+	}
+}
+
+// ownTime is the time of the timer during a call. That of a frozen timer stands still.
+func (t *timer) ownTime(at interval) interval {
+	if t.frozen {
+		return t.frozenAt
+	}
+	return at
 }
 
 // reschedule forgets failed attempts and the delivery in flight.
@@ -156,6 +172,7 @@ func (t *timer) moveBy(by millis, at interval) {
 	t.reschedule(t.nextDue().shifted(by), at)
 	if t.frozen {
 		t.left = interval{from: max(0, left.from+by), to: max(0, left.to+by) + 1} // the cluster rounds a delay up
+		t.due = at.plus(t.left)
 	}
 }
 
@@ -172,7 +189,7 @@ func (t *timer) pause(freeze bool, by *job, at interval) {
 	t.state = paused
 	t.pausedBy = by
 	t.frozen = freeze
-	t.left = t.nextDue().leftAt(at)
+	t.keepLeft(at)
 	t.noteChange(at)
 }
 
