@@ -33,7 +33,7 @@ func serveLoopback(b *testing.B) (*Server, *grpc.ClientConn) {
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx, ln) }()
 	conn, err := grpc.NewClient(ln.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(newCodec())))
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(requestCodec)))
 	if err != nil {
 		b.Fatal(err)
 	}

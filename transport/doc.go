@@ -23,8 +23,8 @@
 //     the whole cluster. TestEveryMethodRefusesBeforeItReads walks the contract.
 //   - Nothing that breaks a limit, or that this version does not know, reaches the backend. In a batch this holds for
 //     each item; a batch that is too large is refused whole.
-//   - A large request that is refused for overload was not decoded (package admission). Requests that are read and not
-//     decoded, and stream messages that are partly received, each have a byte budget.
+//   - A large request that is refused for overload was not decoded (package admission). Unary requests and stream
+//     messages that are partly received each have a byte budget.
 //   - A call's work in the backend ends with its caller. The exceptions keep deliveries from being lost or repeated:
 //     acks that were read are settled, a take that has begun is finished, and unacknowledged deliveries are released.
 //     Each is bounded by settleTimeout.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -18,7 +19,7 @@ import (
 // for gRPC and for HTTP. Each step runs only if the cheaper one before it has passed:
 //
 //  1. check token and role, before a byte of the request is read;
-//  2. read and decompress the request, up to the size limit;
+//  2. read and decompress the request, up to the size limit and within a byte budget (messagereader.go);
 //  3. wait for admission, if it is large;
 //  4. count its items, and decode it (rawmessage.go);
 //  5. run Server.interceptUnary, and in it the method.
@@ -33,7 +34,7 @@ func (r guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	guarded := *desc
 	guarded.Methods = slices.Clone(desc.Methods)
 	for i, m := range desc.Methods {
-		guarded.Methods[i].Handler = r.server.newGuard(fullMethod(desc.ServiceName, m.MethodName), m.Handler).handle
+		guarded.Methods[i].Handler = r.server.newGuard(fullMethod(desc.ServiceName, m.MethodName), m.Handler).handleGRPC
 	}
 	r.server.grpc.RegisterService(&guarded, service)
 }
@@ -61,16 +62,23 @@ func (s *Server) newGuard(method string, handler grpc.MethodHandler) *guard {
 	return g
 }
 
-// handle is a grpc.MethodHandler.
+// handleGRPC is a grpc.MethodHandler. It does not use gRPC's function to read the request, which has no byte budget.
+func (g *guard) handleGRPC(
+	service any, ctx context.Context, _ func(any) error, next grpc.UnaryServerInterceptor,
+) (any, error) {
+	if isPublic(g.method) {
+		end := g.server.trackIfAnonymous(ctx)
+		defer end()
+	}
+	reader := newMessageReader(ctx, g.method, g.server.partialRequests)
+	return g.handle(service, ctx, reader.read, next)
+}
+
+// handle serves one call, whose request comes from read.
 func (g *guard) handle(
-	service any, ctx context.Context, read func(any) error, next grpc.UnaryServerInterceptor,
+	service any, ctx context.Context, read func(*rawMessage) error, next grpc.UnaryServerInterceptor,
 ) (any, error) {
 	s := g.server
-	if isPublic(g.method) {
-		end := s.trackIfAnonymous(ctx)
-		defer end()
-		read = func(raw any) error { return g.readPublic(ctx, raw.(*rawMessage)) }
-	}
 	ctx, err := s.checkCaller(ctx, g.method)
 	if err == nil && g.method == carillonv1.Deliveries_Receive_FullMethodName {
 		err = checkPartHeader(ctx)
@@ -90,24 +98,18 @@ func (g *guard) handle(
 	return resp, err
 }
 
-// readPublic reads the request of a method that needs no token. Unlike gRPC, it refuses a large one without buffering it.
-func (g *guard) readPublic(ctx context.Context, raw *rawMessage) error {
-	reader := g.server.newMessageReader(ctx, g.method, false)
-	if err := reader.read(raw); err != nil {
-		return g.server.refuseCall(ctx, g.method, err)
-	}
-	return nil
-}
-
 // serve reads, admits and decodes the request of a caller that may call the method, and calls it.
 func (g *guard) serve(
-	service any, ctx context.Context, read func(any) error, next grpc.UnaryServerInterceptor,
+	service any, ctx context.Context, read func(*rawMessage) error, next grpc.UnaryServerInterceptor,
 ) (any, error) {
 	s := g.server
-	raw := &rawMessage{undecoded: &s.undecoded, maxUndecoded: g.queue.Budget().Undecoded}
+	raw := &rawMessage{}
 	defer raw.free()
 	if err := read(raw); err != nil {
-		return nil, err
+		if _, fromGRPC := status.FromError(err); fromGRPC {
+			return nil, err // the caller has gone, or does not speak the protocol
+		}
+		return nil, s.refuseCall(ctx, g.method, err)
 	}
 	permit, err := g.admit(ctx, raw)
 	if err != nil {
@@ -130,9 +132,6 @@ func (g *guard) serve(
 
 // admit waits until a request may be decoded. A small request gets no permit and needs none.
 func (g *guard) admit(ctx context.Context, raw *rawMessage) (*admission.Permit, error) {
-	if err := raw.checkKept(); err != nil {
-		return nil, err
-	}
 	if raw.size() <= smallRequestBytes {
 		return nil, nil
 	}

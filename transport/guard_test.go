@@ -29,7 +29,6 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/auth"
-	"github.com/carillon-timers/carillon/transport/convert"
 	"github.com/carillon-timers/carillon/transport/internal/admission"
 	"github.com/carillon-timers/carillon/transport/internal/transfer"
 )
@@ -272,32 +271,10 @@ func TestLargeRequestsAreBoundedAndEndWithTheirCaller(t *testing.T) {
 		if left := h.server.writeQueue.Stats(); left.Items != 0 || left.Bytes != 0 || left.WaitingBytes != 0 {
 			t.Errorf("left in admission: %+v", left)
 		}
-		if applied := len(backend.applied()); applied > callers || inside.Load() > 0 || h.server.undecoded.Load() > 0 {
-			t.Errorf("%d were applied; %d calls and %d bytes are left", applied, inside.Load(), h.server.undecoded.Load())
+		if applied := len(backend.applied()); applied > callers || inside.Load() > 0 {
+			t.Errorf("%d were applied; %d calls are left", applied, inside.Load())
 		}
 	})
-}
-
-// A caller that sends a packed request and never ends its side would keep megabytes for each few kilobytes that it sent.
-func TestUnfinishedRequestsAreBounded(t *testing.T) {
-	t.Parallel()
-	var undecoded atomic.Int64
-	data := mem.BufferSlice{mem.SliceBuffer(make([]byte, convert.MaxRequestBytes))}
-	var all []*rawMessage
-	for i := range admission.BudgetFor(0).Undecoded/convert.MaxRequestBytes + 2 {
-		raw := &rawMessage{undecoded: &undecoded, maxUndecoded: admission.BudgetFor(0).Undecoded}
-		raw.keep(data)
-		if refused := raw.checkKept() != nil; refused != (i >= admission.BudgetFor(0).Undecoded/convert.MaxRequestBytes) {
-			t.Errorf("request %d: refused %t", i, refused)
-		}
-		all = append(all, raw)
-	}
-	for _, raw := range all {
-		raw.free()
-	}
-	if left := undecoded.Load(); left != 0 {
-		t.Errorf("%d bytes are left", left)
-	}
 }
 
 // Health needs no token. Strangers that stall must neither pile up nor keep a probe out, and a watch may last.

@@ -285,7 +285,7 @@ func (w *workClient) settled(n int) []*carillonv1.Settled {
 
 // invoke calls with our own codec on the client's side too: it sends texts that are not UTF-8 as they are.
 func (h *harness) invoke(method string, request, response any) error {
-	return h.conn.Invoke(context.Background(), method, request, response, grpc.ForceCodecV2(newCodec()))
+	return h.conn.Invoke(context.Background(), method, request, response, grpc.ForceCodecV2(requestCodec))
 }
 
 func testEnv() convert.Env {

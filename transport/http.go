@@ -51,8 +51,7 @@ func (s *Server) CheckClusterRole(ctx context.Context, role, path string) error 
 func (s *Server) CallJSON(
 	ctx context.Context, method string, body []byte, decode func(body []byte, request any) error,
 ) (proto.Message, error) {
-	read := func(message any) error {
-		raw := message.(*rawMessage)
+	read := func(raw *rawMessage) error {
 		raw.json = body
 		raw.fromJSON = decode
 		return nil

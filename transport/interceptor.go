@@ -69,7 +69,9 @@ func (s *Server) interceptStream(
 		stopWatching := context.AfterFunc(s.stopping, cancel)
 		defer stopWatching()
 	}
-	stream := &guardedStream{ServerStream: ss, ctx: ctx, reader: s.newMessageReader(ctx, m.name, info.IsClientStream)}
+	reader := newMessageReader(ctx, m.name, s.partialMessages)
+	reader.many = info.IsClientStream
+	stream := &guardedStream{ServerStream: ss, ctx: ctx, reader: reader}
 	if isPublic(m.name) {
 		end := s.trackIfAnonymous(ctx)
 		defer end()

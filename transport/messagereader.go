@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -23,12 +24,12 @@ import (
 
 // gRPC buffers a whole message before a handler sees its size. A caller could announce 2 MiB on each of thousands of
 // streams, send all but the last byte, and so fill the node's memory. gRPC has no hook between the length of a message
-// and its body. For streams and for the public methods the server therefore reads the messages itself, one level below
-// RecvMsg, and counts each large one against a budget before it reads the body. When the budget is exceeded, the stream
-// with the oldest unfinished message is ended.
+// and its body. The server therefore reads all messages itself, one level below RecvMsg, and counts each large one
+// against a budget before it reads the body. When the budget is exceeded, the call with the oldest unfinished message
+// is ended.
 
 // frameReader is the part of gRPC's transport stream that RecvMsg uses. It is not in gRPC's public API. If an upgrade
-// changes it, every test of a stream fails with errNoFrameReader.
+// changes it, every test of a call fails with errNoFrameReader.
 type frameReader interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
@@ -44,9 +45,10 @@ const (
 
 var (
 	errNoFrameReader = errors.New("read message: this version of gRPC has another transport stream")
+	errCutShort      = status.Error(codes.Internal, "grpc: the stream has ended inside a message")
 	errNotOneMessage = status.Error(codes.Internal, "cardinality violation: expected exactly one request message")
 	errSlowMessage   = &shard.OverloadedError{
-		Limit:      "a message of this stream was not sent in time, or too many are being received by this node",
+		Limit:      "a message of this call was not sent in time, or too many are being received by this node",
 		RetryAfter: admission.MaxRetryAfter,
 	}
 )
@@ -55,16 +57,12 @@ var (
 type abortKey struct{}
 
 // makeAbortable is a tap.ServerInHandle. Only a context that is made here ends the reads and writes of a gRPC stream.
-func (s *Server) makeAbortable(ctx context.Context, info *tap.Info) (context.Context, error) {
-	m := s.methods[info.FullMethodName]
-	if m == nil || !(m.isStream || isPublic(m.name)) {
-		return ctx, nil
-	}
+func makeAbortable(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	return context.WithValue(ctx, abortKey{}, abort), nil
 }
 
-// abortFuncOf returns what ends a stream or a call of a public method.
+// abortFuncOf returns what ends a gRPC call.
 func abortFuncOf(ctx context.Context) context.CancelCauseFunc {
 	return ctx.Value(abortKey{}).(context.CancelCauseFunc)
 }
@@ -73,7 +71,7 @@ func abortFuncOf(ctx context.Context) context.CancelCauseFunc {
 type messageReader struct {
 	ctx    context.Context
 	frames frameReader
-	// partial tracks the large messages of all calls.
+	// partial tracks the large messages of all calls of this kind.
 	partial *transfer.Tracker
 	public  bool
 	// many says that the client may send any number of messages, and not exactly one.
@@ -81,38 +79,62 @@ type messageReader struct {
 	header [messageHeaderBytes]byte
 }
 
-func (s *Server) newMessageReader(ctx context.Context, method string, many bool) *messageReader {
+func newMessageReader(ctx context.Context, method string, partial *transfer.Tracker) *messageReader {
 	frames, _ := grpc.ServerTransportStreamFromContext(ctx).(frameReader)
-	return &messageReader{ctx: ctx, frames: frames, partial: s.partialMessages, public: isPublic(method), many: many}
+	return &messageReader{ctx: ctx, frames: frames, partial: partial, public: isPublic(method)}
 }
 
-// read reads the next message into raw. It returns io.EOF when a client that may send many has closed its side.
+// read reads the next message into raw, which the caller frees even after an error. It returns io.EOF when a client
+// that may send many has closed its side.
 func (r *messageReader) read(raw *rawMessage) error {
 	if r.frames == nil {
 		return errNoFrameReader
 	}
-	var err error
-	raw.data, err = r.readMessage()
-	if !r.many {
-		err = r.expectEnd(err)
+	err := r.frames.ReadMessageHeader(r.header[:])
+	if err == io.EOF && !r.many {
+		return errNotOneMessage
 	}
-	if err == nil || err == io.EOF {
+	if err != nil {
+		return readError(err)
+	}
+	flag := r.header[0]
+	length := int64(binary.BigEndian.Uint32(r.header[1:]))
+	if err := r.checkSize(length); err != nil {
 		return err
 	}
-	if cause := context.Cause(r.ctx); cause == errSlowMessage {
-		return cause
+	if flag == flagUncompressed && length <= smallRequestBytes {
+		return r.readBody(raw, int(length))
+	}
+	return r.readWithinBudget(raw, flag, int(length))
+}
+
+// readWithinBudget reads a message that is large, or that may be so once it is decompressed.
+func (r *messageReader) readWithinBudget(raw *rawMessage, flag byte, length int) error {
+	// The tracker may abort a transfer just as it ends. By then the call may be changing timers, so that must not count.
+	var outcome sync.Once
+	abort := abortFuncOf(r.ctx)
+	partial := r.partial.Begin(length, func() { outcome.Do(func() { abort(errSlowMessage) }) })
+	defer partial.End()
+	err := r.readBody(raw, length)
+	if err == nil && flag != flagUncompressed {
+		err = r.decompress(raw, flag, partial)
+	}
+	outcome.Do(func() {})
+	if context.Cause(r.ctx) == errSlowMessage {
+		return errSlowMessage
 	}
 	return err
 }
 
-// expectEnd waits for the client to close its side after its only message, whose error is readErr. Else the client
-// could fill the stream's window with bytes that nobody reads.
-func (r *messageReader) expectEnd(readErr error) error {
-	if readErr == io.EOF {
-		return errNotOneMessage
+// readBody reads what follows a message's header. After a client's only message it also waits until the client has
+// closed its side. Else the client could fill the stream's window with bytes that nobody reads.
+func (r *messageReader) readBody(raw *rawMessage, length int) (err error) {
+	raw.data, err = r.frames.Read(length)
+	if err == io.EOF {
+		return errCutShort
 	}
-	if readErr != nil {
-		return readErr
+	if err != nil || r.many {
+		return readError(err)
 	}
 	switch err := r.frames.ReadMessageHeader(r.header[:]); err {
 	case io.EOF:
@@ -120,54 +142,52 @@ func (r *messageReader) expectEnd(readErr error) error {
 	case nil:
 		return errNotOneMessage
 	default:
+		return readError(err)
+	}
+}
+
+// readError gives an error of the transport a gRPC status, as RecvMsg does.
+func readError(err error) error {
+	if _, hasStatus := status.FromError(err); hasStatus || err == io.EOF {
 		return err
 	}
+	if err == io.ErrUnexpectedEOF {
+		return errCutShort
+	}
+	return status.Error(codes.Unavailable, err.Error())
 }
 
-func (r *messageReader) readMessage() (mem.BufferSlice, error) {
-	if err := r.frames.ReadMessageHeader(r.header[:]); err != nil {
-		return nil, err
-	}
-	flag := r.header[0]
-	length := int64(binary.BigEndian.Uint32(r.header[1:]))
-	if err := r.checkSize(length); err != nil {
-		return nil, err
-	}
-	if length > smallRequestBytes {
-		abort := abortFuncOf(r.ctx)
-		partial := r.partial.Begin(int(length), func() { abort(errSlowMessage) })
-		defer partial.End()
-	}
-	data, err := r.frames.Read(int(length))
-	if err == io.EOF {
-		err = io.ErrUnexpectedEOF
-	}
-	if err != nil || flag == flagUncompressed {
-		return data, err
-	}
-	defer data.Free()
+// decompress replaces a message by its plain form, whose bytes count for its transfer.
+func (r *messageReader) decompress(raw *rawMessage, flag byte, partial *transfer.Transfer) error {
 	compressor := encoding.GetCompressor(r.frames.RecvCompress())
 	if flag != flagCompressed || compressor == nil {
-		return nil, status.Errorf(codes.Internal, "grpc: compression flag %d does not match the stream's encoding", flag)
+		return status.Errorf(codes.Internal, "grpc: compression flag %d does not match the stream's encoding", flag)
 	}
-	return r.decompress(compressor, data)
-}
-
-func (r *messageReader) decompress(compressor encoding.Compressor, data mem.BufferSlice) (mem.BufferSlice, error) {
-	compressed := data.Reader()
+	compressed := raw.data.Reader()
 	defer compressed.Close()
-	var out []byte
+	raw.free()
 	plain, err := compressor.Decompress(compressed)
 	if err == nil {
-		out, err = io.ReadAll(io.LimitReader(plain, r.maxBytes()+1))
+		plain = contextReader{ctx: r.ctx, from: io.LimitReader(plain, r.maxBytes()+1)}
+		raw.data, err = mem.ReadAll(partial.Reader(plain), mem.DefaultBufferPool())
 	}
 	if err != nil {
-		return nil, status.Errorf(codes.Internal, "grpc: failed to decompress the received message: %v", err)
+		return status.Errorf(codes.Internal, "grpc: failed to decompress the received message: %v", err)
 	}
-	if err := r.checkSize(int64(len(out))); err != nil {
-		return nil, err
+	return r.checkSize(int64(raw.size()))
+}
+
+// contextReader stops reading when a call has ended.
+type contextReader struct {
+	ctx  context.Context
+	from io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
 	}
-	return mem.BufferSlice{mem.SliceBuffer(out)}, nil
+	return r.from.Read(p)
 }
 
 func (r *messageReader) maxBytes() int64 {
@@ -183,7 +203,7 @@ func (r *messageReader) checkSize(bytes int64) error {
 		return nil
 	case r.public:
 		return apierr.Invalid("request", fmt.Sprintf("%d bytes", bytes), fmt.Sprintf("at most %d bytes", limit))
-	default: // as gRPC answers for a unary call
+	default: // as gRPC itself would answer
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", bytes, limit)
 	}
 }

@@ -133,6 +133,57 @@ func TestUnfinishedStreamMessagesAreBounded(t *testing.T) {
 	})
 }
 
+// The same held for the unary calls of a caller with a token: gRPC read them, and only whole requests were counted.
+func TestUnfinishedRequestsAreBounded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, testConfig(), &fakeBackend{})
+		client := newRawClient(t, h)
+		stream := client.announce(carillonv1.Deliveries_Work_FullMethodName, convert.MaxRequestBytes)
+		methods := []string{carillonv1.Timers_ScheduleBatch_FullMethodName, carillonv1.Deliveries_Ack_FullMethodName}
+		const excess = 3
+		var calls []uint32
+		for i := range admission.BudgetFor(0).Receiving/convert.MaxRequestBytes + excess {
+			calls = append(calls, client.announce(methods[i%len(methods)], convert.MaxRequestBytes))
+		}
+		for i, id := range calls {
+			if ended := client.code(id) == codes.ResourceExhausted; ended != (i < excess) {
+				t.Errorf("call %d has the code %v; only the oldest %d should have ended", i, client.code(id), excess)
+			}
+		}
+		if got := client.code(stream); got != codes.OK {
+			t.Errorf("unary calls have ended a stream with %v", got)
+		}
+
+		// The calls that stall keep no other caller from sending a large request.
+		for _, compressor := range []string{encoding.Identity, "gzip"} {
+			if _, err := h.timers.ScheduleBatch(t.Context(), batchOf("a", 10, 50<<10), grpc.UseCompressor(compressor)); err != nil {
+				t.Errorf("with %s: %v", compressor, err)
+			}
+		}
+	})
+}
+
+// A request that has come whole is held until its caller closes its side, so it counts until then.
+func TestRequestWithoutEndIsEnded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, testConfig(), &fakeBackend{})
+		client := newRawClient(t, h)
+		const size = 2 * smallRequestBytes
+		id := client.announce(carillonv1.Timers_Schedule_FullMethodName, size)
+		client.must(client.framer.WriteData(id, false, make([]byte, size)))
+		for range transfer.Timeout / time.Second {
+			client.must(client.framer.WriteData(id, false, nil)) // for keep-alive
+			time.Sleep(time.Second)
+		}
+		synctest.Wait()
+		if got := client.code(id); got != codes.ResourceExhausted {
+			t.Errorf("got %v, want %v", got, codes.ResourceExhausted)
+		}
+	})
+}
+
 // A caller without a token could make the node buffer 2 MiB for each call of health or reflection.
 func TestAnonymousCallerCannotMakeTheNodeBuffer(t *testing.T) {
 	t.Parallel()

@@ -76,7 +76,7 @@ func (garbage) Marshal(any) ([]byte, error) {
 type plainCodec struct{}
 
 func (plainCodec) Unmarshal([]byte, any) error { return nil }
-func (plainCodec) Name() string                { return newCodec().Name() }
+func (plainCodec) Name() string                { return requestCodec.Name() }
 
 // A node that is full refuses a batch before it is decoded and says when to come back; small ones still pass.
 func TestFullNodeRefusesBatches(t *testing.T) {
@@ -292,14 +292,11 @@ func TestFullNodeRefusesJSON(t *testing.T) {
 func TestItemsOfARequest(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{0, 1, 2, 10, 100, 1000} {
-		data, err := newCodec().Marshal(batchOf("name", n, 100))
+		data, err := requestCodec.Marshal(batchOf("name", n, 100))
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw := &rawMessage{}
-		if err := newCodec().Unmarshal(data, raw); err != nil {
-			t.Fatal(err)
-		}
+		raw := &rawMessage{data: data}
 		if got := raw.estimateItems(); got < max(1, n-n/20) || got > max(1, n+n/20) {
 			t.Errorf("%d items were taken for %d", n, got)
 		}
@@ -322,7 +319,7 @@ func TestItemsAreAtMostABatch(t *testing.T) {
 	for _, item := range r.Items[480:] {
 		item.Timer.Payload = make([]byte, 50<<10)
 	}
-	data, err := newCodec().Marshal(r)
+	data, err := requestCodec.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,6 @@ package transport
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
@@ -13,10 +12,8 @@ import (
 
 	"github.com/carillon-timers/carillon/proto/codec"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/convert"
-	"github.com/carillon-timers/carillon/transport/internal/admission"
 )
 
 // Decoding can take far more memory than a request's size: a million empty items are 2 KB when compressed. So a request
@@ -45,75 +42,21 @@ var listLimits = &codec.ListLimits{
 
 var requestCodec = codec.New()
 
-// rawCodec is the contract's codec, except that it does not decode into a *rawMessage.
-type rawCodec struct{ codec.Codec }
-
-func newCodec() rawCodec { return rawCodec{Codec: codec.New()} }
-
-// Unmarshal implements encoding.CodecV2.
-func (c rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if raw, ok := v.(*rawMessage); ok {
-		raw.keep(data)
-		return nil
-	}
-	return c.Codec.Unmarshal(data, v)
-}
-
 // rawMessage is a request as it came: in protobuf or, over HTTP, in JSON.
 type rawMessage struct {
 	data mem.BufferSlice
 	json []byte
 	// fromJSON decodes json. It is nil for protobuf.
 	fromJSON func(json []byte, request any) error
-
-	// undecoded counts the bytes of all large requests of the server, up to maxUndecoded. It may be nil.
-	undecoded    *atomic.Int64
-	maxUndecoded int
-	// counted is this request's part of undecoded.
-	counted int64
-	// dropped says that the request was over maxUndecoded.
-	dropped bool
 }
 
 func (r *rawMessage) size() int { return r.data.Len() + len(r.json) }
 
-// keep takes the message from gRPC. It is counted from here on, because gRPC may now wait indefinitely for the caller to
-// close its side.
-func (r *rawMessage) keep(data mem.BufferSlice) {
-	r.free() // a caller may send a second message where one is expected
-	if r.undecoded != nil && data.Len() > smallRequestBytes {
-		r.counted = int64(data.Len())
-		total := r.undecoded.Add(r.counted)
-		if total > int64(r.maxUndecoded) {
-			r.free()
-			r.dropped = true
-			return
-		}
-	}
-	data.Ref()
-	r.data = data
-}
-
 // free releases the message. It may be called more than once.
 func (r *rawMessage) free() {
-	if r.counted > 0 {
-		r.undecoded.Add(-r.counted)
-		r.counted = 0
-	}
 	r.data.Free()
 	r.data = nil
 	r.json = nil
-}
-
-// checkKept refuses a request that keep has dropped.
-func (r *rawMessage) checkKept() error {
-	if !r.dropped {
-		return nil
-	}
-	return &shard.OverloadedError{
-		Limit:      apierr.ByteCount(r.maxUndecoded) + " of requests are being received by this node",
-		RetryAfter: admission.MaxRetryAfter,
-	}
 }
 
 // decode decodes the message into a request and frees it.

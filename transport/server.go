@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -57,10 +56,9 @@ type Server struct {
 
 	// writeQueue admits the large requests that change timers, and otherQueue all other large requests.
 	writeQueue, otherQueue *admission.Queue
-	// undecoded counts the bytes of the large requests that are read and not decoded yet.
-	undecoded atomic.Int64
-	// partialMessages tracks the large stream messages that are being received.
-	partialMessages *transfer.Tracker
+	// partialRequests tracks the large unary requests that are being received, and partialMessages the large stream
+	// messages. They are apart so that a flood of batches ends no worker's stream.
+	partialRequests, partialMessages *transfer.Tracker
 	// anonymousCalls tracks the health and reflection calls that came without a token.
 	anonymousCalls *transfer.Tracker
 
@@ -102,24 +100,24 @@ func NewServer(c Config, backend Backend) *Server {
 		tunnels:         newTunnelListener(),
 		writeQueue:      admission.NewQueue(c.Now, budget),
 		otherQueue:      admission.NewQueue(c.Now, budget),
+		partialRequests: transfer.NewTracker(budget.Receiving),
 		partialMessages: transfer.NewTracker(budget.Waiting),
 		anonymousCalls:  transfer.NewTracker(maxAnonymousCalls * streamWindow),
 	}
 	s.stopping, s.beginStop = context.WithCancel(context.Background())
 	s.background, s.abort = context.WithCancel(context.Background())
 	s.grpc = grpc.NewServer(
-		grpc.ForceServerCodecV2(newCodec()),
+		grpc.ForceServerCodecV2(requestCodec),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingMinInterval, PermitWithoutStream: true}),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.MaxRecvMsgSize(convert.MaxRequestBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.WaitForHandlers(true),
-		grpc.InTapHandle(s.makeAbortable),
+		grpc.InTapHandle(makeAbortable),
 		grpc.UnaryInterceptor(s.interceptUnary),
 		grpc.StreamInterceptor(s.interceptStream),
 	)

@@ -7,22 +7,22 @@ type Budget struct {
 	Admitted int
 	// Waiting bounds the requests that wait, for each Queue.
 	Waiting int
-	// Undecoded bounds the requests that are read and not decoded yet, for the whole server. It is above what may wait,
-	// so only callers that do not finish their requests reach it.
-	Undecoded int
+	// Receiving bounds the unary requests that are being received, for the whole server. It is above what may wait, so
+	// that mostly callers that do not finish their requests reach it.
+	Receiving int
 }
 
 // The budget of a node with enough memory, or with an unknown amount.
 const (
 	fullAdmittedBytes  = 16 << 20
 	fullWaitingBytes   = 32 << 20
-	fullUndecodedBytes = 3 * fullWaitingBytes
+	fullReceivingBytes = 3 * fullWaitingBytes
 )
 
 const (
 	queuesPerServer = 2
 	// fullBudgetMemory is the lowest memory limit that gets the full budget, which is an eighth of it.
-	fullBudgetMemory = 8 * (queuesPerServer*(fullAdmittedBytes+fullWaitingBytes) + fullUndecodedBytes)
+	fullBudgetMemory = 8 * (queuesPerServer*(fullAdmittedBytes+fullWaitingBytes) + fullReceivingBytes)
 	// budgetSteps is the number of sizes that a budget can have. Each is whole MiB, because refusals name it. Even the
 	// smallest has room to read the largest request.
 	budgetSteps = 16
@@ -37,6 +37,6 @@ func BudgetFor(memoryLimit int64) Budget {
 	return Budget{
 		Admitted:  fullAdmittedBytes / budgetSteps * steps,
 		Waiting:   fullWaitingBytes / budgetSteps * steps,
-		Undecoded: fullUndecodedBytes / budgetSteps * steps,
+		Receiving: fullReceivingBytes / budgetSteps * steps,
 	}
 }

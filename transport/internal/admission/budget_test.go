@@ -12,7 +12,7 @@ func TestBudgetFollowsTheMemoryLimit(t *testing.T) {
 	t.Parallel()
 	for limitMiB, wantMiB := range map[int64]int{0: 192, 64: 12, 512: 60, 1024: 120, 1536: 192, 1 << 30: 192} {
 		b := BudgetFor(limitMiB << 20)
-		if total := 2*(b.Admitted+b.Waiting) + b.Undecoded; total != wantMiB<<20 {
+		if total := 2*(b.Admitted+b.Waiting) + b.Receiving; total != wantMiB<<20 {
 			t.Errorf("a limit of %d MiB gives %d bytes, want %d MiB", limitMiB, total, wantMiB)
 		}
 	}
@@ -23,8 +23,8 @@ func TestSmallestBudgetAdmitsTheLargestRequest(t *testing.T) {
 	t.Parallel()
 	budget := BudgetFor(1)
 	const size = convert.MaxRequestBytes
-	if budget.Undecoded < size {
-		t.Fatalf("%d bytes may be read, the largest request has %d", budget.Undecoded, size)
+	if budget.Receiving < size {
+		t.Fatalf("%d bytes may be read, the largest request has %d", budget.Receiving, size)
 	}
 	a := NewQueue(time.Now, budget)
 	a.stats.FreeDecodeSlots = 2

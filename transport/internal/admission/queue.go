@@ -76,9 +76,6 @@ func NewQueue(now func() time.Time, budget Budget) *Queue {
 	}
 }
 
-// Budget returns the byte budget that the queue was made with.
-func (q *Queue) Budget() Budget { return q.budget }
-
 // Stats returns the current figures.
 func (q *Queue) Stats() Stats {
 	q.mu.Lock()
