@@ -59,6 +59,8 @@ type Namespace struct {
 	Created, Deleting bool
 	// Timers is what counts towards MaxTimers. Bytes is the size of their payloads alone.
 	Timers, Bytes int64
+	// QuotaBytes is what counts towards MaxBytes.
+	QuotaBytes int64
 }
 
 func namespaceOf(pb *carillonv1.Namespace) Namespace {
@@ -69,11 +71,12 @@ func namespaceOf(pb *carillonv1.Namespace) Namespace {
 		return new(d.AsDuration())
 	}
 	ns := Namespace{
-		Name:     pb.GetName(),
-		Created:  pb.GetCreated(),
-		Deleting: pb.GetDeleting(),
-		Timers:   pb.GetTimers(),
-		Bytes:    pb.GetBytes(),
+		Name:       pb.GetName(),
+		Created:    pb.GetCreated(),
+		Deleting:   pb.GetDeleting(),
+		Timers:     pb.GetTimers(),
+		Bytes:      pb.GetBytes(),
+		QuotaBytes: pb.GetQuotaBytes(),
 	}
 	if s := pb.GetSettings(); s != nil {
 		ns.NamespaceSettings = NamespaceSettings{

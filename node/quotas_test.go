@@ -101,6 +101,14 @@ func testQuotas(t *testing.T, c *testCluster) {
 	if lease := must(shop.Get(ctx, "13")).Retry.Lease; lease != 2*time.Minute {
 		t.Errorf("lease %v", lease)
 	}
+
+	// A namespace was refused for its bytes while the list showed fewer than its quota.
+	must(shop.UpdateNamespace(ctx, "shop", client.NamespaceSettings{MaxBytes: new(int64(107))}))
+	must(shop.Schedule(ctx, client.Timer{ID: "keyed", After: time.Hour, Queue: "q", Key: "seven-b"}))
+	ns = must(shop.UpdateNamespace(ctx, "shop", client.NamespaceSettings{}))
+	if ns.Bytes != 100 || ns.QuotaBytes != 107 {
+		t.Errorf("%d bytes of payloads and %d for the quota, want 100 and 107", ns.Bytes, ns.QuotaBytes)
+	}
 }
 
 // Who cancelled in bulk, filled the quota again and undid the job had twice the quota.

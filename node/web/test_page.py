@@ -240,6 +240,12 @@ class PageTest(unittest.TestCase):
         self.assertEqual(self.b.texts("td button"), ["Undo"])
         self.assertTrue(any(self.c.list(states=["pending"])))
 
+    def test_a_namespace_shows_the_bytes_that_its_quota_counts(self) -> None:
+        self.c.call("admin/createNamespace", name=self.c.namespace, settings={"maxBytes": 4321})
+        self.c.schedule("big", after=3600, queue="mail", payload="x" * 4300, key="k" * 21)
+        self.b.open("namespaces")
+        self.b.sees(f"{self.c.namespace} full 1 4,321 of 4,321 4,300", "tbody")
+
     def test_a_recurring_timer_skips_the_days_of_a_calendar(self) -> None:
         self.b.open("calendars")
         with NamedTemporaryFile(suffix=".ics", buffering=0) as file:

@@ -239,6 +239,7 @@ const MESSAGES = {
     deleting: "bool",
     timers: "int",
     bytes: "int",
+    quotaBytes: "int",
   },
   ListNamespacesRequest: {
   },

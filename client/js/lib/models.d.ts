@@ -45,9 +45,12 @@ export interface Namespace {
   settings?: NamespaceSettings;
   created: boolean;
   deleting: boolean;
-  /** Timers and bytes are what counts for the quotas. */
+  /** Timers is what counts against max_timers. */
   timers: number;
+  /** Bytes is the size of their payloads alone. */
   bytes: number;
+  /** Quota_bytes is what counts against max_bytes: the payloads and the attributes. */
+  quotaBytes: number;
 }
 
 /**

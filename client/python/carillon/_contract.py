@@ -243,6 +243,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "deleting": "bool",
         "timers": "int",
         "bytes": "int",
+        "quota_bytes": "int",
     },
     "ListNamespacesRequest": {
     },

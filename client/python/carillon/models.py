@@ -79,8 +79,11 @@ class Namespace:
     created: bool
     deleting: bool
     timers: int
-    """Timers and bytes are what counts for the quotas."""
+    """Timers is what counts against max_timers."""
     bytes: int
+    """Bytes is the size of their payloads alone."""
+    quota_bytes: int
+    """Quota_bytes is what counts against max_bytes: the payloads and the attributes."""
 
 
 @dataclass(frozen=True)

@@ -14,13 +14,20 @@ import (
 // usageTimeout is how long the other nodes may take to report what they keep.
 const usageTimeout = 200 * time.Millisecond
 
-// Usage returns the timers and payload bytes that a namespace keeps; those of every namespace if none is named. It
-// lacks the shards of which no replica answers in time.
-func (l *Limiter) Usage(ctx context.Context, namespace string) map[string]raftfsm.Usage {
-	byNamespace := map[string]raftfsm.Usage{}
+// Usage returns what a namespace keeps, by its name; what every namespace keeps if none is named. It lacks the shards
+// of which no replica answers in time.
+func (l *Limiter) Usage(ctx context.Context, namespace string) map[string]*logv1.NamespaceUsage {
+	byNamespace := map[string]*logv1.NamespaceUsage{}
 	for _, shard := range l.askShards(ctx, l.deps.Liveness.RunningMembers(), &logv1.UsageQuery{Namespace: namespace}) {
 		for _, used := range shard.Namespaces {
-			byNamespace[used.Name] = byNamespace[used.Name].Plus(raftfsm.Usage{Timers: used.Timers, Bytes: used.Bytes})
+			sum := byNamespace[used.Name]
+			if sum == nil {
+				sum = &logv1.NamespaceUsage{Name: used.Name}
+				byNamespace[used.Name] = sum
+			}
+			sum.Timers += used.Timers
+			sum.Bytes += used.Bytes
+			sum.AttributeBytes += used.AttributeBytes
 		}
 	}
 	return byNamespace
@@ -28,10 +35,10 @@ func (l *Limiter) Usage(ctx context.Context, namespace string) map[string]raftfs
 
 // TimersIn returns how many timers a namespace keeps.
 func (l *Limiter) TimersIn(ctx context.Context, namespace string) int64 {
-	return l.Usage(ctx, namespace)[namespace].Timers
+	return l.Usage(ctx, namespace)[namespace].GetTimers()
 }
 
-// QuotaUsage returns what counts against a namespace's quotas. Unlike Usage, it includes attributes such as headers.
+// QuotaUsage returns what counts against a namespace's quotas.
 func (l *Limiter) QuotaUsage(ctx context.Context, namespace string) raftfsm.Usage {
 	return l.countForQuota(ctx, namespace).Used
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm"
 )
 
 // Directory is the cluster's metadata. *directory.Store implements it.
@@ -28,7 +27,7 @@ type AdminConfig struct {
 type AdminDeps struct {
 	Directory Directory
 	// Usage returns what a namespace keeps, by its name; what every namespace keeps if none is named.
-	Usage func(ctx context.Context, namespace string) map[string]raftfsm.Usage
+	Usage func(ctx context.Context, namespace string) map[string]*logv1.NamespaceUsage
 	Now   func() time.Time
 }
 

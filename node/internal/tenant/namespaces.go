@@ -110,14 +110,15 @@ func (a *Admin) changeNamespace(
 	return publicNamespace(name, tenancy.Namespaces[name], a.deps.Usage(ctx, name)[name]), nil
 }
 
-// publicNamespace is a namespace as clients see it. ns is nil if nobody has created it.
-func publicNamespace(name string, ns *logv1.Namespace, usage raftfsm.Usage) *carillonv1.Namespace {
+// publicNamespace is a namespace as clients see it. ns is nil if nobody has created it, and usage if it is empty.
+func publicNamespace(name string, ns *logv1.Namespace, usage *logv1.NamespaceUsage) *carillonv1.Namespace {
 	return &carillonv1.Namespace{
-		Name:     name,
-		Settings: publicSettings(ns),
-		Created:  ns != nil,
-		Deleting: ns.GetDeleting(),
-		Timers:   usage.Timers,
-		Bytes:    usage.Bytes,
+		Name:       name,
+		Settings:   publicSettings(ns),
+		Created:    ns != nil,
+		Deleting:   ns.GetDeleting(),
+		Timers:     usage.GetTimers(),
+		Bytes:      usage.GetBytes(),
+		QuotaBytes: usage.GetBytes() + usage.GetAttributeBytes(),
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport"
@@ -37,7 +38,7 @@ func newAdmin(t *testing.T) (*Admin, *directory.Store) {
 	store := directorytest.Start(t, new(peerrpctest.Network).Node("n1"), directorytest.State(1, "n1"))
 	return NewAdmin(AdminConfig{KeepLastAdmin: true}, AdminDeps{
 		Directory: store,
-		Usage:     func(context.Context, string) map[string]raftfsm.Usage { return nil },
+		Usage:     func(context.Context, string) map[string]*logv1.NamespaceUsage { return nil },
 		Now:       time.Now,
 	}), store
 }

@@ -10,6 +10,7 @@ import { clockBar } from "./views/clock.js";
 import cluster from "./views/cluster.js";
 import dead from "./views/dead.js";
 import due from "./views/due.js";
+import namespaces from "./views/namespaces.js";
 import overview from "./views/overview.js";
 import queue from "./views/queue.js";
 import queues from "./views/queues.js";
@@ -33,6 +34,7 @@ const VIEWS = {
   dead: { title: "Dead letters", key: "d", show: dead },
   bulk: { title: "Bulk jobs", key: "b", show: bulk },
   calendars: { title: "Calendars", key: "h", show: calendars },
+  namespaces: { title: "Namespaces", key: "m", show: namespaces },
   cluster: { title: "Cluster", key: "c", show: cluster },
   api: { title: "API", key: "a", show: calls },
 };
@@ -69,8 +71,8 @@ function askForToken(why) {
 }
 
 async function suggestNamespaces() {
-  const { namespaces = [] } = await call("admin/listNamespaces").catch(() => ({ namespaces: [] })); // a user who is not an admin types the name
-  update(known, namespaces.map((/** @type {{name: string}} */ n) => h("option", { value: n.name })));
+  const { namespaces: all = [] } = await call("admin/listNamespaces").catch(() => ({ namespaces: [] })); // a user who is not an admin types the name
+  update(known, all.map((/** @type {{name: string}} */ n) => h("option", { value: n.name })));
 }
 
 /** @param {{target: HTMLInputElement}} event */

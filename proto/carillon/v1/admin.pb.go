@@ -480,9 +480,12 @@ type Namespace struct {
 	Settings *NamespaceSettings     `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	Created  bool                   `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"`
 	Deleting bool                   `protobuf:"varint,4,opt,name=deleting,proto3" json:"deleting,omitempty"`
-	// Timers and bytes are what counts for the quotas.
-	Timers        int64 `protobuf:"varint,5,opt,name=timers,proto3" json:"timers,omitempty"`
-	Bytes         int64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Timers is what counts against max_timers.
+	Timers int64 `protobuf:"varint,5,opt,name=timers,proto3" json:"timers,omitempty"`
+	// Bytes is the size of their payloads alone.
+	Bytes int64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Quota_bytes is what counts against max_bytes: the payloads and the attributes.
+	QuotaBytes    int64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +558,13 @@ func (x *Namespace) GetTimers() int64 {
 func (x *Namespace) GetBytes() int64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Namespace) GetQuotaBytes() int64 {
+	if x != nil {
+		return x.QuotaBytes
 	}
 	return 0
 }
@@ -782,14 +792,16 @@ const file_carillon_v1_admin_proto_rawDesc = "" +
 	"\x0e_schedule_rateB\x10\n" +
 	"\x0e_delivery_rateB\x12\n" +
 	"\x10_retention_countB\x12\n" +
-	"\x10_retention_bytes\"\xbf\x01\n" +
+	"\x10_retention_bytes\"\xe0\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.carillon.v1.NamespaceSettingsR\bsettings\x12\x18\n" +
 	"\acreated\x18\x03 \x01(\bR\acreated\x12\x1a\n" +
 	"\bdeleting\x18\x04 \x01(\bR\bdeleting\x12\x16\n" +
 	"\x06timers\x18\x05 \x01(\x03R\x06timers\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\"b\n" +
+	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x1f\n" +
+	"\vquota_bytes\x18\x1e \x01(\x03R\n" +
+	"quotaBytes\"b\n" +
 	"\x10NamespaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.carillon.v1.NamespaceSettingsR\bsettings\"\x17\n" +

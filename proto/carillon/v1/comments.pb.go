@@ -44,7 +44,11 @@ func Comment(name string) string {
 	case "carillon.v1.NamespaceSettings.retention":
 		return "Retention is how long Get and Explain tell how a timer ended, 10 minutes to 30 days; of at most so many (1,000,000) and so many bytes (256 MiB)."
 	case "carillon.v1.Namespace.timers":
-		return "Timers and bytes are what counts for the quotas."
+		return "Timers is what counts against max_timers."
+	case "carillon.v1.Namespace.bytes":
+		return "Bytes is the size of their payloads alone."
+	case "carillon.v1.Namespace.quota_bytes":
+		return "Quota_bytes is what counts against max_bytes: the payloads and the attributes."
 	case "carillon.v1.Calendars":
 		return "Calendars are named sets of days that the repeats of a namespace leave out (Repeat.except). A change counts at once, in both directions: a next run moves off a day that is added, and back to a day that is taken away."
 	case "carillon.v1.Calendars.Put":

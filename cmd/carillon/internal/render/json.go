@@ -25,7 +25,7 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 
 	reflect.TypeFor[client.Namespace](): `
-		name created deleting timers bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease?
+		name created deleting timers bytes quota_bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease?
 		initial_backoff? max_backoff? retention? retention_count? retention_bytes?`,
 
 	reflect.TypeFor[client.Repeat](): `

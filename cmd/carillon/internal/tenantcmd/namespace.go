@@ -133,7 +133,7 @@ the namespace is listed as "deleting" and accepts no new timers.`,
 }
 
 func printNamespaces(s *conn.Session, namespaces []client.Namespace) error {
-	header := []string{"NAME", "TIMERS", "BYTES", "SETTINGS"}
+	header := []string{"NAME", "TIMERS", "BYTES", "QUOTA BYTES", "SETTINGS"}
 	return render.List(s.Out, s.Format, namespaces, header, func(ns client.Namespace) []any {
 		summary := strings.Join(cliflag.Describe(settingsFlags, &ns.NamespaceSettings), " ")
 		switch {
@@ -142,6 +142,6 @@ func printNamespaces(s *conn.Session, namespaces []client.Namespace) error {
 		case !ns.Created:
 			summary = "(not created)"
 		}
-		return []any{ns.Name, render.Thousands(ns.Timers), render.Thousands(ns.Bytes), summary}
+		return []any{ns.Name, render.Thousands(ns.Timers), render.Thousands(ns.Bytes), render.Thousands(ns.QuotaBytes), summary}
 	})
 }
