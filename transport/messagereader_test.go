@@ -140,7 +140,7 @@ func TestUnfinishedRequestsAreBounded(t *testing.T) {
 		h := serve(t, testConfig(), &fakeBackend{})
 		client := newRawClient(t, h)
 		stream := client.announce(carillonv1.Deliveries_Work_FullMethodName, convert.MaxRequestBytes)
-		methods := []string{carillonv1.Timers_ScheduleBatch_FullMethodName, carillonv1.Deliveries_Ack_FullMethodName}
+		methods := []string{carillonv1.Timers_Schedule_FullMethodName, carillonv1.Deliveries_Ack_FullMethodName}
 		const excess = 3
 		var calls []uint32
 		for i := range admission.BudgetFor(0).Receiving/convert.MaxRequestBytes + excess {
