@@ -65,15 +65,23 @@ func (t *timer) runsByItself(h holidays, at millis) interval {
 		return noInterval
 	}
 	current := t.due.shifted(-t.offset)
+	onHoliday := func(run millis) bool { return t.rule.skipHolidays && h.has(run) }
+	goesOnAt := func(run millis) millis {
+		if onHoliday(run) {
+			return t.rule.next(run, h)
+		}
+		return t.rule.firstToFire(run, at, h)
+	}
+	// An early run that is dropped can lead further than a late one that stays, so both ends count.
+	last := max(goesOnAt(current.from), goesOnAt(current.to))
 	switch {
-	case t.rule.skipHolidays && h.has(current.to):
-		return interval{from: current.from, to: t.rule.next(current.to, h)}
+	case onHoliday(current.from) || onHoliday(current.to):
 	case current.from > at:
 		return noInterval
 	case t.due.from > at:
 		current.from++ // the run keeps its place in the window until that has come
 	}
-	return interval{from: current.from, to: t.rule.firstToFire(current.to, at, h)}
+	return interval{from: current.from, to: last}
 }
 
 func (t *timer) adopt(run, due millis) {
