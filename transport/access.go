@@ -55,6 +55,7 @@ var requirements = map[string]requirement{
 	"Cluster/Members": needToken,
 	"Cluster/Shards":  needToken,
 	"Cluster/Vitals":  needToken,
+	"Cluster/History": needToken,
 	"Timers/Preview":  needToken,
 
 	"Clock/Get": {scope: scopeNamespace},
@@ -78,6 +79,7 @@ var requirements = map[string]requirement{
 	"Deliveries/ListDeadLetters": needRead,
 	"Cluster/Forecast":           needRead,
 	"Queues/List":                needRead,
+	"Queues/ListWorkers":         needRead,
 	"Jobs/Plan":                  needRead,
 	"Jobs/List":                  needRead,
 	"Calendars/List":             needRead,

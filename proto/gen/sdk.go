@@ -22,8 +22,8 @@ var idempotentCalls = []string{
 	"deliveries/receive", "deliveries/ack", "deliveries/nack", "deliveries/extendLease",
 	"queues/set", "queues/pause", "queues/resume", "calendars/put", "jobs/plan", "jobs/stop", "jobs/undo",
 	"admin/updateNamespace",
-	"cluster/status", "cluster/members", "cluster/shards", "cluster/forecast", "cluster/vitals", "cluster/setLogLevel",
-	"cluster/drain", "cluster/remove", "cluster/setCopies", "cluster/split",
+	"cluster/status", "cluster/members", "cluster/shards", "cluster/forecast", "cluster/vitals", "cluster/history",
+	"cluster/setLogLevel", "cluster/drain", "cluster/remove", "cluster/setCopies", "cluster/split",
 }
 
 // slowCalls look at many timers, so silence does not mean that the node hangs.
@@ -37,6 +37,7 @@ var alwaysSet = []string{
 	"ClockResponse.now", "DeadLetter.died", "DeadLetter.timer", "Event.at", "FireNowResponse.due", "ForecastResponse.start",
 	"ForecastResponse.step", "Job.started", "PreviewTime.due", "RescheduleResponse.due", "ResumeResponse.due",
 	"TimerStatus.timer", "ErrorGroup.last_died",
+	"ConnectedWorker.since", "ConnectedWorker.last_seen",
 }
 
 // sdkContract is the unary part of the public contract.

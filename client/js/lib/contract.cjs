@@ -55,6 +55,9 @@ const METHODS = {
   "cluster/vitals": {
     request: "VitalsRequest", response: "VitalsResponse", idempotent: true, slow: false,
   },
+  "cluster/history": {
+    request: "HistoryRequest", response: "HistoryResponse", idempotent: true, slow: false,
+  },
   "cluster/setLogLevel": {
     request: "SetLogLevelRequest", response: "VitalsResponse", idempotent: true, slow: false,
   },
@@ -168,6 +171,9 @@ const METHODS = {
   },
   "queues/resume": {
     request: "ResumeQueueRequest", response: "Queue", idempotent: true, slow: false,
+  },
+  "queues/listWorkers": {
+    request: "ListWorkersRequest", response: "ListWorkersResponse", idempotent: true, slow: false,
   },
 };
 
@@ -425,6 +431,24 @@ const MESSAGES = {
     redelivered: "int",
     writes: "int",
     lateness: "map",
+  },
+  HistoryRequest: {
+    step: "duration?",
+  },
+  HistoryResponse: {
+    start: "instant?",
+    step: "duration?",
+    steps: "Activity[]",
+    overall: "Activity?",
+    silent: "string[]",
+  },
+  Activity: {
+    nodes: "int",
+    deliveriesPerSecond: "float",
+    retriesPerSecond: "float",
+    writesPerSecond: "float",
+    latenessMedian: "duration?",
+    latenessP99: "duration?",
   },
   SetLogLevelRequest: {
     level: "string",
@@ -941,6 +965,26 @@ const MESSAGES = {
   ResumeQueueRequest: {
     namespace: "string",
     queue: "string",
+  },
+  ListWorkersRequest: {
+    namespace: "string",
+    queue: "string",
+  },
+  ListWorkersResponse: {
+    workers: "ConnectedWorker[]",
+    more: "bool",
+    silent: "string[]",
+  },
+  ConnectedWorker: {
+    queue: "string",
+    name: "string",
+    address: "string",
+    polls: "bool",
+    nodes: "string[]",
+    since: "instant",
+    lastSeen: "instant",
+    deliveries: "int",
+    lastDelivery: "instant?",
   },
 };
 

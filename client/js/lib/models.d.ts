@@ -340,6 +340,31 @@ export interface NodeVitals {
   lateness: Record<string, string>;
 }
 
+export interface HistoryResponse {
+  /** Start is the beginning of the first step. */
+  start?: Date;
+  step?: Milliseconds;
+  /** Steps are in the order of time. */
+  steps: Activity[];
+  /** Overall is about all steps together. */
+  overall?: Activity;
+  /** Silent are the members that did not answer, or run a version without this call. Their part is missing. */
+  silent: string[];
+}
+
+/** Activity is what the cluster did in a period. */
+export interface Activity {
+  /** Nodes counts the nodes that have figures for the period. A node has none from before its start. */
+  nodes: number;
+  /** These are the rates of fired, redelivered and writes of NodeVitals. */
+  deliveriesPerSecond: number;
+  retriesPerSecond: number;
+  writesPerSecond: number;
+  /** Half, and 99 %, of the first deliveries were at most so late. Unset if there were none. */
+  latenessMedian?: Milliseconds;
+  latenessP99?: Milliseconds;
+}
+
 /**
  * ChangeResponse says that a change is committed; to ask for it again does no harm. It is carried out when
  * a status of this map version, or a later one, has no moves.
@@ -940,4 +965,40 @@ export interface QueueSettings {
    * 1,000 a second.
    */
   perKeyRate?: string;
+}
+
+export interface ListWorkersResponse {
+  /** Workers are sorted by queue and name; at most 1,000. */
+  workers: ConnectedWorker[];
+  /** More is true if workers were left out. Ask for one queue then. */
+  more: boolean;
+  /**
+   * Silent are the running nodes that did not answer, or run a version without this call. Their workers may
+   * be missing.
+   */
+  silent: string[];
+}
+
+/** ConnectedWorker is a worker of one queue. A worker of several queues is listed once for each. */
+export interface ConnectedWorker {
+  queue: string;
+  /**
+   * Name is WorkStart.worker, or the header carillon-worker of Receive; the SDKs send "HOST/PID". A worker
+   * without a name is called by its address. Workers with the same name count as one.
+   */
+  name: string;
+  /** Address is the IP address from which it calls, as a node sees it. */
+  address: string;
+  /** Polls is true if it calls Receive, and false if it has streams. */
+  polls: boolean;
+  /** Nodes are those that it is connected to. */
+  nodes: string[];
+  /** Since is when it connected to the first of these nodes. */
+  since: Date;
+  /** LastSeen is when its last call ended; now, while it has a stream or a call that waits. */
+  lastSeen: Date;
+  /** Deliveries counts what these nodes have sent it since it connected. */
+  deliveries: number;
+  /** LastDelivery is unset if there was none. */
+  lastDelivery?: Date;
 }

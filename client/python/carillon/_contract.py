@@ -63,6 +63,9 @@ METHODS: dict[str, Method] = {
     "cluster/vitals": Method(
         "VitalsRequest", "VitalsResponse", idempotent=True, slow=False,
     ),
+    "cluster/history": Method(
+        "HistoryRequest", "HistoryResponse", idempotent=True, slow=False,
+    ),
     "cluster/setLogLevel": Method(
         "SetLogLevelRequest", "VitalsResponse", idempotent=True, slow=False,
     ),
@@ -176,6 +179,9 @@ METHODS: dict[str, Method] = {
     ),
     "queues/resume": Method(
         "ResumeQueueRequest", "Queue", idempotent=True, slow=False,
+    ),
+    "queues/listWorkers": Method(
+        "ListWorkersRequest", "ListWorkersResponse", idempotent=True, slow=False,
     ),
 }
 
@@ -429,6 +435,24 @@ MESSAGES: dict[str, dict[str, str]] = {
         "redelivered": "int",
         "writes": "int",
         "lateness": "map",
+    },
+    "HistoryRequest": {
+        "step": "duration?",
+    },
+    "HistoryResponse": {
+        "start": "instant?",
+        "step": "duration?",
+        "steps": "Activity[]",
+        "overall": "Activity?",
+        "silent": "string[]",
+    },
+    "Activity": {
+        "nodes": "int",
+        "deliveries_per_second": "float",
+        "retries_per_second": "float",
+        "writes_per_second": "float",
+        "lateness_median": "duration?",
+        "lateness_p99": "duration?",
     },
     "SetLogLevelRequest": {
         "level": "string",
@@ -945,5 +969,25 @@ MESSAGES: dict[str, dict[str, str]] = {
     "ResumeQueueRequest": {
         "namespace": "string",
         "queue": "string",
+    },
+    "ListWorkersRequest": {
+        "namespace": "string",
+        "queue": "string",
+    },
+    "ListWorkersResponse": {
+        "workers": "ConnectedWorker[]",
+        "more": "bool",
+        "silent": "string[]",
+    },
+    "ConnectedWorker": {
+        "queue": "string",
+        "name": "string",
+        "address": "string",
+        "polls": "bool",
+        "nodes": "string[]",
+        "since": "instant",
+        "last_seen": "instant",
+        "deliveries": "int",
+        "last_delivery": "instant?",
     },
 }

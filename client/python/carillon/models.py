@@ -376,6 +376,33 @@ class NodeVitals:
 
 
 @dataclass(frozen=True)
+class HistoryResponse:
+    start: datetime | None
+    """Start is the beginning of the first step."""
+    step: timedelta | None
+    steps: list[Activity]
+    """Steps are in the order of time."""
+    overall: Activity | None
+    """Overall is about all steps together."""
+    silent: list[str]
+    """Silent are the members that did not answer, or run a version without this call. Their part is missing."""
+
+
+@dataclass(frozen=True)
+class Activity:
+    """Activity is what the cluster did in a period."""
+    nodes: int
+    """Nodes counts the nodes that have figures for the period. A node has none from before its start."""
+    deliveries_per_second: float
+    """These are the rates of fired, redelivered and writes of NodeVitals."""
+    retries_per_second: float
+    writes_per_second: float
+    lateness_median: timedelta | None
+    """Half, and 99 %, of the first deliveries were at most so late. Unset if there were none."""
+    lateness_p99: timedelta | None
+
+
+@dataclass(frozen=True)
 class ChangeResponse:
     """ChangeResponse says that a change is committed; to ask for it again does no harm. It is carried out when
     a status of this map version, or a later one, has no moves.
@@ -982,3 +1009,39 @@ class QueueSettings:
     """PerKeyRate is how many deliveries of a key start, evenly spaced: '5/s', '100/m', '1/10m'; one a day to
     1,000 a second.
     """
+
+
+@dataclass(frozen=True)
+class ListWorkersResponse:
+    workers: list[ConnectedWorker]
+    """Workers are sorted by queue and name; at most 1,000."""
+    more: bool
+    """More is true if workers were left out. Ask for one queue then."""
+    silent: list[str]
+    """Silent are the running nodes that did not answer, or run a version without this call. Their workers may
+    be missing.
+    """
+
+
+@dataclass(frozen=True)
+class ConnectedWorker:
+    """ConnectedWorker is a worker of one queue. A worker of several queues is listed once for each."""
+    queue: str
+    name: str
+    """Name is WorkStart.worker, or the header carillon-worker of Receive; the SDKs send 'HOST/PID'. A worker
+    without a name is called by its address. Workers with the same name count as one.
+    """
+    address: str
+    """Address is the IP address from which it calls, as a node sees it."""
+    polls: bool
+    """Polls is true if it calls Receive, and false if it has streams."""
+    nodes: list[str]
+    """Nodes are those that it is connected to."""
+    since: datetime
+    """Since is when it connected to the first of these nodes."""
+    last_seen: datetime
+    """LastSeen is when its last call ended; now, while it has a stream or a call that waits."""
+    deliveries: int
+    """Deliveries counts what these nodes have sent it since it connected."""
+    last_delivery: datetime | None
+    """LastDelivery is unset if there was none."""

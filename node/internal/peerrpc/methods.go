@@ -59,6 +59,10 @@ var (
 	Recovery = define(23, none, asJSON[json.RawMessage]())
 	// Vitals reads a node's key figures. If the request names a log level, the node sets that first.
 	Vitals = define(50, message[carillonv1.SetLogLevelRequest](), message[carillonv1.NodeVitals]())
+	// History reads what a node has counted in the last minutes.
+	History = define(71, asJSON[HistoryQuery](), asJSON[[]Counts]())
+	// Workers lists the workers that are connected to a node.
+	Workers = define(72, message[carillonv1.ListWorkersRequest](), message[carillonv1.ListWorkersResponse]())
 	// Reaches asks whether a node can carry connections to the member with the given ID.
 	Reaches = define(90, text, flag)
 	// Condition asks for the problems of a node that belong to none of its replicas.
@@ -83,6 +87,24 @@ var (
 
 // None is the request or response of a call that has none.
 type None struct{}
+
+// HistoryQuery is the request of History.
+type HistoryQuery struct {
+	// StartMillis is the Unix time at which the first step begins.
+	StartMillis int64 `json:"start_ms"`
+	StepMillis  int64 `json:"step_ms"`
+}
+
+// Counts is what a node has counted in a period. The response of History has one for each step.
+type Counts struct {
+	// Seconds is how much of the period the node has observed.
+	Seconds     float64 `json:"seconds,omitempty"`
+	Fired       uint64  `json:"fired,omitempty"`
+	Redelivered uint64  `json:"redelivered,omitempty"`
+	Writes      uint64  `json:"writes,omitempty"`
+	// Lateness counts first deliveries by the upper bound of their histogram bucket, in microseconds.
+	Lateness map[int64]uint64 `json:"lateness,omitempty"`
+}
 
 // NodeCondition is the response of Condition.
 type NodeCondition struct {

@@ -2007,6 +2007,219 @@ func (x *NodeVitals) GetLateness() map[int64]int64 {
 	return nil
 }
 
+type HistoryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Step is a multiple of 5 s, up to 1 min; unset means 5 s. The answer has the last 60 steps.
+	Step          *durationpb.Duration `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryRequest) Reset() {
+	*x = HistoryRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryRequest) ProtoMessage() {}
+
+func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
+func (*HistoryRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *HistoryRequest) GetStep() *durationpb.Duration {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
+type HistoryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Start is the beginning of the first step.
+	Start *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	Step  *durationpb.Duration   `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	// Steps are in the order of time.
+	Steps []*Activity `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// Overall is about all steps together.
+	Overall *Activity `protobuf:"bytes,4,opt,name=overall,proto3" json:"overall,omitempty"`
+	// Silent are the members that did not answer, or run a version without this call. Their part is missing.
+	Silent        []string `protobuf:"bytes,5,rep,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryResponse) Reset() {
+	*x = HistoryResponse{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryResponse) ProtoMessage() {}
+
+func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
+func (*HistoryResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *HistoryResponse) GetStart() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetStep() *durationpb.Duration {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetSteps() []*Activity {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetOverall() *Activity {
+	if x != nil {
+		return x.Overall
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+// Activity is what the cluster did in a period.
+type Activity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Nodes counts the nodes that have figures for the period. A node has none from before its start.
+	Nodes int32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// These are the rates of fired, redelivered and writes of NodeVitals.
+	DeliveriesPerSecond float64 `protobuf:"fixed64,2,opt,name=deliveries_per_second,json=deliveriesPerSecond,proto3" json:"deliveries_per_second,omitempty"`
+	RetriesPerSecond    float64 `protobuf:"fixed64,3,opt,name=retries_per_second,json=retriesPerSecond,proto3" json:"retries_per_second,omitempty"`
+	WritesPerSecond     float64 `protobuf:"fixed64,4,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
+	// Half, and 99 %, of the first deliveries were at most so late. Unset if there were none.
+	LatenessMedian *durationpb.Duration `protobuf:"bytes,5,opt,name=lateness_median,json=latenessMedian,proto3" json:"lateness_median,omitempty"`
+	LatenessP99    *durationpb.Duration `protobuf:"bytes,6,opt,name=lateness_p99,json=latenessP99,proto3" json:"lateness_p99,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Activity) GetNodes() int32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *Activity) GetDeliveriesPerSecond() float64 {
+	if x != nil {
+		return x.DeliveriesPerSecond
+	}
+	return 0
+}
+
+func (x *Activity) GetRetriesPerSecond() float64 {
+	if x != nil {
+		return x.RetriesPerSecond
+	}
+	return 0
+}
+
+func (x *Activity) GetWritesPerSecond() float64 {
+	if x != nil {
+		return x.WritesPerSecond
+	}
+	return 0
+}
+
+func (x *Activity) GetLatenessMedian() *durationpb.Duration {
+	if x != nil {
+		return x.LatenessMedian
+	}
+	return nil
+}
+
+func (x *Activity) GetLatenessP99() *durationpb.Duration {
+	if x != nil {
+		return x.LatenessP99
+	}
+	return nil
+}
+
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Level is debug, info, warn or error.
@@ -2019,7 +2232,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2244,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2257,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -2222,16 +2435,32 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	" \x03(\v2%.carillon.v1.NodeVitals.LatenessEntryR\blateness\x1a;\n" +
 	"\rLatenessEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x03R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\">\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"?\n" +
+	"\x0eHistoryRequest\x12-\n" +
+	"\x04step\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04step\"\xe8\x01\n" +
+	"\x0fHistoryResponse\x120\n" +
+	"\x05start\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12-\n" +
+	"\x04step\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04step\x12+\n" +
+	"\x05steps\x18\x03 \x03(\v2\x15.carillon.v1.ActivityR\x05steps\x12/\n" +
+	"\aoverall\x18\x04 \x01(\v2\x15.carillon.v1.ActivityR\aoverall\x12\x16\n" +
+	"\x06silent\x18\x05 \x03(\tR\x06silent\"\xb0\x02\n" +
+	"\bActivity\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\x05R\x05nodes\x122\n" +
+	"\x15deliveries_per_second\x18\x02 \x01(\x01R\x13deliveriesPerSecond\x12,\n" +
+	"\x12retries_per_second\x18\x03 \x01(\x01R\x10retriesPerSecond\x12*\n" +
+	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\x12B\n" +
+	"\x0flateness_median\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0elatenessMedian\x12<\n" +
+	"\flateness_p99\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlatenessP99\">\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node2\x91\a\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node2\xd7\a\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
 	"\x06Shards\x12\x1a.carillon.v1.ShardsRequest\x1a\x1b.carillon.v1.ShardsResponse\x12G\n" +
 	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12A\n" +
-	"\x06Vitals\x12\x1a.carillon.v1.VitalsRequest\x1a\x1b.carillon.v1.VitalsResponse\x12K\n" +
+	"\x06Vitals\x12\x1a.carillon.v1.VitalsRequest\x1a\x1b.carillon.v1.VitalsResponse\x12D\n" +
+	"\aHistory\x12\x1b.carillon.v1.HistoryRequest\x1a\x1c.carillon.v1.HistoryResponse\x12K\n" +
 	"\vSetLogLevel\x12\x1f.carillon.v1.SetLogLevelRequest\x1a\x1b.carillon.v1.VitalsResponse\x12?\n" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
@@ -2254,7 +2483,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -2284,62 +2513,74 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*VitalsRequest)(nil),         // 25: carillon.v1.VitalsRequest
 	(*VitalsResponse)(nil),        // 26: carillon.v1.VitalsResponse
 	(*NodeVitals)(nil),            // 27: carillon.v1.NodeVitals
-	(*SetLogLevelRequest)(nil),    // 28: carillon.v1.SetLogLevelRequest
-	nil,                           // 29: carillon.v1.NodeVitals.LatenessEntry
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
+	(*HistoryRequest)(nil),        // 28: carillon.v1.HistoryRequest
+	(*HistoryResponse)(nil),       // 29: carillon.v1.HistoryResponse
+	(*Activity)(nil),              // 30: carillon.v1.Activity
+	(*SetLogLevelRequest)(nil),    // 31: carillon.v1.SetLogLevelRequest
+	nil,                           // 32: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	30, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	33, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	31, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	34, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	14, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
 	3,  // 4: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
-	31, // 5: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
+	34, // 5: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
 	4,  // 6: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
 	7,  // 7: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
 	2,  // 8: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
 	10, // 9: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
 	2,  // 10: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	30, // 11: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	31, // 12: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	30, // 13: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	31, // 14: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	33, // 11: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	34, // 12: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	33, // 13: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	34, // 14: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
 	13, // 15: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
 	27, // 16: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
-	31, // 17: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
-	29, // 18: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
-	0,  // 19: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	5,  // 20: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	8,  // 21: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	11, // 22: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	25, // 23: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
-	28, // 24: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
-	16, // 25: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	17, // 26: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	18, // 27: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	19, // 28: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	20, // 29: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	22, // 30: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	24, // 31: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 32: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	6,  // 33: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	9,  // 34: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	12, // 35: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	26, // 36: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
-	26, // 37: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
-	15, // 38: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	15, // 39: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	15, // 40: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	15, // 41: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	21, // 42: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	23, // 43: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	15, // 44: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	32, // [32:45] is the sub-list for method output_type
-	19, // [19:32] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	34, // 17: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	32, // 18: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	34, // 19: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
+	33, // 20: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
+	34, // 21: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
+	30, // 22: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
+	30, // 23: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
+	34, // 24: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
+	34, // 25: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
+	0,  // 26: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	5,  // 27: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	8,  // 28: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	11, // 29: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	25, // 30: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	28, // 31: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
+	31, // 32: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	16, // 33: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	17, // 34: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	18, // 35: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	19, // 36: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	20, // 37: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	22, // 38: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	24, // 39: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 40: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	6,  // 41: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	9,  // 42: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	12, // 43: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	26, // 44: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	29, // 45: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
+	26, // 46: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	15, // 47: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	15, // 48: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	15, // 49: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	15, // 50: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	21, // 51: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	23, // 52: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	15, // 53: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	40, // [40:54] is the sub-list for method output_type
+	26, // [26:40] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -2353,7 +2594,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	Cluster_Shards_FullMethodName      = "/carillon.v1.Cluster/Shards"
 	Cluster_Forecast_FullMethodName    = "/carillon.v1.Cluster/Forecast"
 	Cluster_Vitals_FullMethodName      = "/carillon.v1.Cluster/Vitals"
+	Cluster_History_FullMethodName     = "/carillon.v1.Cluster/History"
 	Cluster_SetLogLevel_FullMethodName = "/carillon.v1.Cluster/SetLogLevel"
 	Cluster_Drain_FullMethodName       = "/carillon.v1.Cluster/Drain"
 	Cluster_Remove_FullMethodName      = "/carillon.v1.Cluster/Remove"
@@ -52,6 +53,8 @@ type ClusterClient interface {
 	Forecast(ctx context.Context, in *ForecastRequest, opts ...grpc.CallOption) (*ForecastResponse, error)
 	// Vitals are what each node that answers has counted since its start. Rates are the difference of two answers.
 	Vitals(ctx context.Context, in *VitalsRequest, opts ...grpc.CallOption) (*VitalsResponse, error)
+	// History has the rates and the lateness of the cluster in the last minutes. Each node keeps its part in memory for an hour.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*VitalsResponse, error)
 	// Drain moves all replicas of a node to others, and keeps them away.
@@ -122,6 +125,16 @@ func (c *clusterClient) Vitals(ctx context.Context, in *VitalsRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VitalsResponse)
 	err := c.cc.Invoke(ctx, Cluster_Vitals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryResponse)
+	err := c.cc.Invoke(ctx, Cluster_History_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -236,6 +249,8 @@ type ClusterServer interface {
 	Forecast(context.Context, *ForecastRequest) (*ForecastResponse, error)
 	// Vitals are what each node that answers has counted since its start. Rates are the difference of two answers.
 	Vitals(context.Context, *VitalsRequest) (*VitalsResponse, error)
+	// History has the rates and the lateness of the cluster in the last minutes. Each node keeps its part in memory for an hour.
+	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error)
 	// Drain moves all replicas of a node to others, and keeps them away.
@@ -276,6 +291,9 @@ func (UnimplementedClusterServer) Forecast(context.Context, *ForecastRequest) (*
 }
 func (UnimplementedClusterServer) Vitals(context.Context, *VitalsRequest) (*VitalsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Vitals not implemented")
+}
+func (UnimplementedClusterServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
 func (UnimplementedClusterServer) SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLogLevel not implemented")
@@ -408,6 +426,24 @@ func _Cluster_Vitals_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Vitals(ctx, req.(*VitalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).History(ctx, req.(*HistoryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -564,6 +600,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Vitals",
 			Handler:    _Cluster_Vitals_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Cluster_History_Handler,
 		},
 		{
 			MethodName: "SetLogLevel",

@@ -107,6 +107,8 @@ func Comment(name string) string {
 		return "Forecast counts what falls due, exactly, as the leaders see it."
 	case "carillon.v1.Cluster.Vitals":
 		return "Vitals are what each node that answers has counted since its start. Rates are the difference of two answers."
+	case "carillon.v1.Cluster.History":
+		return "History has the rates and the lateness of the cluster in the last minutes. Each node keeps its part in memory for an hour."
 	case "carillon.v1.Cluster.SetLogLevel":
 		return "SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so."
 	case "carillon.v1.Cluster.Drain":
@@ -249,6 +251,24 @@ func Comment(name string) string {
 		return "Fired counts the deliveries handed out, redelivered those that were not a timer's first, writes the schedules, answers and other changes."
 	case "carillon.v1.NodeVitals.lateness":
 		return "Lateness counts first deliveries by the time from due to handed out. The key is the upper end of a bucket, in microseconds."
+	case "carillon.v1.HistoryRequest.step":
+		return "Step is a multiple of 5 s, up to 1 min; unset means 5 s. The answer has the last 60 steps."
+	case "carillon.v1.HistoryResponse.start":
+		return "Start is the beginning of the first step."
+	case "carillon.v1.HistoryResponse.steps":
+		return "Steps are in the order of time."
+	case "carillon.v1.HistoryResponse.overall":
+		return "Overall is about all steps together."
+	case "carillon.v1.HistoryResponse.silent":
+		return "Silent are the members that did not answer, or run a version without this call. Their part is missing."
+	case "carillon.v1.Activity":
+		return "Activity is what the cluster did in a period."
+	case "carillon.v1.Activity.nodes":
+		return "Nodes counts the nodes that have figures for the period. A node has none from before its start."
+	case "carillon.v1.Activity.deliveries_per_second":
+		return "These are the rates of fired, redelivered and writes of NodeVitals."
+	case "carillon.v1.Activity.lateness_median":
+		return "Half, and 99 %, of the first deliveries were at most so late. Unset if there were none."
 	case "carillon.v1.SetLogLevelRequest.level":
 		return "Level is debug, info, warn or error."
 	case "carillon.v1.SetLogLevelRequest.node":
@@ -733,6 +753,8 @@ func Comment(name string) string {
 		return "Pause has nothing handed out. The timers do not change, and new ones are accepted."
 	case "carillon.v1.Queues.Resume":
 		return "Resume ends a pause of the queue; timers that are paused themselves stay so."
+	case "carillon.v1.Queues.ListWorkers":
+		return "ListWorkers has the workers of a namespace that are connected to any node: those with a Work stream, and those that have called Receive or ExtendLease within the last 30 seconds."
 	case "carillon.v1.QueueSettings":
 		return "QueueSettings limit deliveries: what is beyond waits, in its order. The limits of a key are exact if it is the hash tag of its timers."
 	case "carillon.v1.QueueSettings.concurrency":
@@ -761,6 +783,32 @@ func Comment(name string) string {
 		return "NextCursor is empty on the last page."
 	case "carillon.v1.PauseQueueRequest.for":
 		return "For is how long; unset means until Resume."
+	case "carillon.v1.ListWorkersRequest.queue":
+		return "Queue that they take from; empty means any."
+	case "carillon.v1.ListWorkersResponse.workers":
+		return "Workers are sorted by queue and name; at most 1,000."
+	case "carillon.v1.ListWorkersResponse.more":
+		return "More is true if workers were left out. Ask for one queue then."
+	case "carillon.v1.ListWorkersResponse.silent":
+		return "Silent are the running nodes that did not answer, or run a version without this call. Their workers may be missing."
+	case "carillon.v1.ConnectedWorker":
+		return "ConnectedWorker is a worker of one queue. A worker of several queues is listed once for each."
+	case "carillon.v1.ConnectedWorker.name":
+		return "Name is WorkStart.worker, or the header carillon-worker of Receive; the SDKs send \"HOST/PID\". A worker without a name is called by its address. Workers with the same name count as one."
+	case "carillon.v1.ConnectedWorker.address":
+		return "Address is the IP address from which it calls, as a node sees it."
+	case "carillon.v1.ConnectedWorker.polls":
+		return "Polls is true if it calls Receive, and false if it has streams."
+	case "carillon.v1.ConnectedWorker.nodes":
+		return "Nodes are those that it is connected to."
+	case "carillon.v1.ConnectedWorker.since":
+		return "Since is when it connected to the first of these nodes."
+	case "carillon.v1.ConnectedWorker.last_seen":
+		return "LastSeen is when its last call ended; now, while it has a stream or a call that waits."
+	case "carillon.v1.ConnectedWorker.deliveries":
+		return "Deliveries counts what these nodes have sent it since it connected."
+	case "carillon.v1.ConnectedWorker.last_delivery":
+		return "LastDelivery is unset if there was none."
 	}
 	return ""
 }

@@ -7,6 +7,8 @@ const (
 	// HeaderStream, of Work: a random name of the stream. HeaderReplaces: that of one to the same node which is to end, as it is cut off.
 	HeaderStream   = "carillon-stream"
 	HeaderReplaces = "carillon-replaces"
+	// HeaderWorker, of Receive and ExtendLease: the name under which Queues.ListWorkers shows the caller.
+	HeaderWorker = "carillon-worker"
 	// HeaderNoWait, with any value: what is for a shard without a leader is refused at once, as the caller tries again by itself.
 	HeaderNoWait = "carillon-no-wait"
 )

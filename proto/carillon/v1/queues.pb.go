@@ -499,6 +499,240 @@ func (x *ResumeQueueRequest) GetQueue() string {
 	return ""
 }
 
+type ListWorkersRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Queue that they take from; empty means any.
+	Queue         string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWorkersRequest) Reset() {
+	*x = ListWorkersRequest{}
+	mi := &file_carillon_v1_queues_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWorkersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWorkersRequest) ProtoMessage() {}
+
+func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_queues_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
+func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_queues_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ListWorkersRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListWorkersRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+type ListWorkersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Workers are sorted by queue and name; at most 1,000.
+	Workers []*ConnectedWorker `protobuf:"bytes,1,rep,name=workers,proto3" json:"workers,omitempty"`
+	// More is true if workers were left out. Ask for one queue then.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// Silent are the running nodes that did not answer, or run a version without this call. Their workers may be missing.
+	Silent        []string `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWorkersResponse) Reset() {
+	*x = ListWorkersResponse{}
+	mi := &file_carillon_v1_queues_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWorkersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWorkersResponse) ProtoMessage() {}
+
+func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_queues_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
+func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_queues_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListWorkersResponse) GetWorkers() []*ConnectedWorker {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+func (x *ListWorkersResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListWorkersResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+// ConnectedWorker is a worker of one queue. A worker of several queues is listed once for each.
+type ConnectedWorker struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Name is WorkStart.worker, or the header carillon-worker of Receive; the SDKs send "HOST/PID". A worker without a name
+	// is called by its address. Workers with the same name count as one.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Address is the IP address from which it calls, as a node sees it.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// Polls is true if it calls Receive, and false if it has streams.
+	Polls bool `protobuf:"varint,4,opt,name=polls,proto3" json:"polls,omitempty"`
+	// Nodes are those that it is connected to.
+	Nodes []string `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Since is when it connected to the first of these nodes.
+	Since *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
+	// LastSeen is when its last call ended; now, while it has a stream or a call that waits.
+	LastSeen *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
+	// Deliveries counts what these nodes have sent it since it connected.
+	Deliveries int64 `protobuf:"varint,8,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	// LastDelivery is unset if there was none.
+	LastDelivery  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_delivery,json=lastDelivery,proto3" json:"last_delivery,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectedWorker) Reset() {
+	*x = ConnectedWorker{}
+	mi := &file_carillon_v1_queues_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectedWorker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectedWorker) ProtoMessage() {}
+
+func (x *ConnectedWorker) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_queues_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectedWorker.ProtoReflect.Descriptor instead.
+func (*ConnectedWorker) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_queues_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ConnectedWorker) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ConnectedWorker) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConnectedWorker) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ConnectedWorker) GetPolls() bool {
+	if x != nil {
+		return x.Polls
+	}
+	return false
+}
+
+func (x *ConnectedWorker) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ConnectedWorker) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ConnectedWorker) GetLastSeen() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSeen
+	}
+	return nil
+}
+
+func (x *ConnectedWorker) GetDeliveries() int64 {
+	if x != nil {
+		return x.Deliveries
+	}
+	return 0
+}
+
+func (x *ConnectedWorker) GetLastDelivery() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastDelivery
+	}
+	return nil
+}
+
 var File_carillon_v1_queues_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_queues_proto_rawDesc = "" +
@@ -542,12 +776,32 @@ const file_carillon_v1_queues_proto_rawDesc = "" +
 	"\x03for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03for\"H\n" +
 	"\x12ResumeQueueRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue2\x86\x02\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"H\n" +
+	"\x12ListWorkersRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"y\n" +
+	"\x13ListWorkersResponse\x126\n" +
+	"\aworkers\x18\x01 \x03(\v2\x1c.carillon.v1.ConnectedWorkerR\aworkers\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x16\n" +
+	"\x06silent\x18\x03 \x03(\tR\x06silent\"\xcd\x02\n" +
+	"\x0fConnectedWorker\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05polls\x18\x04 \x01(\bR\x05polls\x12\x14\n" +
+	"\x05nodes\x18\x05 \x03(\tR\x05nodes\x120\n" +
+	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x127\n" +
+	"\tlast_seen\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x12\x1e\n" +
+	"\n" +
+	"deliveries\x18\b \x01(\x03R\n" +
+	"deliveries\x12?\n" +
+	"\rlast_delivery\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\flastDelivery2\xd8\x02\n" +
 	"\x06Queues\x12G\n" +
 	"\x04List\x12\x1e.carillon.v1.ListQueuesRequest\x1a\x1f.carillon.v1.ListQueuesResponse\x127\n" +
 	"\x03Set\x12\x1c.carillon.v1.SetQueueRequest\x1a\x12.carillon.v1.Queue\x12;\n" +
 	"\x05Pause\x12\x1e.carillon.v1.PauseQueueRequest\x1a\x12.carillon.v1.Queue\x12=\n" +
-	"\x06Resume\x12\x1f.carillon.v1.ResumeQueueRequest\x1a\x12.carillon.v1.QueueBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
+	"\x06Resume\x12\x1f.carillon.v1.ResumeQueueRequest\x1a\x12.carillon.v1.Queue\x12P\n" +
+	"\vListWorkers\x12\x1f.carillon.v1.ListWorkersRequest\x1a .carillon.v1.ListWorkersResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
 
 var (
 	file_carillon_v1_queues_proto_rawDescOnce sync.Once
@@ -561,7 +815,7 @@ func file_carillon_v1_queues_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_queues_proto_rawDescData
 }
 
-var file_carillon_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_carillon_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_carillon_v1_queues_proto_goTypes = []any{
 	(*QueueSettings)(nil),         // 0: carillon.v1.QueueSettings
 	(*Queue)(nil),                 // 1: carillon.v1.Queue
@@ -570,29 +824,38 @@ var file_carillon_v1_queues_proto_goTypes = []any{
 	(*SetQueueRequest)(nil),       // 4: carillon.v1.SetQueueRequest
 	(*PauseQueueRequest)(nil),     // 5: carillon.v1.PauseQueueRequest
 	(*ResumeQueueRequest)(nil),    // 6: carillon.v1.ResumeQueueRequest
-	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*ListWorkersRequest)(nil),    // 7: carillon.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),   // 8: carillon.v1.ListWorkersResponse
+	(*ConnectedWorker)(nil),       // 9: carillon.v1.ConnectedWorker
+	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_carillon_v1_queues_proto_depIdxs = []int32{
-	7,  // 0: carillon.v1.Queue.overdue:type_name -> google.protobuf.Duration
+	10, // 0: carillon.v1.Queue.overdue:type_name -> google.protobuf.Duration
 	0,  // 1: carillon.v1.Queue.settings:type_name -> carillon.v1.QueueSettings
-	8,  // 2: carillon.v1.Queue.paused_until:type_name -> google.protobuf.Timestamp
+	11, // 2: carillon.v1.Queue.paused_until:type_name -> google.protobuf.Timestamp
 	1,  // 3: carillon.v1.ListQueuesResponse.queues:type_name -> carillon.v1.Queue
 	0,  // 4: carillon.v1.SetQueueRequest.settings:type_name -> carillon.v1.QueueSettings
-	7,  // 5: carillon.v1.PauseQueueRequest.for:type_name -> google.protobuf.Duration
-	2,  // 6: carillon.v1.Queues.List:input_type -> carillon.v1.ListQueuesRequest
-	4,  // 7: carillon.v1.Queues.Set:input_type -> carillon.v1.SetQueueRequest
-	5,  // 8: carillon.v1.Queues.Pause:input_type -> carillon.v1.PauseQueueRequest
-	6,  // 9: carillon.v1.Queues.Resume:input_type -> carillon.v1.ResumeQueueRequest
-	3,  // 10: carillon.v1.Queues.List:output_type -> carillon.v1.ListQueuesResponse
-	1,  // 11: carillon.v1.Queues.Set:output_type -> carillon.v1.Queue
-	1,  // 12: carillon.v1.Queues.Pause:output_type -> carillon.v1.Queue
-	1,  // 13: carillon.v1.Queues.Resume:output_type -> carillon.v1.Queue
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	10, // 5: carillon.v1.PauseQueueRequest.for:type_name -> google.protobuf.Duration
+	9,  // 6: carillon.v1.ListWorkersResponse.workers:type_name -> carillon.v1.ConnectedWorker
+	11, // 7: carillon.v1.ConnectedWorker.since:type_name -> google.protobuf.Timestamp
+	11, // 8: carillon.v1.ConnectedWorker.last_seen:type_name -> google.protobuf.Timestamp
+	11, // 9: carillon.v1.ConnectedWorker.last_delivery:type_name -> google.protobuf.Timestamp
+	2,  // 10: carillon.v1.Queues.List:input_type -> carillon.v1.ListQueuesRequest
+	4,  // 11: carillon.v1.Queues.Set:input_type -> carillon.v1.SetQueueRequest
+	5,  // 12: carillon.v1.Queues.Pause:input_type -> carillon.v1.PauseQueueRequest
+	6,  // 13: carillon.v1.Queues.Resume:input_type -> carillon.v1.ResumeQueueRequest
+	7,  // 14: carillon.v1.Queues.ListWorkers:input_type -> carillon.v1.ListWorkersRequest
+	3,  // 15: carillon.v1.Queues.List:output_type -> carillon.v1.ListQueuesResponse
+	1,  // 16: carillon.v1.Queues.Set:output_type -> carillon.v1.Queue
+	1,  // 17: carillon.v1.Queues.Pause:output_type -> carillon.v1.Queue
+	1,  // 18: carillon.v1.Queues.Resume:output_type -> carillon.v1.Queue
+	8,  // 19: carillon.v1.Queues.ListWorkers:output_type -> carillon.v1.ListWorkersResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_queues_proto_init() }
@@ -607,7 +870,7 @@ func file_carillon_v1_queues_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_queues_proto_rawDesc), len(file_carillon_v1_queues_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,10 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Queues_List_FullMethodName   = "/carillon.v1.Queues/List"
-	Queues_Set_FullMethodName    = "/carillon.v1.Queues/Set"
-	Queues_Pause_FullMethodName  = "/carillon.v1.Queues/Pause"
-	Queues_Resume_FullMethodName = "/carillon.v1.Queues/Resume"
+	Queues_List_FullMethodName        = "/carillon.v1.Queues/List"
+	Queues_Set_FullMethodName         = "/carillon.v1.Queues/Set"
+	Queues_Pause_FullMethodName       = "/carillon.v1.Queues/Pause"
+	Queues_Resume_FullMethodName      = "/carillon.v1.Queues/Resume"
+	Queues_ListWorkers_FullMethodName = "/carillon.v1.Queues/ListWorkers"
 )
 
 // QueuesClient is the client API for Queues service.
@@ -41,6 +42,9 @@ type QueuesClient interface {
 	Pause(ctx context.Context, in *PauseQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// Resume ends a pause of the queue; timers that are paused themselves stay so.
 	Resume(ctx context.Context, in *ResumeQueueRequest, opts ...grpc.CallOption) (*Queue, error)
+	// ListWorkers has the workers of a namespace that are connected to any node: those with a Work stream, and those that
+	// have called Receive or ExtendLease within the last 30 seconds.
+	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error)
 }
 
 type queuesClient struct {
@@ -91,6 +95,16 @@ func (c *queuesClient) Resume(ctx context.Context, in *ResumeQueueRequest, opts 
 	return out, nil
 }
 
+func (c *queuesClient) ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListWorkersResponse)
+	err := c.cc.Invoke(ctx, Queues_ListWorkers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueuesServer is the server API for Queues service.
 // All implementations must embed UnimplementedQueuesServer
 // for forward compatibility.
@@ -105,6 +119,9 @@ type QueuesServer interface {
 	Pause(context.Context, *PauseQueueRequest) (*Queue, error)
 	// Resume ends a pause of the queue; timers that are paused themselves stay so.
 	Resume(context.Context, *ResumeQueueRequest) (*Queue, error)
+	// ListWorkers has the workers of a namespace that are connected to any node: those with a Work stream, and those that
+	// have called Receive or ExtendLease within the last 30 seconds.
+	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error)
 	mustEmbedUnimplementedQueuesServer()
 }
 
@@ -126,6 +143,9 @@ func (UnimplementedQueuesServer) Pause(context.Context, *PauseQueueRequest) (*Qu
 }
 func (UnimplementedQueuesServer) Resume(context.Context, *ResumeQueueRequest) (*Queue, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
+}
+func (UnimplementedQueuesServer) ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListWorkers not implemented")
 }
 func (UnimplementedQueuesServer) mustEmbedUnimplementedQueuesServer() {}
 func (UnimplementedQueuesServer) testEmbeddedByValue()                {}
@@ -220,6 +240,24 @@ func _Queues_Resume_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Queues_ListWorkers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListWorkersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueuesServer).ListWorkers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Queues_ListWorkers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueuesServer).ListWorkers(ctx, req.(*ListWorkersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Queues_ServiceDesc is the grpc.ServiceDesc for Queues service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +280,10 @@ var Queues_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Resume",
 			Handler:    _Queues_Resume_Handler,
+		},
+		{
+			MethodName: "ListWorkers",
+			Handler:    _Queues_ListWorkers_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
