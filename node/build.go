@@ -13,6 +13,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/health"
+	"github.com/carillon-timers/carillon/node/internal/health/history"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/httpserver"
 	"github.com/carillon-timers/carillon/node/internal/jobs"
@@ -85,6 +86,7 @@ type components struct {
 	health   *health.Readiness
 	reporter *health.Reporter
 	auditor  *health.Auditor
+	history  *history.Recorder
 	overview *overview.Viewer
 	metrics  *prometheus.Registry
 	server   *transport.Server

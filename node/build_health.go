@@ -6,6 +6,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/clusterapi"
 	"github.com/carillon-timers/carillon/node/internal/health"
+	"github.com/carillon-timers/carillon/node/internal/health/history"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/listen"
 	"github.com/carillon-timers/carillon/shard"
@@ -26,6 +27,12 @@ func (n *Node) buildHealth() {
 		Gossiping: n.gossip.Peers,
 		Replicas:  n.replicas,
 		Logger:    n.log,
+	})
+	n.history = history.New(history.Deps{
+		Peers:   n.peers,
+		Members: func() []string { return n.state().MemberIDs() },
+		Totals:  n.replicas.Totals,
+		Now:     n.now,
 	})
 	n.overview = overview.New(overview.Config{
 		Node:        n.config.ID,
@@ -105,6 +112,7 @@ func (n *Node) newClusterService() *clusterapi.Service {
 		Rebalancer: n.rebalancer,
 		Backups:    n.backups,
 		Forecast:   n.router.Forecast,
+		History:    n.history.OfCluster,
 		Env:        func() convert.Env { return n.server.Env() }, // the server is built later
 	})
 }

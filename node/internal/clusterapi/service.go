@@ -43,6 +43,7 @@ type Deps struct {
 	Rebalancer Rebalancer
 	Backups    Backups
 	Forecast   func(context.Context, raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error)
+	History    func(context.Context, *carillonv1.HistoryRequest) (*carillonv1.HistoryResponse, error)
 	// Env returns what requests are checked against.
 	Env func() convert.Env
 }
@@ -74,6 +75,11 @@ func (s *Service) Shards(ctx context.Context, _ *carillonv1.ShardsRequest) (*car
 // Vitals returns the main figures of each node.
 func (s *Service) Vitals(ctx context.Context, _ *carillonv1.VitalsRequest) (*carillonv1.VitalsResponse, error) {
 	return s.deps.Views.Vitals(ctx)
+}
+
+// History returns the rates and the lateness of the last minutes.
+func (s *Service) History(ctx context.Context, r *carillonv1.HistoryRequest) (*carillonv1.HistoryResponse, error) {
+	return s.deps.History(ctx, r)
 }
 
 // SetLogLevel sets the log level of one node or of all.

@@ -7,7 +7,8 @@
 //   - Reporter answers the peers that ask for this node's report, problems or vitals.
 //   - Auditor looks for faults that make no call fail: replicas that differ, a slow disk and unequal timeouts.
 //
-// Package overview joins the answers of all nodes into the status of the cluster.
+// Package overview joins the answers of all nodes into the status of the cluster, and package history keeps the rates
+// of the last hour.
 //
 // Invariants:
 //   - No verdict is cached. Every answer is read from the components at the time of the question.
