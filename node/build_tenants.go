@@ -8,6 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/tenant"
 	"github.com/carillon-timers/carillon/node/internal/tenant/calendars"
 	"github.com/carillon-timers/carillon/node/internal/tenant/queues"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/hub"
@@ -82,6 +83,9 @@ func (n *Node) buildTenants() error {
 		RunningMembers: n.liveness.RunningMembers,
 		WebhookOrigin:  n.webhooks.Policy().CheckURL,
 		TimeOf:         n.clocks.Now,
+		LocalWorkers: func(namespace, queue string) []*carillonv1.ConnectedWorker {
+			return n.server.Workers(namespace, queue) // the server is built later
+		},
 	})
 	n.calendars = calendars.New(calendars.Deps{
 		Directory: n.directory,

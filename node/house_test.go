@@ -88,6 +88,7 @@ var mayImport = map[string][]string{
 		"transport/convert",
 		"transport/hub",
 		"transport/internal/admission",
+		"transport/internal/roster",
 		"transport/internal/transfer",
 		"transport/auth",
 		"transport/tracing",
@@ -123,6 +124,7 @@ var mayImport = map[string][]string{
 	},
 	"transport/hub":                {"shard/executor"},
 	"transport/internal/admission": {"transport/apierr", "shard"},
+	"transport/internal/roster":    {"proto/carillon/v1"},
 	"transport/internal/transfer":  {},
 	// for tests
 	"transport/internal/fixture": {

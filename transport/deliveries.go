@@ -73,6 +73,11 @@ func (d *deliveryService) ExtendLease(
 	if len(tokens) == 0 {
 		return resp, nil
 	}
+	worker, err := pollingWorker(ctx, tokens[0].Namespace)
+	if err != nil {
+		return nil, err
+	}
+	d.server.roster.Renew(worker) // a worker whose handlers are all busy does not call Receive
 	leaseEnds, err := d.server.backend.ExtendLease(ctx, tokens, leases)
 	if err != nil {
 		return nil, err

@@ -45,12 +45,18 @@ type gatherer struct {
 
 // gather takes what is ready on any node. If nothing is, it waits as long as the request asks.
 func (s *Server) gather(ctx context.Context, r *carillonv1.ReceiveRequest) (*carillonv1.ReceiveResponse, error) {
+	worker, err := pollingWorker(ctx, r.Namespace)
+	if err != nil {
+		return nil, err
+	}
 	group, err := s.receivers.join(r)
 	if err != nil {
 		s.count(&s.counts.RefusedWorkers, 1)
 		return nil, err
 	}
 	defer s.receivers.leave(group)
+	visit := s.roster.Begin(worker, r.Queues...)
+	defer visit.End()
 	g := &gatherer{server: s, request: r}
 	wasPartitioned := s.partitioned()
 
@@ -67,6 +73,7 @@ func (s *Server) gather(ctx context.Context, r *carillonv1.ReceiveRequest) (*car
 	}
 	switch {
 	case !g.isEmpty():
+		visit.Delivered(g.response.Deliveries)
 		return &g.response, nil
 	case err != nil:
 		return nil, err

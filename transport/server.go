@@ -19,6 +19,7 @@ import (
 	"github.com/carillon-timers/carillon/transport/convert"
 	"github.com/carillon-timers/carillon/transport/hub"
 	"github.com/carillon-timers/carillon/transport/internal/admission"
+	"github.com/carillon-timers/carillon/transport/internal/roster"
 	"github.com/carillon-timers/carillon/transport/internal/transfer"
 )
 
@@ -66,6 +67,7 @@ type Server struct {
 	denials     denialLimiter
 	lostWorkers lostWorkers
 	receivers   receivers
+	roster      *roster.Roster
 	// namedStreams maps the name of a Work stream to its *work.
 	namedStreams sync.Map
 
@@ -96,6 +98,7 @@ func NewServer(c Config, backend Backend) *Server {
 		},
 		backend:         backend,
 		hub:             hub.New(),
+		roster:          roster.New(c.Now),
 		health:          health.NewServer(),
 		tunnels:         newTunnelListener(),
 		writeQueue:      admission.NewQueue(c.Now, budget),

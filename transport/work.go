@@ -23,6 +23,7 @@ import (
 	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/convert"
 	"github.com/carillon-timers/carillon/transport/hub"
+	"github.com/carillon-timers/carillon/transport/internal/roster"
 )
 
 // A Work stream carries credits, acks and lease extensions from a worker, and deliveries to it.
@@ -71,6 +72,7 @@ type work struct {
 	// Set by the reader, before the sender starts. sub is written under mu, because drain may read it earlier.
 	worker string
 	sub    *hub.Subscriber
+	visit  *roster.Visit
 
 	// Touched by the sender alone. slots are the messages that it reuses, and slotList points to them. unsent is what it
 	// could not send, and is read after it has returned.
@@ -287,6 +289,9 @@ func (w *work) subscribe(start *carillonv1.WorkStart) error {
 	if draining {
 		w.server.hub.Unsubscribe(sub)
 	}
+	worker := rosterWorker(w.ctx, start.Worker, sub.Queue().Namespace)
+	w.visit = w.server.roster.Begin(worker, start.Queue)
+	context.AfterFunc(w.ctx, w.visit.End)
 	w.spawn(w.sendLoop)
 	return nil
 }

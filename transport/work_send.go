@@ -132,6 +132,7 @@ func (w *work) sendMessage(msg *carillonv1.WorkResponse) error {
 		return err
 	}
 	w.server.count(&w.server.counts.Sent, len(msg.Deliveries))
+	w.visit.Delivered(msg.Deliveries)
 	w.shrinkBacklog(&w.unsettled, len(msg.Settled))
 	return nil
 }

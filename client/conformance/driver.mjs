@@ -37,6 +37,7 @@ const CALLS = {
   purge: async (c) => (await c.purge({ all: true })).count,
   pause_queue: (c, { queue }) => c.pauseQueue(queue),
   resume_queue: (c, { queue }) => c.resumeQueue(queue),
+  list_workers: async (c, filter) => (await c.listWorkers(filter)).workers,
   set_calendar: (c, { name, days }) => c.setCalendar(name, { days }),
   run_job: async (c, { action, prefix }) => c.waitJob((await c.startJob(action, { prefix })).name),
 };

@@ -80,6 +80,8 @@ class Driver:
             return [event.kind for event in result.events]
         if op == "list":
             return [timer.id for timer in result]
+        if op == "list_workers":
+            return [{"queue": w.queue, "name": w.name, "deliveries": w.deliveries} for w in result.workers]
         if op == "dead_letters":
             fields = ("id", "attempts", "reason", "last_error")
             return [{name: getattr(letter, name) for name in fields} for letter in result]

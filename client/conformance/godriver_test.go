@@ -295,6 +295,13 @@ func callOnMany(ctx context.Context, c *client.Client, op string, a arguments) (
 		return c.PauseQueue(ctx, a.Queue, 0)
 	case "resume_queue":
 		return c.ResumeQueue(ctx, a.Queue)
+	case "list_workers":
+		list, err := c.ListWorkers(ctx, a.Queue)
+		workers := []any{}
+		for _, w := range list.Workers {
+			workers = append(workers, map[string]any{"queue": w.Queue, "name": w.Name, "deliveries": w.Deliveries})
+		}
+		return workers, err
 	case "set_calendar":
 		return c.PutCalendar(ctx, client.Calendar{Name: a.Name, Days: a.Days})
 	case "run_job":

@@ -147,6 +147,7 @@ func addCommands(root *cobra.Command) {
 	)
 	addGroup(root, "Manage many timers:",
 		timercmd.NewQueueCommand(),
+		timercmd.NewWorkersCommand(),
 		timercmd.NewBulkCommand(),
 		timercmd.NewCalendarCommand(),
 		timercmd.NewClockCommand(),

@@ -243,5 +243,7 @@ func contextOf(r *http.Request) context.Context {
 		"authorization": r.Header["Authorization"],
 		"traceparent":   r.Header["Traceparent"],
 		"tracestate":    r.Header["Tracestate"],
+
+		carillonv1.HeaderWorker: r.Header["Carillon-Worker"],
 	})
 }

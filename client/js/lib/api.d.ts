@@ -284,6 +284,8 @@ export class Client {
 
   /** The queues that have timers, workers or settings, by name. */
   queues(): AsyncGenerator<models.Queue>;
+  /** The workers that are connected to the cluster, by queue and name. */
+  listWorkers(options?: { queue?: string }): Promise<models.ListWorkersResponse>;
   /** Changes the limits that are given; 0 or "0" takes one away. A rate is written as "5/s" or "1/10m". */
   setQueue(queue: string, limits: models.QueueSettings): Promise<models.Queue>;
   /** Has nothing delivered from a queue, for a time or until resumeQueue. New timers are accepted. */

@@ -223,6 +223,11 @@ class Client {
     for await (const page of pages(this.#caller, "queues/list", {})) yield* decode("ListQueuesResponse", page).queues;
   }
 
+  /** @type {Api["listWorkers"]} */
+  async listWorkers(options = {}) {
+    return this.#typed("queues/listWorkers", checkOptions(options, ["queue"]));
+  }
+
   /** @type {Api["setQueue"]} */
   async setQueue(queue, limits) {
     const names = Object.fromEntries(QUEUE_LIMITS.map((name) => [`settings.${name}`, name]));

@@ -21,10 +21,12 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 /** Calls go to one node until that fails. */
 class Transport {
   #nodes;
+  #headers;
   #current = 0;
 
-  /** @param {import("./connection.cjs").Cluster} cluster */
-  constructor({ urls, tls }) {
+  /** @param {import("./connection.cjs").Cluster} cluster @param {Record<string, string>} [headers] For each call. */
+  constructor({ urls, tls }, headers = {}) {
+    this.#headers = headers;
     const secureContext = tls ? tlsFiles(tls) : undefined;
     this.#nodes = urls.map((url) => new Endpoint(url, secureContext));
   }
@@ -32,7 +34,7 @@ class Transport {
   /** @param {string} path @param {string} body @param {unknown} token @param {number} timeout @returns {Promise<Json>} */
   async post(path, body, token, timeout) {
     const at = this.#current;
-    const headers = { "Content-Type": "application/json", ...authorization(token) };
+    const headers = { "Content-Type": "application/json", ...this.#headers, ...authorization(token) };
     try {
       return await this.#nodes[at].post(path, body, headers, timeout);
     } catch (error) {

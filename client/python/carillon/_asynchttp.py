@@ -106,8 +106,9 @@ class _Pool:
 class AsyncTransport:
     """It may be made before a loop runs, and used by several loops, as in tests: each has its own connections."""
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
+    def __init__(self, nodes: Sequence[Node], headers: dict[str, str] | None = None) -> None:
         self._rotation = Rotation(nodes)
+        self._headers = headers or {}
         self._pools: dict[asyncio.AbstractEventLoop, _Pool] = {}
 
     async def close(self) -> None:
@@ -117,7 +118,7 @@ class AsyncTransport:
         await asyncio.sleep(0)  # the loop closes the sockets in its next turn
 
     async def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
-        headers = "".join(f"{name}: {value}\r\n" for name, value in authorization(token).items())
+        headers = "".join(f"{name}: {value}\r\n" for name, value in {**self._headers, **authorization(token)}.items())
         pool = self._pool()
         if path == "deliveries/receive":  # it may wait for minutes, and must not keep other calls waiting
             return await self._post(pool, path, headers, body, timeout)

@@ -1,6 +1,7 @@
 // The calls of one worker. It has connections of its own.
 "use strict";
 
+const { hostname } = require("node:os");
 const { UnavailableError } = require("../errors.cjs");
 const { Transport } = require("../transport.cjs");
 
@@ -8,6 +9,9 @@ const { Transport } = require("../transport.cjs");
 const TOKEN_WAIT_MS = 100;
 const FIRST_TOKEN_WAIT_MS = 10_000;
 const LOG_INTERVAL_MS = 10_000;
+
+/** The name under which the cluster lists this process. A header must be ASCII. */
+const workerName = () => `${encodeURIComponent(hostname()).slice(0, 200)}/${process.pid}`;
 
 class Session {
   #transport;
@@ -23,7 +27,7 @@ class Session {
    * @param {(message: import("./messages.js").FromPump) => void} send
    */
   constructor(settings, send) {
-    this.#transport = new Transport(settings.cluster);
+    this.#transport = new Transport(settings.cluster, { "Carillon-Worker": workerName() });
     this.#lastToken = settings.token;
     this.tokenChanges = settings.token === undefined;
     this.send = send;

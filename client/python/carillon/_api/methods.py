@@ -14,6 +14,7 @@ from . import batches, clock, timers
 from . import calendars as calendar_api
 from . import jobs as job_api
 from . import queues as queue_api
+from . import workers as worker_api
 from .base import BaseClient, Operation, Pages, T
 
 if TYPE_CHECKING:
@@ -96,6 +97,7 @@ class Methods(BaseClient):
     set_queue = Method(queue_api.set_queue)
     pause_queue = Method(queue_api.pause_queue)
     resume_queue = Method(queue_api.resume_queue)
+    list_workers = Method(worker_api.list_workers)
     dead_letters = Listing(queue_api.dead_letters)
     redrive = Method(queue_api.redrive)
     purge = Method(queue_api.purge)

@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
+import os
+import socket
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import Future
 from typing import Any
+from urllib.parse import quote
 
 from .._asynchttp import AsyncTransport
 from .._call import log
@@ -26,7 +29,7 @@ class Session:
         self, nodes: Sequence[Node], token: TokenSource, app_loop: Callable[[], asyncio.AbstractEventLoop],
     ) -> None:
         self.token_changes = callable(token)
-        self._transport = AsyncTransport(nodes)
+        self._transport = AsyncTransport(nodes, {"Carillon-Worker": _worker_name()})
         self._source = token
         self._app_loop = app_loop
         self._last_token: str | None = None
@@ -87,6 +90,11 @@ class Session:
         self._fetching = None
         if not fetching.cancelled() and fetching.exception() is None:
             self._last_token = fetching.result()
+
+
+def _worker_name() -> str:
+    """The name under which the cluster lists this process. A header must be ASCII."""
+    return f"{quote(os.fsencode(socket.gethostname()))[:200]}/{os.getpid()}"
 
 
 async def _awaited(token: Awaitable[str]) -> str:

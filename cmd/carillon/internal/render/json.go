@@ -62,6 +62,8 @@ var jsonFields = map[reflect.Type]string{
 		name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused
 		paused_until?`,
 
+	reflect.TypeFor[client.ConnectedWorker](): `queue name address? polls nodes since last_seen deliveries last_delivery?`,
+
 	reflect.TypeFor[client.JobPlan](): `count first_id? first_due?`,
 
 	reflect.TypeFor[client.Job](): `

@@ -29,6 +29,8 @@ type Deps struct {
 	Directory Directory
 	Peers     *peerrpc.Peers
 	Local     Local
+	// LocalWorkers lists the workers of a namespace that are connected to this node: of one queue, or of all.
+	LocalWorkers func(namespace, queue string) []*carillonv1.ConnectedWorker
 	// RunningMembers includes this node.
 	RunningMembers func() []string
 	// WebhookOrigin checks the URL of a webhook, and returns its scheme, host and port.
@@ -43,9 +45,10 @@ type Service struct {
 	deps Deps
 }
 
-// New returns the service, and registers its peer method.
+// New returns the service, and registers its peer methods.
 func New(deps Deps) *Service {
 	s := &Service{deps: deps}
 	peerrpc.QueueDepths.Handle(deps.Peers, s.onDepths)
+	peerrpc.Workers.Handle(deps.Peers, s.onWorkers)
 	return s
 }
