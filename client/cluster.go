@@ -29,6 +29,8 @@ type ClusterStatus struct {
 	// no longer start. LevelHeldBackBy lists the members that keep it from rising.
 	Level           int
 	LevelHeldBackBy []string
+	// LevelHeld is true while the operator holds the level, so that the upgrade can be rolled back. See Finalize.
+	LevelHeld bool
 	// Copies is how many replicas each shard should have, and CopiesWhole how many of them are in sync. RestoringLeft
 	// estimates how long nodes that have lost their disk need to get their replicas back. It is 0 if that is unknown,
 	// or if there are no such nodes.
@@ -171,6 +173,7 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		Now:              timeOf(pb.GetNow()),
 		Troubles:         problemsOf(pb.GetTroubles()),
 		Level:            int(pb.GetLevel()),
+		LevelHeld:        pb.GetLevelHeld(),
 		LevelHeldBackBy:  pb.GetLevelHeldBackBy(),
 		Copies:           int(pb.GetCopies()),
 		CopiesWhole:      int(pb.GetCopiesWhole()),

@@ -75,6 +75,12 @@ func (c *Client) Split(ctx context.Context, shards int) (ClusterChange, error) {
 	return changeOf(write(ctx, c, "split", "", (*endpoint).Split, &carillonv1.SplitRequest{Shards: int32Of(shards)}))
 }
 
+// Finalize ends an upgrade whose feature level is held. The level rises, and older versions can no longer be started.
+// It fails unless every member is running the new version, and changes nothing if the level has risen already.
+func (c *Client) Finalize(ctx context.Context) (ClusterChange, error) {
+	return changeOf(write(ctx, c, "finalize", "", (*endpoint).Finalize, &carillonv1.FinalizeRequest{}))
+}
+
 // awaitEvery is how often Await asks.
 const awaitEvery = 200 * time.Millisecond
 

@@ -111,6 +111,7 @@ func (n *Node) newClusterService() *clusterapi.Service {
 		Views:      n.overview,
 		Rebalancer: n.rebalancer,
 		Backups:    n.backups,
+		Finalize:   n.membership.Finalize,
 		Forecast:   n.router.Forecast,
 		History:    n.history.OfCluster,
 		Env:        func() convert.Env { return n.server.Env() }, // the server is built later

@@ -22,6 +22,7 @@ func (n *Node) buildFence() {
 func (n *Node) buildMembership() {
 	n.membership = membership.New(membership.Config{
 		Self:          n.self(),
+		KnownLevel:    n.knownLevel,
 		Join:          n.config.Join,
 		PinnedCluster: n.config.ClusterID,
 		Bootstrap: membership.BootstrapConfig{
@@ -55,6 +56,7 @@ func (n *Node) buildDirectory() {
 	n.directory = directory.New(directory.Deps{
 		Peers:         n.peers,
 		MembersBelow:  n.liveness.MembersBelow,
+		LevelHeld:     n.levelHeld,
 		Spread:        n.reports.Spread,
 		CheckWritable: n.fence.CheckDirectory,
 	})
@@ -72,6 +74,32 @@ func (n *Node) self() directory.Member {
 		Disk:    n.dataDir.Record().DiskUUID,
 		Version: n.config.Version,
 		Addrs:   n.ports.Advertised(),
-		Level:   n.knownLevel,
+		Level:   n.offeredLevel(),
 	}
 }
+
+// offeredLevel is the feature level to which this node lets the cluster rise by itself. A node that holds the level
+// offers less than it knows. Leaders of any version then treat it like a node that has not been upgraded, also while it
+// is down, and nothing is stored that an older version could not read.
+func (n *Node) offeredLevel() uint32 {
+	held := uint32(n.config.HoldFeatureLevel)
+	if held == 0 || held < n.dataDir.Record().Level {
+		return n.knownLevel
+	}
+	return min(held, n.knownLevel)
+}
+
+// logLevelHold says at the start what becomes of Config.HoldFeatureLevel.
+func (n *Node) logLevelHold() {
+	held, reached := uint32(n.config.HoldFeatureLevel), n.dataDir.Record().Level
+	switch {
+	case n.offeredLevel() < n.knownLevel:
+		n.log.Info("holding the feature level until carillon cluster finalize", "level", held)
+	case held != 0 && held < reached:
+		n.log.Warn("ignoring --hold-feature-level, because the cluster is above it; remove the option",
+			"held", held, "level", reached)
+	}
+}
+
+// levelHeld reports whether a running member holds the feature level.
+func (n *Node) levelHeld() bool { return len(membership.LevelHolders(n.state(), n.gossip.Peers())) > 0 }

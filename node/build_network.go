@@ -90,6 +90,9 @@ func (n *Node) warnIfOpen() {
 func (n *Node) openGossip() error {
 	stored := n.dataDir.Record()
 	self := gossip.Meta{Member: n.self(), Name: stored.ClusterName}
+	if self.Level < n.knownLevel {
+		self.HeldBelow = n.knownLevel
+	}
 	if n.config.Timeouts != 1 {
 		self.Timeouts = n.config.Timeouts
 	}

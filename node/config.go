@@ -31,6 +31,8 @@ const (
 	MaxLoops = 16
 	// MinMemoryLimit is the least Config.MemoryLimit, in bytes.
 	MinMemoryLimit = 64 << 20
+	// MinHeldLevel is the least Config.HoldFeatureLevel: the level of the oldest version that a cluster can roll back to.
+	MinHeldLevel = 3
 )
 
 // Config says who a node is, where it listens and what it joins. New copies it.
@@ -82,6 +84,10 @@ type Config struct {
 	// Copies is the replication factor with which the cluster is created: 1, 3 or 5. It applies once the cluster has as
 	// many nodes. With 0, the default, it is ReplicasPerShard.
 	Copies int
+	// HoldFeatureLevel keeps the cluster's feature level from rising above this one by itself, so that an upgrade can be
+	// rolled back. One node that holds it is enough. A node whose cluster is above it already ignores it. From
+	// MinHeldLevel to the newest level; with 0, the default, the level rises as soon as all nodes know a higher one.
+	HoldFeatureLevel int
 
 	// HeartbeatTimeout, ElectionTimeout and LeaseTimeout apply to all Raft groups. The lease is at most nine tenths of the
 	// heartbeat time-out. Defaults: 500, 500 and 400 ms.

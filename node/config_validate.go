@@ -13,6 +13,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/raftfsm"
 )
 
 // ConfigError names an invalid field of Config, such as "Loops" or "Webhooks.Rate", with its value and the limit.
@@ -55,6 +56,7 @@ func (c Config) Validate() error {
 		c.Auth.validate(),
 		validTraces(c.Traces),
 		validClusterID(c.ClusterID),
+		validHeldLevel(c.HoldFeatureLevel),
 		within("BootstrapWait", c.BootstrapWait, 0, time.Minute, "0 to 1m"),
 		within("BootstrapExpect", c.BootstrapExpect, 0, 64, "0 to 64"),
 		within("Shards", c.Shards, 0, MaxShards, fmt.Sprintf("1 to %d, or 0 for the cluster's", MaxShards)),
@@ -155,6 +157,14 @@ func validMemoryLimit(bytes int64) error {
 		return invalid("MemoryLimit", bytes, "at least 64 MiB, or 0 for that of the cgroup, GOMEMLIMIT or the machine")
 	}
 	return nil
+}
+
+func validHeldLevel(level int) error {
+	if level == 0 {
+		return nil
+	}
+	limit := fmt.Sprintf("%d to %d; carillon cluster status shows the cluster's level", MinHeldLevel, raftfsm.NewestLevel)
+	return within("HoldFeatureLevel", level, MinHeldLevel, raftfsm.NewestLevel, limit)
 }
 
 func validLogStore(store string) error {

@@ -110,3 +110,52 @@ func (c *testCluster) movesMetadataLog(id string) {
 		t.Errorf("the log of a node that runs lacks the level or the vote:\n%s", got)
 	}
 }
+
+// A held level stays through the restarts of an upgrade, also if only one node holds it and that one is down. Finalize
+// needs every member, and an option that is left over afterwards keeps no node out.
+func TestHeldLevelRisesOnlyWhenFinalized(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), newTestCluster(t, 1)
+	start := func(id string, expect, held int) {
+		config := c.config(id, expect)
+		config.HoldFeatureLevel = held
+		c.start(config)
+	}
+	expect := func(level int, held bool, heldBack ...string) {
+		t.Helper()
+		eventually(t, func() error {
+			s, err := c.client("n1").Status(ctx)
+			if err != nil || s.Level != level || s.LevelHeld != held || !slices.Equal(s.LevelHeldBackBy, heldBack) {
+				return fmt.Errorf("level %d, held %v, held back by %v: %w", s.Level, s.LevelHeld, s.LevelHeldBackBy, err)
+			}
+			return nil
+		})
+	}
+	start("n1", 3, 0)
+	start("n2", 3, 0)
+	start("n3", 3, MinHeldLevel)
+	c.waitReady()
+	expect(MinHeldLevel, true)
+	if err := c.nodes["n1"].directory.RequireLevel(raftfsm.NewestLevel); !strings.Contains(fmt.Sprint(err), "cluster finalize") {
+		t.Errorf("what needs the new level: %v", err)
+	}
+
+	c.stopAll()
+	start("n1", 3, 0)
+	start("n2", 3, 0)
+	c.waitReady()
+	if _, err := c.client("n1").Finalize(ctx); !strings.Contains(fmt.Sprint(err), "upgrade and start n3") {
+		t.Errorf("finalize without n3: %v", err)
+	}
+	expect(MinHeldLevel, false, "n3")
+
+	start("n3", 3, MinHeldLevel)
+	c.waitReady()
+	expect(MinHeldLevel, true)
+	for range 2 {
+		eventually(t, func() error { _, err := c.client("n3").Finalize(ctx); return err })
+	}
+	start("n4", 0, MinHeldLevel)
+	c.waitReady()
+	expect(raftfsm.NewestLevel, false)
+}

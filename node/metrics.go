@@ -80,6 +80,7 @@ func (n *Node) readClusterMetrics() metrics.Cluster {
 		Unreachable:    len(n.liveness.Cuts()),
 		ForeignGossip:  n.gossip.Ignored(),
 		MapVersion:     state.Version,
+		LevelHeld:      n.levelHeld(),
 		Restore:        state.Restore.Phase,
 		SecondCluster:  n.fence.SecondCluster() != "",
 		MetadataFailed: n.replicas.MetadataFailure() != "",

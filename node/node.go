@@ -98,6 +98,7 @@ func (n *Node) Run(ctx context.Context) error {
 	close(n.listening)
 	n.log.Info("node started", "addrs", n.Addrs(), "boot", n.boot, "version", n.config.Version)
 	n.warnIfOpen()
+	n.logLevelHold()
 
 	<-running.Done()
 	cause := context.Cause(running)

@@ -23,7 +23,7 @@ var idempotentCalls = []string{
 	"queues/set", "queues/pause", "queues/resume", "calendars/put", "jobs/plan", "jobs/stop", "jobs/undo",
 	"admin/updateNamespace",
 	"cluster/status", "cluster/members", "cluster/shards", "cluster/forecast", "cluster/vitals", "cluster/history",
-	"cluster/setLogLevel", "cluster/drain", "cluster/remove", "cluster/setCopies", "cluster/split",
+	"cluster/setLogLevel", "cluster/drain", "cluster/remove", "cluster/setCopies", "cluster/split", "cluster/finalize",
 }
 
 // slowCalls look at many timers, so silence does not mean that the node hangs.

@@ -78,6 +78,7 @@ var examples = map[string]string{
 	"/v1/cluster/drain":          `{"node":"NODE"}`,
 	"/v1/cluster/remove":         `{"node":"NODE"}`,
 	"/v1/cluster/setCopies":      `{"copies":3}`,
+	"/v1/cluster/finalize":       `{}`,
 	"/v1/cluster/split":          `{"shards":32}`,
 	"/v1/admin/createToken":      `{"token":{"name":"cook","roles":["schedule","read"],"namespaces":["home"]}}`,
 	"/v1/admin/revokeToken":      `{"name":"cook"}`,

@@ -73,6 +73,9 @@ const METHODS = {
   "cluster/split": {
     request: "SplitRequest", response: "ChangeResponse", idempotent: true, slow: false,
   },
+  "cluster/finalize": {
+    request: "FinalizeRequest", response: "ChangeResponse", idempotent: true, slow: false,
+  },
   "cluster/endRestore": {
     request: "EndRestoreRequest", response: "ChangeResponse", idempotent: false, slow: false,
   },
@@ -326,6 +329,8 @@ const MESSAGES = {
     restoringLeft: "duration?",
     moves: "Move[]",
     directoryLeader: "string",
+    levelHeld: "bool",
+    backups: "BackupStatus?",
     survives: "Survival?",
     replaceDeadAfter: "duration?",
     deadNodes: "DeadNode[]",
@@ -341,6 +346,14 @@ const MESSAGES = {
     from: "string[]",
     to: "string[]",
     reason: "string",
+  },
+  BackupStatus: {
+    destination: "string",
+    every: "duration?",
+    encrypted: "bool",
+    last: "instant?",
+    lastLocation: "string",
+    lastNode: "string",
   },
   Survival: {
     nodeFailures: "int",
@@ -472,6 +485,8 @@ const MESSAGES = {
   },
   SplitRequest: {
     shards: "int",
+  },
+  FinalizeRequest: {
   },
   EndRestoreRequest: {
     abort: "bool",

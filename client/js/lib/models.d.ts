@@ -168,6 +168,13 @@ export interface StatusResponse {
   moves: Move[];
   /** Directory_leader is the node that leads the directory; empty if the asked one knows none. */
   directoryLeader: string;
+  /**
+   * Level_held is true while a node's --hold-feature-level keeps the level from rising. Such a node is not
+   * among level_held_back_by.
+   */
+  levelHeld: boolean;
+  /** Backups is not set if the asked node has no backup schedule. */
+  backups?: BackupStatus;
   /** Survives says which failures the cluster would survive now. */
   survives?: Survival;
   /**
@@ -204,6 +211,21 @@ export interface Move {
   to: string[];
   /** Reason says what comes next, or is waited for, in words. */
   reason: string;
+}
+
+/** BackupStatus is the state of the scheduled backups. */
+export interface BackupStatus {
+  /** Destination is a directory, or the URL of S3-compatible storage. */
+  destination: string;
+  every?: Milliseconds;
+  encrypted: boolean;
+  /**
+   * Last is when the newest complete backup was taken; not set if there is none. Last_node finds it at
+   * last_location.
+   */
+  last?: Date;
+  lastLocation: string;
+  lastNode: string;
 }
 
 /**

@@ -81,6 +81,9 @@ METHODS: dict[str, Method] = {
     "cluster/split": Method(
         "SplitRequest", "ChangeResponse", idempotent=True, slow=False,
     ),
+    "cluster/finalize": Method(
+        "FinalizeRequest", "ChangeResponse", idempotent=True, slow=False,
+    ),
     "cluster/endRestore": Method(
         "EndRestoreRequest", "ChangeResponse", idempotent=False, slow=False,
     ),
@@ -330,6 +333,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "restoring_left": "duration?",
         "moves": "Move[]",
         "directory_leader": "string",
+        "level_held": "bool",
+        "backups": "BackupStatus?",
         "survives": "Survival?",
         "replace_dead_after": "duration?",
         "dead_nodes": "DeadNode[]",
@@ -345,6 +350,14 @@ MESSAGES: dict[str, dict[str, str]] = {
         "from": "string[]",
         "to": "string[]",
         "reason": "string",
+    },
+    "BackupStatus": {
+        "destination": "string",
+        "every": "duration?",
+        "encrypted": "bool",
+        "last": "instant?",
+        "last_location": "string",
+        "last_node": "string",
     },
     "Survival": {
         "node_failures": "int",
@@ -476,6 +489,8 @@ MESSAGES: dict[str, dict[str, str]] = {
     },
     "SplitRequest": {
         "shards": "int",
+    },
+    "FinalizeRequest": {
     },
     "EndRestoreRequest": {
         "abort": "bool",

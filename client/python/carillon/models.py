@@ -200,6 +200,12 @@ class StatusResponse:
     """Moves are the groups that are not yet as they are to be."""
     directory_leader: str
     """Directory_leader is the node that leads the directory; empty if the asked one knows none."""
+    level_held: bool
+    """Level_held is true while a node's --hold-feature-level keeps the level from rising. Such a node is not
+    among level_held_back_by.
+    """
+    backups: BackupStatus | None
+    """Backups is not set if the asked node has no backup schedule."""
     survives: Survival | None
     """Survives says which failures the cluster would survive now."""
     replace_dead_after: timedelta | None
@@ -235,6 +241,21 @@ class Move:
     to: list[str]
     reason: str
     """Reason says what comes next, or is waited for, in words."""
+
+
+@dataclass(frozen=True)
+class BackupStatus:
+    """BackupStatus is the state of the scheduled backups."""
+    destination: str
+    """Destination is a directory, or the URL of S3-compatible storage."""
+    every: timedelta | None
+    encrypted: bool
+    last: datetime | None
+    """Last is when the newest complete backup was taken; not set if there is none. Last_node finds it at
+    last_location.
+    """
+    last_location: str
+    last_node: str
 
 
 @dataclass(frozen=True)

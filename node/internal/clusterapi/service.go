@@ -42,6 +42,7 @@ type Deps struct {
 	Views      Views
 	Rebalancer Rebalancer
 	Backups    Backups
+	Finalize   func(context.Context, *carillonv1.FinalizeRequest) (*carillonv1.ChangeResponse, error)
 	Forecast   func(context.Context, raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error)
 	History    func(context.Context, *carillonv1.HistoryRequest) (*carillonv1.HistoryResponse, error)
 	// Env returns what requests are checked against.
@@ -121,6 +122,11 @@ func (s *Service) SetCopies(ctx context.Context, r *carillonv1.SetCopiesRequest)
 // Split raises the number of shards.
 func (s *Service) Split(ctx context.Context, r *carillonv1.SplitRequest) (*carillonv1.ChangeResponse, error) {
 	return s.deps.Rebalancer.Split(ctx, r)
+}
+
+// Finalize ends a held upgrade.
+func (s *Service) Finalize(ctx context.Context, r *carillonv1.FinalizeRequest) (*carillonv1.ChangeResponse, error) {
+	return s.deps.Finalize(ctx, r)
 }
 
 // Backup streams a backup to the client.

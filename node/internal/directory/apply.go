@@ -98,12 +98,17 @@ func (s *State) replacedBy(next *State) (*State, error) {
 
 func (s *State) withLevel(level uint32) *State {
 	next := s.Next()
-	next.Level = level
-	for id, m := range next.Members {
-		m.Level = max(m.Level, level)
-		next.Members[id] = m
-	}
+	next.RaiseLevel(level)
 	return next
+}
+
+// RaiseLevel sets the feature level of a state that is not shared yet. All members must know that level.
+func (s *State) RaiseLevel(level uint32) {
+	s.Level = level
+	for id, m := range s.Members {
+		m.Level = max(m.Level, level)
+		s.Members[id] = m
+	}
 }
 
 // check verifies what the rest of the node relies on.

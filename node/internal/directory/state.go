@@ -67,7 +67,8 @@ type Member struct {
 	Disk    string `json:"d"`
 	Version string `json:"v,omitempty"`
 	Addrs
-	// Level is the highest feature level that the node knows. In a State it is 0 for as long as the State's level is.
+	// Level is the highest feature level that the node knows, or the lower one at which it holds the cluster. In a State
+	// it is 0 for as long as the State's level is.
 	Level uint32 `json:"f,omitempty"`
 	// Voter says that the node votes in the metadata group.
 	Voter bool `json:"-"`

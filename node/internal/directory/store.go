@@ -26,6 +26,8 @@ type Deps struct {
 	Peers *peerrpc.Peers
 	// MembersBelow lists the members whose version does not know a feature level.
 	MembersBelow func(state *State, level uint32) []string
+	// LevelHeld reports whether a member holds the feature level on purpose.
+	LevelHeld func() bool
 	// Spread reports whether all members that answer have a state, or a newer one.
 	Spread func(ctx context.Context, state *State) bool
 	// CheckWritable refuses updates while this node must not acknowledge any.

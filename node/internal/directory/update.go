@@ -77,12 +77,17 @@ func (s *Store) UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) e
 	if err != nil {
 		return Tenancy{}, err
 	}
+	s.AwaitSpread(ctx, state)
+	return state.Tenancy, nil
+}
+
+// AwaitSpread waits until the nodes that answer have a state, for at most SpreadTimeout.
+func (s *Store) AwaitSpread(ctx context.Context, state *State) {
 	ctx, cancel := context.WithTimeout(ctx, SpreadTimeout)
 	defer cancel()
 	for ctx.Err() == nil && !s.deps.Spread(ctx, state) {
 		loop.Sleep(ctx, spreadEvery)
 	}
-	return state.Tenancy, nil
 }
 
 // UpdateRecords is UpdateTenancy for the records of one namespace. It refuses a namespace that is being deleted.
@@ -104,6 +109,10 @@ func (s *Store) RequireLevel(level uint32) error {
 	state := s.State()
 	if state.Level >= level {
 		return nil
+	}
+	if s.deps.LevelHeld() {
+		reason := fmt.Sprintf("this needs %d, and --hold-feature-level holds it: run carillon cluster finalize first", level)
+		return apierr.InvalidBecause("feature level", fmt.Sprint(state.Level), reason)
 	}
 	older := s.deps.MembersBelow(state, level)
 	if len(older) == 0 {

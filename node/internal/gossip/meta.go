@@ -33,6 +33,8 @@ type Meta struct {
 	DataGone bool `json:"dg,omitempty"`
 	// Memory says how short of memory the node is.
 	Memory memory.Level `json:"ml,omitempty"`
+	// HeldBelow is set by a node that holds the feature level: it knows this level, but offers only Member.Level.
+	HeldBelow uint32 `json:"fk,omitempty"`
 	// Timeouts is the factor by which the node stretches its time-outs; 0 stands for 1.
 	Timeouts float64 `json:"t,omitempty"`
 }
@@ -43,6 +45,12 @@ type Peer struct {
 	// Since is when the process was first seen here, by the monotonic clock.
 	Since time.Time
 }
+
+// KnownLevel is the highest feature level that the process's version knows.
+func (m Meta) KnownLevel() uint32 { return max(m.Level, m.HeldBelow) }
+
+// HoldsLevel reports whether the process keeps a cluster at a feature level on purpose.
+func (m Meta) HoldsLevel(level uint32) bool { return m.Level <= level && level < m.HeldBelow }
 
 // supersedes says which of two processes with one node ID counts: a member rather than a process without a cluster,
 // else the later one. On one disk the later one always counts, since it names its cluster only a moment after its start.

@@ -169,8 +169,10 @@ func (j *joiner) join(ctx context.Context, member string) error {
 func (j *joiner) register(ctx context.Context, member string) (admitted *logv1.Registered, asked string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	self := j.self.Proto()
+	self.Level = max(self.Level, j.config.KnownLevel) // a leftover hold must not keep the node out; gossip tells of it
 	for range registerHops {
-		admitted, err = callByAddress(ctx, j.Manager, member, peerrpc.Register, j.self.Proto())
+		admitted, err = callByAddress(ctx, j.Manager, member, peerrpc.Register, self)
 		redirect, redirected := errors.AsType[*shard.NotLeaderError](err)
 		if !redirected || redirect.Leader == "" {
 			break

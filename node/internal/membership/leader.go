@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
@@ -63,11 +62,12 @@ func (m *Manager) updateMembers(ctx context.Context, leader *directory.Replica, 
 		if !known || recorded.Disk != process.Disk || inOtherCluster {
 			continue // only admission makes a member
 		}
-		if process.Level < state.Level {
+		if process.KnownLevel() < state.Level {
 			errs = append(errs, tooOldError(process.Member, state.Level))
 			continue
 		}
 		current := process.Member
+		current.Level = max(current.Level, state.Level) // a finalized upgrade overrides the node's hold
 		current.Voter = recorded.Voter
 		current.DiskNumber = recorded.DiskNumber
 		if state.Level == 0 { // no levels are recorded yet
@@ -78,21 +78,4 @@ func (m *Manager) updateMembers(ctx context.Context, leader *directory.Replica, 
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// raiseLevel raises the feature level to the highest that all members know.
-func (m *Manager) raiseLevel(ctx context.Context, leader *directory.Replica) error {
-	state := m.deps.Directory.State()
-	level := state.Level
-	for level < m.self.Level && len(m.deps.Liveness.MembersBelow(state, level+1)) == 0 {
-		level++
-	}
-	if level == state.Level {
-		return nil
-	}
-	if err := leader.RaiseLevel(ctx, state, level); err != nil {
-		return fmt.Errorf("raise the feature level to %d: %w", level, err)
-	}
-	m.deps.Logger.Info("feature level raised; older versions can no longer be started", "level", level)
-	return nil
 }

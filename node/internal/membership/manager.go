@@ -27,8 +27,10 @@ const (
 
 // Config says who this node is, and which cluster it may create or join.
 type Config struct {
-	// Self is this process. Its Level is the highest feature level that it knows.
+	// Self is this process. Its Level is the feature level to which it lets the cluster rise by itself.
 	Self directory.Member
+	// KnownLevel is the highest feature level that it knows. That is above Self.Level if it holds the level.
+	KnownLevel uint32
 	// Join are the configured seeds. They only appear in messages.
 	Join []string
 	// PinnedCluster is the only cluster that the node may join. It may be empty.
@@ -98,6 +100,8 @@ type Directory interface {
 	State() *directory.State
 	Replica() *directory.Replica
 	RunAsLeader(ctx context.Context, task func(context.Context, *directory.Replica))
+	Update(ctx context.Context, change func(*directory.State) error) (*directory.State, error)
+	AwaitSpread(ctx context.Context, state *directory.State)
 }
 
 // Deps are what a Manager needs from the rest of the node.

@@ -70,6 +70,8 @@ func clusterTable(c *Cluster) table {
 	t.add("directory_has_leader", c.MetadataLeader != "", "1 if this node knows the leader of the metadata group.")
 	t.add("directory_failed", c.MetadataFailed,
 		"1 if this node's metadata replica has stopped at a log entry that it cannot read.")
+	t.add("feature_level_held", c.LevelHeld,
+		"1 while --hold-feature-level keeps the feature level from rising, so that the upgrade can be rolled back.")
 	t.add("restore_phase", phases,
 		"1 for the current phase of a restore: loading, held, opening or discarding. In every phase, writes are "+
 			"refused and no timer fires.", "phase")

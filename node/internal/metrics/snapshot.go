@@ -70,6 +70,7 @@ type Cluster struct {
 	Unreachable    int
 	ForeignGossip  int64
 	MapVersion     uint64
+	LevelHeld      bool
 	Restore        directory.RestorePhase
 	SecondCluster  bool
 	LeadsMetadata  bool

@@ -103,7 +103,8 @@ func (r *Router) apply(ctx context.Context, commands []*raftfsm.Command, outcome
 }
 
 // needsUpgrade is why a field is refused that is above the cluster's feature level.
-const needsUpgrade = `only once all nodes run a version that knows it ("carillon cluster status" names the others)`
+const needsUpgrade = `only once all nodes run a version that knows it, and the upgrade is finalized ` +
+	`("carillon cluster status" says what holds the feature level)`
 
 // refuseAboveLevel refuses the commands that need a higher feature level than the cluster has.
 func refuseAboveLevel(level uint32, commands []*raftfsm.Command, outcomes []transport.Outcome) {

@@ -97,6 +97,11 @@ type StatusResponse struct {
 	Moves []*Move `protobuf:"bytes,19,rep,name=moves,proto3" json:"moves,omitempty"`
 	// Directory_leader is the node that leads the directory; empty if the asked one knows none.
 	DirectoryLeader string `protobuf:"bytes,20,opt,name=directory_leader,json=directoryLeader,proto3" json:"directory_leader,omitempty"`
+	// Level_held is true while a node's --hold-feature-level keeps the level from rising. Such a node is not among
+	// level_held_back_by.
+	LevelHeld bool `protobuf:"varint,70,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
+	// Backups is not set if the asked node has no backup schedule.
+	Backups *BackupStatus `protobuf:"bytes,71,opt,name=backups,proto3" json:"backups,omitempty"`
 	// Survives says which failures the cluster would survive now.
 	Survives *Survival `protobuf:"bytes,60,opt,name=survives,proto3" json:"survives,omitempty"`
 	// Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that option is
@@ -289,6 +294,20 @@ func (x *StatusResponse) GetDirectoryLeader() string {
 		return x.DirectoryLeader
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetLevelHeld() bool {
+	if x != nil {
+		return x.LevelHeld
+	}
+	return false
+}
+
+func (x *StatusResponse) GetBackups() *BackupStatus {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetSurvives() *Survival {
@@ -1540,15 +1559,142 @@ func (x *SplitRequest) GetShards() int32 {
 	return 0
 }
 
-type BackupRequest struct {
+type FinalizeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinalizeRequest) Reset() {
+	*x = FinalizeRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinalizeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinalizeRequest) ProtoMessage() {}
+
+func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
+func (*FinalizeRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+// BackupStatus is the state of the scheduled backups.
+type BackupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Destination is a directory, or the URL of S3-compatible storage.
+	Destination string               `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"`
+	Every       *durationpb.Duration `protobuf:"bytes,2,opt,name=every,proto3" json:"every,omitempty"`
+	Encrypted   bool                 `protobuf:"varint,3,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
+	// Last is when the newest complete backup was taken; not set if there is none. Last_node finds it at last_location.
+	Last          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
+	LastLocation  string                 `protobuf:"bytes,5,opt,name=last_location,json=lastLocation,proto3" json:"last_location,omitempty"`
+	LastNode      string                 `protobuf:"bytes,6,opt,name=last_node,json=lastNode,proto3" json:"last_node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *BackupStatus) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetEvery() *durationpb.Duration {
+	if x != nil {
+		return x.Every
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
+func (x *BackupStatus) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetLastLocation() string {
+	if x != nil {
+		return x.LastLocation
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetLastNode() string {
+	if x != nil {
+		return x.LastNode
+	}
+	return ""
+}
+
+type BackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Include_tokens adds the access tokens: their rights and hashes, not their secrets.
+	IncludeTokens bool `protobuf:"varint,1,opt,name=include_tokens,json=includeTokens,proto3" json:"include_tokens,omitempty"`
+	// Allow_partial leaves out the shards that have no leader, where the backup would otherwise fail. The backup names them.
+	AllowPartial  bool `protobuf:"varint,2,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1706,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1719,21 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *BackupRequest) GetIncludeTokens() bool {
+	if x != nil {
+		return x.IncludeTokens
+	}
+	return false
+}
+
+func (x *BackupRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
 }
 
 // BackupChunk has the next bytes of a backup, with which so many of its timers are done.
@@ -1588,7 +1748,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1760,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1773,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackupChunk) GetData() []byte {
@@ -1642,14 +1802,16 @@ type RestoreRequest struct {
 	// Data are the next bytes of a backup, at most 1 MiB.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// Hold, in the first message, keeps the timers from firing and changing until EndRestore.
-	Hold          bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Merge, in the first message, adds the backup to a cluster that is in use. It cannot be combined with hold.
+	Merge         *MergeOptions `protobuf:"bytes,70,opt,name=merge,proto3" json:"merge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1823,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1836,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RestoreRequest) GetData() []byte {
@@ -1691,20 +1853,89 @@ func (x *RestoreRequest) GetHold() bool {
 	return false
 }
 
+func (x *RestoreRequest) GetMerge() *MergeOptions {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+type MergeOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Namespace is the only one that is merged; empty means all.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Include_cancelled also brings back the timers that the cluster remembers as cancelled since the backup.
+	IncludeCancelled bool `protobuf:"varint,2,opt,name=include_cancelled,json=includeCancelled,proto3" json:"include_cancelled,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *MergeOptions) Reset() {
+	*x = MergeOptions{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeOptions) ProtoMessage() {}
+
+func (x *MergeOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeOptions.ProtoReflect.Descriptor instead.
+func (*MergeOptions) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *MergeOptions) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *MergeOptions) GetIncludeCancelled() bool {
+	if x != nil {
+		return x.IncludeCancelled
+	}
+	return false
+}
+
 type RestoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Map_version is as in ChangeResponse.
 	MapVersion int64 `protobuf:"varint,1,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
-	Timers     int64 `protobuf:"varint,2,opt,name=timers,proto3" json:"timers,omitempty"`
+	// Timers counts the timers and dead letters that were added.
+	Timers int64 `protobuf:"varint,2,opt,name=timers,proto3" json:"timers,omitempty"`
 	// Paused counts the at-most-once timers that have been due: they may have fired, so they are paused.
-	Paused        int64 `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused int64 `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Existing, finished and cancelled count what a merge has not added: the cluster has it already, or remembers that it
+	// has fired, expired or died since the backup, or that it was cancelled.
+	Existing  int64 `protobuf:"varint,70,opt,name=existing,proto3" json:"existing,omitempty"`
+	Finished  int64 `protobuf:"varint,71,opt,name=finished,proto3" json:"finished,omitempty"`
+	Cancelled int64 `protobuf:"varint,72,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// Tokens counts the access tokens that were added.
+	Tokens        int32 `protobuf:"varint,73,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1947,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1960,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RestoreResponse) GetMapVersion() int64 {
@@ -1753,6 +1984,34 @@ func (x *RestoreResponse) GetPaused() int64 {
 	return 0
 }
 
+func (x *RestoreResponse) GetExisting() int64 {
+	if x != nil {
+		return x.Existing
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetFinished() int64 {
+	if x != nil {
+		return x.Finished
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetCancelled() int64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetTokens() int32 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
 type EndRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Abort         bool                   `protobuf:"varint,1,opt,name=abort,proto3" json:"abort,omitempty"`
@@ -1762,7 +2021,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +2033,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +2046,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EndRestoreRequest) GetAbort() bool {
@@ -1805,7 +2064,7 @@ type VitalsRequest struct {
 
 func (x *VitalsRequest) Reset() {
 	*x = VitalsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2076,7 @@ func (x *VitalsRequest) String() string {
 func (*VitalsRequest) ProtoMessage() {}
 
 func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2089,7 @@ func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsRequest.ProtoReflect.Descriptor instead.
 func (*VitalsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 type VitalsResponse struct {
@@ -1844,7 +2103,7 @@ type VitalsResponse struct {
 
 func (x *VitalsResponse) Reset() {
 	*x = VitalsResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2115,7 @@ func (x *VitalsResponse) String() string {
 func (*VitalsResponse) ProtoMessage() {}
 
 func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2128,7 @@ func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsResponse.ProtoReflect.Descriptor instead.
 func (*VitalsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *VitalsResponse) GetNodes() []*NodeVitals {
@@ -1909,7 +2168,7 @@ type NodeVitals struct {
 
 func (x *NodeVitals) Reset() {
 	*x = NodeVitals{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2180,7 @@ func (x *NodeVitals) String() string {
 func (*NodeVitals) ProtoMessage() {}
 
 func (x *NodeVitals) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2193,7 @@ func (x *NodeVitals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVitals.ProtoReflect.Descriptor instead.
 func (*NodeVitals) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NodeVitals) GetNode() string {
@@ -2017,7 +2276,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +2288,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +2301,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HistoryRequest) GetStep() *durationpb.Duration {
@@ -2069,7 +2328,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2340,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2353,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HistoryResponse) GetStart() *timestamppb.Timestamp {
@@ -2150,7 +2409,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2421,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2434,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Activity) GetNodes() int32 {
@@ -2232,7 +2491,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2244,7 +2503,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2257,7 +2516,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -2279,7 +2538,7 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xbf\a\n" +
+	"\rStatusRequest\"\x93\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2305,7 +2564,10 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\fcopies_whole\x18\x11 \x01(\x05R\vcopiesWhole\x12@\n" +
 	"\x0erestoring_left\x18\x12 \x01(\v2\x19.google.protobuf.DurationR\rrestoringLeft\x12'\n" +
 	"\x05moves\x18\x13 \x03(\v2\x11.carillon.v1.MoveR\x05moves\x12)\n" +
-	"\x10directory_leader\x18\x14 \x01(\tR\x0fdirectoryLeader\x121\n" +
+	"\x10directory_leader\x18\x14 \x01(\tR\x0fdirectoryLeader\x12\x1d\n" +
+	"\n" +
+	"level_held\x18F \x01(\bR\tlevelHeld\x123\n" +
+	"\abackups\x18G \x01(\v2\x19.carillon.v1.BackupStatusR\abackups\x121\n" +
 	"\bsurvives\x18< \x01(\v2\x15.carillon.v1.SurvivalR\bsurvives\x12G\n" +
 	"\x12replace_dead_after\x18= \x01(\v2\x19.google.protobuf.DurationR\x10replaceDeadAfter\x124\n" +
 	"\n" +
@@ -2400,20 +2662,38 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x10SetCopiesRequest\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\x05R\x06copies\"&\n" +
 	"\fSplitRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\x05R\x06shards\"\x0f\n" +
-	"\rBackupRequest\"M\n" +
+	"\x06shards\x18\x01 \x01(\x05R\x06shards\"\x11\n" +
+	"\x0fFinalizeRequest\"\xf1\x01\n" +
+	"\fBackupStatus\x12 \n" +
+	"\vdestination\x18\x01 \x01(\tR\vdestination\x12/\n" +
+	"\x05every\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05every\x12\x1c\n" +
+	"\tencrypted\x18\x03 \x01(\bR\tencrypted\x12.\n" +
+	"\x04last\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12#\n" +
+	"\rlast_location\x18\x05 \x01(\tR\flastLocation\x12\x1b\n" +
+	"\tlast_node\x18\x06 \x01(\tR\blastNode\"[\n" +
+	"\rBackupRequest\x12%\n" +
+	"\x0einclude_tokens\x18\x01 \x01(\bR\rincludeTokens\x12#\n" +
+	"\rallow_partial\x18\x02 \x01(\bR\fallowPartial\"M\n" +
 	"\vBackupChunk\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x16\n" +
-	"\x06timers\x18\x03 \x01(\x03R\x06timers\"8\n" +
+	"\x06timers\x18\x03 \x01(\x03R\x06timers\"i\n" +
 	"\x0eRestoreRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
-	"\x04hold\x18\x02 \x01(\bR\x04hold\"b\n" +
+	"\x04hold\x18\x02 \x01(\bR\x04hold\x12/\n" +
+	"\x05merge\x18F \x01(\v2\x19.carillon.v1.MergeOptionsR\x05merge\"Y\n" +
+	"\fMergeOptions\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12+\n" +
+	"\x11include_cancelled\x18\x02 \x01(\bR\x10includeCancelled\"\xd0\x01\n" +
 	"\x0fRestoreResponse\x12\x1f\n" +
 	"\vmap_version\x18\x01 \x01(\x03R\n" +
 	"mapVersion\x12\x16\n" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x16\n" +
-	"\x06paused\x18\x03 \x01(\x03R\x06paused\")\n" +
+	"\x06paused\x18\x03 \x01(\x03R\x06paused\x12\x1a\n" +
+	"\bexisting\x18F \x01(\x03R\bexisting\x12\x1a\n" +
+	"\bfinished\x18G \x01(\x03R\bfinished\x12\x1c\n" +
+	"\tcancelled\x18H \x01(\x03R\tcancelled\x12\x16\n" +
+	"\x06tokens\x18I \x01(\x05R\x06tokens\")\n" +
 	"\x11EndRestoreRequest\x12\x14\n" +
 	"\x05abort\x18\x01 \x01(\bR\x05abort\"\x0f\n" +
 	"\rVitalsRequest\"W\n" +
@@ -2453,7 +2733,7 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\flateness_p99\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlatenessP99\">\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node2\xd7\a\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node2\x9e\b\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
@@ -2465,7 +2745,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
 	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12?\n" +
-	"\x05Split\x12\x19.carillon.v1.SplitRequest\x1a\x1b.carillon.v1.ChangeResponse\x12@\n" +
+	"\x05Split\x12\x19.carillon.v1.SplitRequest\x1a\x1b.carillon.v1.ChangeResponse\x12E\n" +
+	"\bFinalize\x12\x1c.carillon.v1.FinalizeRequest\x1a\x1b.carillon.v1.ChangeResponse\x12@\n" +
 	"\x06Backup\x12\x1a.carillon.v1.BackupRequest\x1a\x18.carillon.v1.BackupChunk0\x01\x12F\n" +
 	"\aRestore\x12\x1b.carillon.v1.RestoreRequest\x1a\x1c.carillon.v1.RestoreResponse(\x01\x12I\n" +
 	"\n" +
@@ -2483,7 +2764,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -2505,82 +2786,91 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*RemoveRequest)(nil),         // 17: carillon.v1.RemoveRequest
 	(*SetCopiesRequest)(nil),      // 18: carillon.v1.SetCopiesRequest
 	(*SplitRequest)(nil),          // 19: carillon.v1.SplitRequest
-	(*BackupRequest)(nil),         // 20: carillon.v1.BackupRequest
-	(*BackupChunk)(nil),           // 21: carillon.v1.BackupChunk
-	(*RestoreRequest)(nil),        // 22: carillon.v1.RestoreRequest
-	(*RestoreResponse)(nil),       // 23: carillon.v1.RestoreResponse
-	(*EndRestoreRequest)(nil),     // 24: carillon.v1.EndRestoreRequest
-	(*VitalsRequest)(nil),         // 25: carillon.v1.VitalsRequest
-	(*VitalsResponse)(nil),        // 26: carillon.v1.VitalsResponse
-	(*NodeVitals)(nil),            // 27: carillon.v1.NodeVitals
-	(*HistoryRequest)(nil),        // 28: carillon.v1.HistoryRequest
-	(*HistoryResponse)(nil),       // 29: carillon.v1.HistoryResponse
-	(*Activity)(nil),              // 30: carillon.v1.Activity
-	(*SetLogLevelRequest)(nil),    // 31: carillon.v1.SetLogLevelRequest
-	nil,                           // 32: carillon.v1.NodeVitals.LatenessEntry
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
+	(*FinalizeRequest)(nil),       // 20: carillon.v1.FinalizeRequest
+	(*BackupStatus)(nil),          // 21: carillon.v1.BackupStatus
+	(*BackupRequest)(nil),         // 22: carillon.v1.BackupRequest
+	(*BackupChunk)(nil),           // 23: carillon.v1.BackupChunk
+	(*RestoreRequest)(nil),        // 24: carillon.v1.RestoreRequest
+	(*MergeOptions)(nil),          // 25: carillon.v1.MergeOptions
+	(*RestoreResponse)(nil),       // 26: carillon.v1.RestoreResponse
+	(*EndRestoreRequest)(nil),     // 27: carillon.v1.EndRestoreRequest
+	(*VitalsRequest)(nil),         // 28: carillon.v1.VitalsRequest
+	(*VitalsResponse)(nil),        // 29: carillon.v1.VitalsResponse
+	(*NodeVitals)(nil),            // 30: carillon.v1.NodeVitals
+	(*HistoryRequest)(nil),        // 31: carillon.v1.HistoryRequest
+	(*HistoryResponse)(nil),       // 32: carillon.v1.HistoryResponse
+	(*Activity)(nil),              // 33: carillon.v1.Activity
+	(*SetLogLevelRequest)(nil),    // 34: carillon.v1.SetLogLevelRequest
+	nil,                           // 35: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	33, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	36, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	34, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	37, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	14, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
-	3,  // 4: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
-	34, // 5: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
-	4,  // 6: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
-	7,  // 7: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
-	2,  // 8: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
-	10, // 9: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
-	2,  // 10: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	33, // 11: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	34, // 12: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	33, // 13: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	34, // 14: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
-	13, // 15: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	27, // 16: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
-	34, // 17: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
-	32, // 18: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
-	34, // 19: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
-	33, // 20: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
-	34, // 21: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
-	30, // 22: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
-	30, // 23: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
-	34, // 24: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
-	34, // 25: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
-	0,  // 26: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	5,  // 27: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	8,  // 28: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	11, // 29: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	25, // 30: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
-	28, // 31: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
-	31, // 32: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
-	16, // 33: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	17, // 34: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	18, // 35: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	19, // 36: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	20, // 37: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	22, // 38: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	24, // 39: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 40: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	6,  // 41: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	9,  // 42: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	12, // 43: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	26, // 44: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
-	29, // 45: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
-	26, // 46: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
-	15, // 47: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	15, // 48: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	15, // 49: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	15, // 50: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	21, // 51: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	23, // 52: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	15, // 53: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	40, // [40:54] is the sub-list for method output_type
-	26, // [26:40] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	21, // 4: carillon.v1.StatusResponse.backups:type_name -> carillon.v1.BackupStatus
+	3,  // 5: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
+	37, // 6: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
+	4,  // 7: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
+	7,  // 8: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
+	2,  // 9: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
+	10, // 10: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
+	2,  // 11: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
+	36, // 12: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	37, // 13: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	36, // 14: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	37, // 15: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	13, // 16: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
+	37, // 17: carillon.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	36, // 18: carillon.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	25, // 19: carillon.v1.RestoreRequest.merge:type_name -> carillon.v1.MergeOptions
+	30, // 20: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
+	37, // 21: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	35, // 22: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	37, // 23: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
+	36, // 24: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
+	37, // 25: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
+	33, // 26: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
+	33, // 27: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
+	37, // 28: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
+	37, // 29: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
+	0,  // 30: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	5,  // 31: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	8,  // 32: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	11, // 33: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	28, // 34: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	31, // 35: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
+	34, // 36: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	16, // 37: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	17, // 38: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	18, // 39: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	19, // 40: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	20, // 41: carillon.v1.Cluster.Finalize:input_type -> carillon.v1.FinalizeRequest
+	22, // 42: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	24, // 43: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	27, // 44: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 45: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	6,  // 46: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	9,  // 47: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	12, // 48: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	29, // 49: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	32, // 50: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
+	29, // 51: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	15, // 52: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	15, // 53: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	15, // 54: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	15, // 55: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	15, // 56: carillon.v1.Cluster.Finalize:output_type -> carillon.v1.ChangeResponse
+	23, // 57: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	26, // 58: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	15, // 59: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	45, // [45:60] is the sub-list for method output_type
+	30, // [30:45] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -2594,7 +2884,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	Cluster_Remove_FullMethodName      = "/carillon.v1.Cluster/Remove"
 	Cluster_SetCopies_FullMethodName   = "/carillon.v1.Cluster/SetCopies"
 	Cluster_Split_FullMethodName       = "/carillon.v1.Cluster/Split"
+	Cluster_Finalize_FullMethodName    = "/carillon.v1.Cluster/Finalize"
 	Cluster_Backup_FullMethodName      = "/carillon.v1.Cluster/Backup"
 	Cluster_Restore_FullMethodName     = "/carillon.v1.Cluster/Restore"
 	Cluster_EndRestore_FullMethodName  = "/carillon.v1.Cluster/EndRestore"
@@ -65,9 +66,13 @@ type ClusterClient interface {
 	SetCopies(ctx context.Context, in *SetCopiesRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Split doubles the shards, one after the other, while timers fire.
 	Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// Finalize ends a held upgrade: it raises the feature level, so that older versions can no longer be started. Every
+	// member must be running the new version.
+	Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Backup sends all timers and dead letters as they were at one instant.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error)
-	// Restore brings a backup into a cluster without timers: all of it, or nothing.
+	// Restore brings a backup into a cluster without timers: all of it, or nothing. With merge, it adds to any cluster
+	// what that lacks.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreResponse], error)
 	// EndRestore lets a restore that is held fire, or deletes one that is held or was cut off.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
@@ -191,6 +196,16 @@ func (c *clusterClient) Split(ctx context.Context, in *SplitRequest, opts ...grp
 	return out, nil
 }
 
+func (c *clusterClient) Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Finalize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[0], Cluster_Backup_FullMethodName, cOpts...)
@@ -261,9 +276,13 @@ type ClusterServer interface {
 	SetCopies(context.Context, *SetCopiesRequest) (*ChangeResponse, error)
 	// Split doubles the shards, one after the other, while timers fire.
 	Split(context.Context, *SplitRequest) (*ChangeResponse, error)
+	// Finalize ends a held upgrade: it raises the feature level, so that older versions can no longer be started. Every
+	// member must be running the new version.
+	Finalize(context.Context, *FinalizeRequest) (*ChangeResponse, error)
 	// Backup sends all timers and dead letters as they were at one instant.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error
-	// Restore brings a backup into a cluster without timers: all of it, or nothing.
+	// Restore brings a backup into a cluster without timers: all of it, or nothing. With merge, it adds to any cluster
+	// what that lacks.
 	Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]) error
 	// EndRestore lets a restore that is held fire, or deletes one that is held or was cut off.
 	EndRestore(context.Context, *EndRestoreRequest) (*ChangeResponse, error)
@@ -309,6 +328,9 @@ func (UnimplementedClusterServer) SetCopies(context.Context, *SetCopiesRequest) 
 }
 func (UnimplementedClusterServer) Split(context.Context, *SplitRequest) (*ChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Split not implemented")
+}
+func (UnimplementedClusterServer) Finalize(context.Context, *FinalizeRequest) (*ChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Finalize not implemented")
 }
 func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupChunk]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -538,6 +560,24 @@ func _Cluster_Split_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Finalize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinalizeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Finalize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Finalize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Finalize(ctx, req.(*FinalizeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -624,6 +664,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Split",
 			Handler:    _Cluster_Split_Handler,
+		},
+		{
+			MethodName: "Finalize",
+			Handler:    _Cluster_Finalize_Handler,
 		},
 		{
 			MethodName: "EndRestore",

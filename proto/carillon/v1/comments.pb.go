@@ -119,10 +119,12 @@ func Comment(name string) string {
 		return "SetCopies says on how many nodes each timer is kept."
 	case "carillon.v1.Cluster.Split":
 		return "Split doubles the shards, one after the other, while timers fire."
+	case "carillon.v1.Cluster.Finalize":
+		return "Finalize ends a held upgrade: it raises the feature level, so that older versions can no longer be started. Every member must be running the new version."
 	case "carillon.v1.Cluster.Backup":
 		return "Backup sends all timers and dead letters as they were at one instant."
 	case "carillon.v1.Cluster.Restore":
-		return "Restore brings a backup into a cluster without timers: all of it, or nothing."
+		return "Restore brings a backup into a cluster without timers: all of it, or nothing. With merge, it adds to any cluster what that lacks."
 	case "carillon.v1.Cluster.EndRestore":
 		return "EndRestore lets a restore that is held fire, or deletes one that is held or was cut off."
 	case "carillon.v1.StatusResponse.cluster_name":
@@ -143,6 +145,10 @@ func Comment(name string) string {
 		return "Moves are the groups that are not yet as they are to be."
 	case "carillon.v1.StatusResponse.directory_leader":
 		return "Directory_leader is the node that leads the directory; empty if the asked one knows none."
+	case "carillon.v1.StatusResponse.level_held":
+		return "Level_held is true while a node's --hold-feature-level keeps the level from rising. Such a node is not among level_held_back_by."
+	case "carillon.v1.StatusResponse.backups":
+		return "Backups is not set if the asked node has no backup schedule."
 	case "carillon.v1.StatusResponse.survives":
 		return "Survives says which failures the cluster would survive now."
 	case "carillon.v1.StatusResponse.replace_dead_after":
@@ -229,16 +235,38 @@ func Comment(name string) string {
 		return "Copies is 1, 3 or 5."
 	case "carillon.v1.SplitRequest.shards":
 		return "Shards is how many there are to be: twice as many as there are, at most 256."
+	case "carillon.v1.BackupStatus":
+		return "BackupStatus is the state of the scheduled backups."
+	case "carillon.v1.BackupStatus.destination":
+		return "Destination is a directory, or the URL of S3-compatible storage."
+	case "carillon.v1.BackupStatus.last":
+		return "Last is when the newest complete backup was taken; not set if there is none. Last_node finds it at last_location."
+	case "carillon.v1.BackupRequest.include_tokens":
+		return "Include_tokens adds the access tokens: their rights and hashes, not their secrets."
+	case "carillon.v1.BackupRequest.allow_partial":
+		return "Allow_partial leaves out the shards that have no leader, where the backup would otherwise fail. The backup names them."
 	case "carillon.v1.BackupChunk":
 		return "BackupChunk has the next bytes of a backup, with which so many of its timers are done."
 	case "carillon.v1.RestoreRequest.data":
 		return "Data are the next bytes of a backup, at most 1 MiB."
 	case "carillon.v1.RestoreRequest.hold":
 		return "Hold, in the first message, keeps the timers from firing and changing until EndRestore."
+	case "carillon.v1.RestoreRequest.merge":
+		return "Merge, in the first message, adds the backup to a cluster that is in use. It cannot be combined with hold."
+	case "carillon.v1.MergeOptions.namespace":
+		return "Namespace is the only one that is merged; empty means all."
+	case "carillon.v1.MergeOptions.include_cancelled":
+		return "Include_cancelled also brings back the timers that the cluster remembers as cancelled since the backup."
 	case "carillon.v1.RestoreResponse.map_version":
 		return "Map_version is as in ChangeResponse."
+	case "carillon.v1.RestoreResponse.timers":
+		return "Timers counts the timers and dead letters that were added."
 	case "carillon.v1.RestoreResponse.paused":
 		return "Paused counts the at-most-once timers that have been due: they may have fired, so they are paused."
+	case "carillon.v1.RestoreResponse.existing":
+		return "Existing, finished and cancelled count what a merge has not added: the cluster has it already, or remembers that it has fired, expired or died since the backup, or that it was cancelled."
+	case "carillon.v1.RestoreResponse.tokens":
+		return "Tokens counts the access tokens that were added."
 	case "carillon.v1.VitalsResponse.silent":
 		return "Silent are the members that did not answer, or run a version without this call."
 	case "carillon.v1.NodeVitals.boot_id":

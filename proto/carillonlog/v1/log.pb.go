@@ -196,6 +196,7 @@ type Command struct {
 	//	*Command_Import
 	//	*Command_Undo
 	//	*Command_KeyUse
+	//	*Command_Merge
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Job names the one for which a copy of the timer is kept as it was before.
 	Job string `protobuf:"bytes,30,opt,name=job,proto3" json:"job,omitempty"`
@@ -388,6 +389,15 @@ func (x *Command) GetKeyUse() *KeyUse {
 	return nil
 }
 
+func (x *Command) GetMerge() *Merge {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetJob() string {
 	if x != nil {
 		return x.Job
@@ -477,6 +487,10 @@ type Command_KeyUse struct {
 	KeyUse *KeyUse `protobuf:"bytes,22,opt,name=key_use,json=keyUse,proto3,oneof"`
 }
 
+type Command_Merge struct {
+	Merge *Merge `protobuf:"bytes,70,opt,name=merge,proto3,oneof"`
+}
+
 func (*Command_Schedule) isCommand_Kind() {}
 
 func (*Command_Cancel) isCommand_Kind() {}
@@ -508,6 +522,8 @@ func (*Command_Import) isCommand_Kind() {}
 func (*Command_Undo) isCommand_Kind() {}
 
 func (*Command_KeyUse) isCommand_Kind() {}
+
+func (*Command_Merge) isCommand_Kind() {}
 
 // KnownDue is the true due time of a touched or local-time timer. It counts only while the timer is at the revision.
 type KnownDue struct {
@@ -3914,6 +3930,103 @@ func (x *Import) GetRestored() bool {
 	return false
 }
 
+// Merge adds a timer or a dead letter of a backup to an open shard, unless the shard knows better.
+type Merge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Namespace and id name the timer; for a dead letter, the timer that it comes from.
+	Namespace string  `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id        string  `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Record    *Record `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
+	// TakenMs is when the backup was taken.
+	TakenMs int64 `protobuf:"varint,4,opt,name=taken_ms,json=takenMs,proto3" json:"taken_ms,omitempty"`
+	// Epoch is the lowest under which the timer may be added. Its new revision is above revision.
+	Epoch    uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// IncludeCancelled adds the timer even if it was cancelled since the backup.
+	IncludeCancelled bool `protobuf:"varint,7,opt,name=include_cancelled,json=includeCancelled,proto3" json:"include_cancelled,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Merge) Reset() {
+	*x = Merge{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Merge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Merge) ProtoMessage() {}
+
+func (x *Merge) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Merge.ProtoReflect.Descriptor instead.
+func (*Merge) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *Merge) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Merge) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Merge) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Merge) GetTakenMs() int64 {
+	if x != nil {
+		return x.TakenMs
+	}
+	return 0
+}
+
+func (x *Merge) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Merge) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Merge) GetIncludeCancelled() bool {
+	if x != nil {
+		return x.IncludeCancelled
+	}
+	return false
+}
+
 // Ownership is raftfsm.Ownership in a snapshot.
 type Ownership struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3929,7 +4042,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4054,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4067,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -4016,7 +4129,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4141,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4154,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -4125,7 +4238,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4137,7 +4250,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4150,7 +4263,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -4277,7 +4390,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4402,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4415,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -4344,7 +4457,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4356,7 +4469,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4369,7 +4482,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Request) GetKey() []byte {
@@ -4447,7 +4560,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4572,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4585,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -4586,7 +4699,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4711,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4724,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -4640,7 +4753,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +4765,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +4778,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -4699,15 +4812,17 @@ type BackupHeader struct {
 	Revision uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Level is the feature level that the timers may need, from 3 on.
 	Level uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
-	// Owned is a Tenancy with the namespaces, the settings of queues and the calendars.
-	Owned         []byte `protobuf:"bytes,7,opt,name=owned,proto3" json:"owned,omitempty"`
+	// Owned is a Tenancy with the namespaces, the settings of queues and the calendars, and on request the tokens.
+	Owned []byte `protobuf:"bytes,7,opt,name=owned,proto3" json:"owned,omitempty"`
+	// Partial is set only if something is missing. Versions that do not know it refuse such a backup.
+	Partial       *PartialBackup `protobuf:"bytes,70,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4834,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4847,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4784,6 +4899,76 @@ func (x *BackupHeader) GetOwned() []byte {
 	return nil
 }
 
+func (x *BackupHeader) GetPartial() *PartialBackup {
+	if x != nil {
+		return x.Partial
+	}
+	return nil
+}
+
+// PartialBackup says what a backup lacks.
+type PartialBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Left_out are the shards that had no leader. Shards is how many the cluster had.
+	LeftOut []uint32 `protobuf:"varint,1,rep,packed,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	Shards  uint32   `protobuf:"varint,2,opt,name=shards,proto3" json:"shards,omitempty"`
+	// Stale_settings says that the metadata group had no leader, so the settings are those that one node knew.
+	StaleSettings bool `protobuf:"varint,3,opt,name=stale_settings,json=staleSettings,proto3" json:"stale_settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartialBackup) Reset() {
+	*x = PartialBackup{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartialBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartialBackup) ProtoMessage() {}
+
+func (x *PartialBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
+func (*PartialBackup) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *PartialBackup) GetLeftOut() []uint32 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *PartialBackup) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *PartialBackup) GetStaleSettings() bool {
+	if x != nil {
+		return x.StaleSettings
+	}
+	return false
+}
+
 // CommandList and ResultList carry commands from the node that was asked to the node that leads.
 type CommandList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4794,7 +4979,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4806,7 +4991,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4819,7 +5004,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -4848,7 +5033,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +5045,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +5058,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -4934,7 +5119,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5131,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5144,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -5004,7 +5189,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xd2\a\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\x87\b\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -5024,7 +5209,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x04gate\x18\x10 \x01(\v2\x14.carillonlog.v1.GateB\x04\x88\xb5\x18\x02H\x00R\x04gate\x126\n" +
 	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06import\x120\n" +
 	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x127\n" +
-	"\akey_use\x18\x16 \x01(\v2\x16.carillonlog.v1.KeyUseB\x04\x88\xb5\x18\x04H\x00R\x06keyUse\x12\x16\n" +
+	"\akey_use\x18\x16 \x01(\v2\x16.carillonlog.v1.KeyUseB\x04\x88\xb5\x18\x04H\x00R\x06keyUse\x123\n" +
+	"\x05merge\x18F \x01(\v2\x15.carillonlog.v1.MergeB\x04\x88\xb5\x18\x04H\x00R\x05merge\x12\x16\n" +
 	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
 	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMs\x12;\n" +
 	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDueB\x06\n" +
@@ -5341,7 +5527,15 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\arecords\x18\x05 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x124\n" +
 	"\bfinished\x18\x06 \x03(\v2\x18.carillonlog.v1.FinishedR\bfinished\x123\n" +
 	"\brequests\x18\a \x03(\v2\x17.carillonlog.v1.RequestR\brequests\x12\x1a\n" +
-	"\brestored\x18\b \x01(\bR\brestored\"\xa1\x01\n" +
+	"\brestored\x18\b \x01(\bR\brestored\"\xdf\x01\n" +
+	"\x05Merge\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12.\n" +
+	"\x06record\x18\x03 \x01(\v2\x16.carillonlog.v1.RecordR\x06record\x12\x19\n" +
+	"\btaken_ms\x18\x04 \x01(\x03R\atakenMs\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\x12+\n" +
+	"\x11include_cancelled\x18\a \x01(\bR\x10includeCancelled\"\xa1\x01\n" +
 	"\tOwnership\x12\x18\n" +
 	"\amodulus\x18\x01 \x01(\rR\amodulus\x12\x16\n" +
 	"\x06shards\x18\x02 \x01(\rR\x06shards\x12\x16\n" +
@@ -5415,7 +5609,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\vBackupFrame\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.carillonlog.v1.BackupHeaderR\x06header\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.carillonlog.v1.RecordR\arecords\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\bR\x03end\"\xbe\x01\n" +
+	"\x03end\x18\x03 \x01(\bR\x03end\"\xf7\x01\n" +
 	"\fBackupHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -5424,7 +5618,12 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05level\x18\x06 \x01(\rR\x05level\x12\x14\n" +
-	"\x05owned\x18\a \x01(\fR\x05owned\"B\n" +
+	"\x05owned\x18\a \x01(\fR\x05owned\x127\n" +
+	"\apartial\x18F \x01(\v2\x1d.carillonlog.v1.PartialBackupR\apartial\"i\n" +
+	"\rPartialBackup\x12\x19\n" +
+	"\bleft_out\x18\x01 \x03(\rR\aleftOut\x12\x16\n" +
+	"\x06shards\x18\x02 \x01(\rR\x06shards\x12%\n" +
+	"\x0estale_settings\x18\x03 \x01(\bR\rstaleSettings\"B\n" +
 	"\vCommandList\x123\n" +
 	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xbf\x01\n" +
 	"\x06Result\x12\x12\n" +
@@ -5452,7 +5651,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -5492,19 +5691,21 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Atomic)(nil),                    // 35: carillonlog.v1.Atomic
 	(*Gate)(nil),                      // 36: carillonlog.v1.Gate
 	(*Import)(nil),                    // 37: carillonlog.v1.Import
-	(*Ownership)(nil),                 // 38: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 39: carillonlog.v1.Record
-	(*Finished)(nil),                  // 40: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 41: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 42: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 43: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 44: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 45: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 46: carillonlog.v1.BackupHeader
-	(*CommandList)(nil),               // 47: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 48: carillonlog.v1.Result
-	(*ResultList)(nil),                // 49: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 50: google.protobuf.FieldOptions
+	(*Merge)(nil),                     // 38: carillonlog.v1.Merge
+	(*Ownership)(nil),                 // 39: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 40: carillonlog.v1.Record
+	(*Finished)(nil),                  // 41: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 42: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 43: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 44: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 45: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 46: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 47: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 48: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 49: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 50: carillonlog.v1.Result
+	(*ResultList)(nil),                // 51: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 52: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -5525,54 +5726,57 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	37, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
 	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
 	14, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
-	3,  // 18: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
-	4,  // 19: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	4,  // 20: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	5,  // 21: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	15, // 22: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	8,  // 23: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
-	10, // 24: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
-	7,  // 25: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
-	23, // 26: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
-	22, // 27: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
-	20, // 28: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	16, // 29: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	18, // 30: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	19, // 31: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	17, // 32: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	40, // 33: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	11, // 34: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
-	9,  // 35: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
-	13, // 36: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	23, // 37: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	21, // 38: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
-	20, // 39: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
-	23, // 40: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	24, // 41: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	24, // 42: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	24, // 43: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	24, // 44: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	22, // 45: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
-	2,  // 46: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	4,  // 47: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	39, // 48: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	40, // 49: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	42, // 50: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	6,  // 51: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	18, // 52: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	41, // 53: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	38, // 54: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	46, // 55: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	39, // 56: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	2,  // 57: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	48, // 58: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	48, // 59: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	50, // 60: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	60, // [60:61] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	38, // 18: carillonlog.v1.Command.merge:type_name -> carillonlog.v1.Merge
+	3,  // 19: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
+	4,  // 20: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	4,  // 21: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	5,  // 22: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	15, // 23: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	8,  // 24: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	10, // 25: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	7,  // 26: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
+	23, // 27: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	22, // 28: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
+	20, // 29: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	16, // 30: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	18, // 31: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	19, // 32: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	17, // 33: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	41, // 34: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	11, // 35: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	9,  // 36: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	13, // 37: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	23, // 38: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	21, // 39: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
+	20, // 40: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
+	23, // 41: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	24, // 42: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	24, // 43: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	24, // 44: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	24, // 45: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	22, // 46: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
+	2,  // 47: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	4,  // 48: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	40, // 49: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	41, // 50: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	43, // 51: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	40, // 52: carillonlog.v1.Merge.record:type_name -> carillonlog.v1.Record
+	6,  // 53: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	18, // 54: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	42, // 55: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	39, // 56: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	47, // 57: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	40, // 58: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	48, // 59: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	2,  // 60: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	50, // 61: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	50, // 62: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	52, // 63: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	63, // [63:64] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -5597,6 +5801,7 @@ func file_carillonlog_v1_log_proto_init() {
 		(*Command_Import)(nil),
 		(*Command_Undo)(nil),
 		(*Command_KeyUse)(nil),
+		(*Command_Merge)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5604,7 +5809,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   50,
+			NumMessages:   52,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -79,6 +79,9 @@ func (m *Command) HasUnknown() bool {
 	if m.GetKeyUse().HasUnknown() {
 		return true
 	}
+	if m.GetMerge().HasUnknown() {
+		return true
+	}
 	if m.GetKnownDue().HasUnknown() {
 		return true
 	}
@@ -478,6 +481,17 @@ func (m *Import) HasUnknown() bool {
 }
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Merge) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetRecord().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *Ownership) HasUnknown() bool {
 	if m == nil {
 		return false
@@ -567,6 +581,17 @@ func (m *BackupFrame) HasUnknown() bool {
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *BackupHeader) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetPartial().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *PartialBackup) HasUnknown() bool {
 	if m == nil {
 		return false
 	}

@@ -51,6 +51,7 @@ replicas. See docs/operations/replace-grow-recover.md and docs/operations/troubl
 		newReplaceCommand(),
 		newCopiesCommand(),
 		newSplitCommand(),
+		newFinalizeCommand(),
 	)
 }
 

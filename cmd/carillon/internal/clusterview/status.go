@@ -107,6 +107,9 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		ready = "no: " + render.Safe(cmp.Or(status.NotReady, "some shards have no leader that fires timers"))
 	}
 	level := fmt.Sprint(status.Level)
+	if status.LevelHeld {
+		level += ", held until carillon cluster finalize"
+	}
 	if len(status.LevelHeldBackBy) > 0 {
 		level += ", held back by " + strings.Join(status.LevelHeldBackBy, ", ") + " (down, or on an older version)"
 	}

@@ -51,7 +51,8 @@ var jsonFields = map[reflect.Type]string{
 
 	reflect.TypeFor[client.ClusterStatus](): `
 		cluster_id cluster_name? node_id version ready not_ready? members members_alive shards shards_with_leader
-		pending overdue map_version now troubles level level_held_back_by copies? copies_whole? restoring_left?
+		pending overdue map_version now troubles level level_held_back_by level_held?
+		copies? copies_whole? restoring_left?
 		moves? directory_leader? survives? replace_dead_after? dead_nodes?`,
 
 	reflect.TypeFor[client.Survival](): `node_failures domain_failures domains summary reason?`,

@@ -53,6 +53,9 @@ func clusterFlags(f *pflag.FlagSet, c *node.Config) {
 		fmt.Sprintf("the `number` of shards of a new cluster (default %d)", node.DefaultShards))
 	cliflag.IntVar(f, &c.Copies, "copies", 1, 5,
 		"the `number` of replicas in a new cluster: 1, 3 or 5; change it later with carillon cluster copies (default 3)")
+	cliflag.IntVar(f, &c.HoldFeatureLevel, "hold-feature-level", node.MinHeldLevel, cliflag.NoMax,
+		"keep the feature level at this `number` until carillon cluster finalize, so that an upgrade can be rolled back "+
+			"(default the level rises by itself)")
 	zoneInfoFlag(f, &c.ZoneInfo)
 }
 
@@ -180,6 +183,7 @@ var flagOfField = map[string]string{
 	"ClusterID":            "cluster-id",
 	"Shards":               "shards",
 	"Copies":               "copies",
+	"HoldFeatureLevel":     "hold-feature-level",
 	"ClientAddr":           "client",
 	"PeerAddr":             "peer",
 	"GossipAddr":           "gossip",

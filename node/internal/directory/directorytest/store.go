@@ -45,6 +45,7 @@ func NewStore(peers *peerrpc.Peers) *directory.Store {
 	return directory.New(directory.Deps{
 		Peers:         peers,
 		MembersBelow:  membersBelow,
+		LevelHeld:     func() bool { return false },
 		Spread:        func(context.Context, *directory.State) bool { return true },
 		CheckWritable: func() error { return nil },
 	})

@@ -37,7 +37,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		return status
 	}
 	if state.Level < v.config.KnownLevel {
-		status.LevelHeldBackBy = v.deps.Liveness.MembersBelow(state, v.config.KnownLevel)
+		status.LevelHeld, status.LevelHeldBackBy = v.whoHoldsLevel(state)
 	}
 	status.MembersAlive = int32(len(state.Members) - len(v.deps.Liveness.DownMembers(state)))
 
@@ -63,6 +63,18 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 	status.Copies, status.CopiesWhole = v.countReplicas(state, status.Troubles)
 	status.RestoringLeft = restoringLeft(reports)
 	return status
+}
+
+// whoHoldsLevel says whether the feature level is held on purpose, and lists the other members that keep it down.
+func (v *Viewer) whoHoldsLevel(state *directory.State) (held bool, others []string) {
+	for _, id := range v.deps.Liveness.MembersBelow(state, v.config.KnownLevel) {
+		if process, _ := v.deps.Gossip.Find(id); process.HoldsLevel(state.Level) {
+			held = true
+		} else {
+			others = append(others, id)
+		}
+	}
+	return held, others
 }
 
 // countReplicas returns how many replicas the shards should have, and how many are in sync.
