@@ -69,12 +69,13 @@ func (n *Node) state() *directory.State { return n.directory.State() }
 // self is this node as it introduces itself to the others.
 func (n *Node) self() directory.Member {
 	return directory.Member{
-		ID:      n.config.ID,
-		Boot:    n.boot,
-		Disk:    n.dataDir.Record().DiskUUID,
-		Version: n.config.Version,
-		Addrs:   n.ports.Advertised(),
-		Level:   n.offeredLevel(),
+		ID:            n.config.ID,
+		Boot:          n.boot,
+		Disk:          n.dataDir.Record().DiskUUID,
+		Version:       n.config.Version,
+		Addrs:         n.ports.Advertised(),
+		Level:         n.offeredLevel(),
+		FailureDomain: n.config.FailureDomain,
 	}
 }
 

@@ -45,6 +45,10 @@ type Config struct {
 	ID string
 	// Dir is the data directory, which is created if it is not there. It has no default.
 	Dir string
+	// FailureDomain names the nodes that may fail together with this one, such as its availability zone or rack. Replicas
+	// are spread over the domains. It may change at a restart. Up to 63 bytes of [A-Za-z0-9._-]. Default: none, and the
+	// node then counts as a domain of its own.
+	FailureDomain string
 
 	// ClientAddr, PeerAddr, GossipAddr and HTTPAddr are what the node listens on, as host:port. Port 0 takes a free port,
 	// an empty host means all interfaces, and an empty HTTPAddr means no HTTP. Defaults: the ports 7400, 7401, 7402 and

@@ -49,6 +49,7 @@ func (c Config) Validate() error {
 		return invalid("Version", c.Version, "at most 64 bytes")
 	}
 	return cmp.Or(
+		validFailureDomain(c.FailureDomain),
 		validLogStore(c.LogStore),
 		validTimeouts(c.Timeouts),
 		c.Webhooks.Validate(),
@@ -117,6 +118,14 @@ var nodeIDs = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._-]{1,%d}$`, MaxNodeID
 func validNodeID(id string) error {
 	if !nodeIDs.MatchString(id) {
 		return invalid("ID", fmt.Sprintf("%q", id), fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-]", MaxNodeIDBytes))
+	}
+	return nil
+}
+
+func validFailureDomain(name string) error {
+	if name != "" && !nodeIDs.MatchString(name) {
+		limit := fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], such as eu-west-1a", MaxNodeIDBytes)
+		return invalid("FailureDomain", strconv.Quote(name), limit)
 	}
 	return nil
 }

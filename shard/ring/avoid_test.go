@@ -18,10 +18,10 @@ func TestReplanGivesNothingToNodesThatAreDown(t *testing.T) {
 		for i := range 4 + random.IntN(5) {
 			nodes = append(nodes, fmt.Sprint("n", i))
 		}
-		current := Replan(make([][]string, 1+random.IntN(32)), nodes, 3)
+		current := Replan(make([][]string, 1+random.IntN(32)), Hosts{Nodes: nodes}, 3)
 		random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		down := nodes[:1+random.IntN(2)]
-		if same := ReplanAvoiding(current, nodes, down, 3); !reflect.DeepEqual(same, current) {
+		if same := Replan(current, Hosts{Nodes: nodes, Down: down}, 3); !reflect.DeepEqual(same, current) {
 			t.Fatalf("seed %d: replicas move only because %v are down", seed, down)
 		}
 
@@ -38,7 +38,7 @@ func TestReplanGivesNothingToNodesThatAreDown(t *testing.T) {
 		case 4:
 			replicas = 5
 		}
-		next := ReplanAvoiding(current, hosts, down, replicas)
+		next := Replan(current, Hosts{Nodes: hosts, Down: down}, replicas)
 		isDown := func(node string) bool { return slices.Contains(down, node) }
 		for shard, placed := range next {
 			running := len(slices.DeleteFunc(slices.Clone(placed), isDown))
@@ -47,7 +47,7 @@ func TestReplanGivesNothingToNodesThatAreDown(t *testing.T) {
 				t.Fatalf("seed %d: shard %d goes from %v to %v while %v are down", seed, shard, current[shard], placed, down)
 			}
 		}
-		if again := ReplanAvoiding(next, hosts, down, replicas); !reflect.DeepEqual(again, next) {
+		if again := Replan(next, Hosts{Nodes: hosts, Down: down}, replicas); !reflect.DeepEqual(again, next) {
 			t.Fatalf("seed %d: the plan is not stable: %v, then %v", seed, next, again)
 		}
 	}

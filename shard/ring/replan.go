@@ -8,20 +8,23 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Replan moves the recorded map to the nodes there are now, with the least moves: replicas on living nodes stay, holes
-// go to the node with the fewest, and then replicas move only while two nodes differ by more than one. Preferred
-// leaders stay as well, as far as their counts can differ by at most one. Without nodes the recorded map stays as it
-// is.
-//
-// The result names where the shards should be; reaching it one change at a time is the caller's work.
-func Replan(current [][]string, nodes []string, replicas int) [][]string {
-	return ReplanAvoiding(current, nodes, nil, replicas)
+// Hosts are the nodes over which replicas are spread.
+type Hosts struct {
+	Nodes []string
+	// Down are those of them that do not run. A copy to such a node would wait until it is back, so it gets a new replica
+	// only if every running node has one of that shard, even if that crowds a domain. It loses none just for being down.
+	Down    []string
+	Domains Domains
 }
 
-// ReplanAvoiding is Replan while some of the nodes are down. A copy to such a node would wait until it is back, so it
-// gets a new replica only if every running node has one of that shard. It loses none just for being down.
-func ReplanAvoiding(current [][]string, nodes, down []string, replicas int) [][]string {
-	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+// Replan moves the recorded map to the hosts there are now, with the least moves: replicas on hosts stay unless their
+// domain has too many of the shard, holes go to the node with the fewest, and then replicas move only while that brings
+// two nodes closer that differ by more than one. Preferred leaders stay as well, as far as their counts can differ by at
+// most one. Without nodes the recorded map stays as it is.
+//
+// The result names where the shards should be; reaching it one change at a time is the caller's work.
+func Replan(current [][]string, hosts Hosts, replicas int) [][]string {
+	nodes := slices.Compact(slices.Sorted(slices.Values(hosts.Nodes)))
 	if len(nodes) == 0 || replicas < 1 {
 		next := make([][]string, len(current))
 		for shard := range current {
@@ -30,12 +33,15 @@ func ReplanAvoiding(current [][]string, nodes, down []string, replicas int) [][]
 		return next
 	}
 	p := newPlan(current, nodes)
-	for _, node := range down {
+	for _, node := range hosts.Down {
 		p.down[node] = true
 	}
+	p.domains = hosts.Domains
+	p.limit = hosts.Domains.Limit(nodes, replicas)
 	want := min(replicas, len(nodes))
 	p.shrink(want)
 	p.fill(want)
+	p.spread()
 	p.even()
 	p.lead()
 	return p.shards
@@ -49,6 +55,9 @@ type plan struct {
 	// count is the number of replicas of each node, leads that of the shards that it should lead.
 	count, leads map[string]int
 	down         map[string]bool
+	domains      Domains
+	// limit is how many replicas of a shard a domain should hold at most.
+	limit int
 }
 
 // newPlan keeps what is alive of the recorded map, in its order.
@@ -69,8 +78,8 @@ func newPlan(current [][]string, nodes []string) *plan {
 	return p
 }
 
-// shrink drops the replicas above want from the nodes that are down, then from those that have most. A preferred
-// leader that runs stays.
+// shrink drops the replicas above want from the nodes that are down, then from crowded domains, then from the nodes that
+// have most. A preferred leader that runs stays.
 func (p *plan) shrink(want int) {
 	for shard, replicas := range p.shards {
 		for len(replicas) > want {
@@ -81,8 +90,8 @@ func (p *plan) shrink(want int) {
 			drop := slices.MaxFunc(spare, func(a, b string) int { return p.compare(shard, a, b) })
 			p.count[drop]--
 			replicas = slices.DeleteFunc(replicas, func(n string) bool { return n == drop })
+			p.shards[shard] = replicas
 		}
-		p.shards[shard] = replicas
 	}
 }
 
@@ -95,15 +104,39 @@ func (p *plan) fill(want int) {
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(len(p.shards[a]), len(p.shards[b])) })
 	for _, shard := range order {
 		for len(p.shards[shard]) < want {
-			free := make([]string, 0, len(p.nodes))
-			for _, node := range p.nodes {
-				if !slices.Contains(p.shards[shard], node) {
-					free = append(free, node)
-				}
-			}
-			least := slices.MinFunc(free, func(a, b string) int { return p.compare(shard, a, b) })
+			least := p.bestNewcomer(shard)
 			p.shards[shard] = append(p.shards[shard], least)
 			p.count[least]++
+		}
+	}
+}
+
+// bestNewcomer picks, of the nodes without a replica of the shard, the one that should get the next. There must be one.
+func (p *plan) bestNewcomer(shard int) string {
+	free := slices.DeleteFunc(slices.Clone(p.nodes), func(node string) bool { return slices.Contains(p.shards[shard], node) })
+	return slices.MinFunc(free, func(a, b string) int { return p.compare(shard, a, b) })
+}
+
+// crowding is by how much a node's domain is over the limit, if the node has a replica of the shard.
+func (p *plan) crowding(shard int, node string) int {
+	return max(0, p.domains.Neighbours(node, p.shards[shard])+1-p.limit)
+}
+
+// spread moves replicas out of the domains that are over the limit, as long as a running node is less crowded.
+func (p *plan) spread() {
+	for shard, replicas := range p.shards {
+		for len(replicas) < len(p.nodes) {
+			from := slices.MaxFunc(replicas, func(a, b string) int {
+				return cmp.Or(cmp.Compare(p.crowding(shard, a), p.crowding(shard, b)), p.compare(shard, a, b))
+			})
+			if p.crowding(shard, from) == 0 {
+				break
+			}
+			to := p.bestNewcomer(shard)
+			if p.down[to] || p.crowding(shard, to) >= p.crowding(shard, from) {
+				break
+			}
+			p.apply(move{shard: shard, from: from, to: to})
 		}
 	}
 }
@@ -116,24 +149,32 @@ func (p *plan) compare(shard int, a, b string) int {
 	case p.down[b] && !p.down[a]:
 		return -1
 	}
-	return cmp.Or(cmp.Compare(p.count[a], p.count[b]), rank(shard, a, b))
+	return cmp.Or(
+		cmp.Compare(p.crowding(shard, a), p.crowding(shard, b)),
+		cmp.Compare(p.count[a], p.count[b]),
+		rank(shard, a, b),
+	)
 }
 
-// even moves replicas until the nodes' counts differ by at most one, each time along the cheapest chain of moves from a
-// node that has too many to one with at least two fewer. (A move always exists: the one is in more shards than the
-// other.)
+// even moves replicas, each time along the cheapest chain of moves from a node that has too many to one with at least two
+// fewer, until there is no such chain. Without domains the counts then differ by at most one, because the one node is in
+// more shards than the other.
 func (p *plan) even() {
 	for {
-		moves := p.cheapest()
+		moves := p.nextChain()
 		if moves == nil {
 			return
 		}
 		for _, m := range moves {
-			p.shards[m.shard][slices.Index(p.shards[m.shard], m.from)] = m.to
-			p.count[m.from]--
-			p.count[m.to]++
+			p.apply(m)
 		}
 	}
+}
+
+func (p *plan) apply(m move) {
+	p.shards[m.shard][slices.Index(p.shards[m.shard], m.from)] = m.to
+	p.count[m.from]--
+	p.count[m.to]++
 }
 
 // move takes the replica of a shard from a node to another. Its cost is what it adds to the data that must be copied: 1
@@ -146,20 +187,21 @@ type move struct {
 }
 
 // moves finds the cheapest move between each pair of nodes, by their places in nodes; a replica that is not the
-// preferred leader goes first. A move that does not exist has shard -1.
+// preferred leader goes first. No move takes a domain over the limit. A move that does not exist has shard -1.
 func (p *plan) moves() [][]move {
 	best := make([][]move, len(p.nodes))
 	for i := range best {
 		best[i] = slices.Repeat([]move{{shard: -1}}, len(p.nodes))
 	}
-	has, had := make([]bool, len(p.nodes)), make([]bool, len(p.nodes))
+	has, had, full := make([]bool, len(p.nodes)), make([]bool, len(p.nodes)), make([]bool, len(p.nodes))
 	for shard, replicas := range p.shards {
 		for i, node := range p.nodes {
 			has[i], had[i] = slices.Contains(replicas, node), slices.Contains(p.record[shard], node)
+			full[i] = p.crowding(shard, node) > 0
 		}
 		for from, node := range p.nodes {
 			for to := range p.nodes {
-				if !has[from] || has[to] || p.down[p.nodes[to]] {
+				if !has[from] || has[to] || p.down[p.nodes[to]] || full[to] && !p.domains.Same(node, p.nodes[to]) {
 					continue
 				}
 				m := move{shard: shard, leads: replicas[0] == node, from: node, to: p.nodes[to]}
@@ -178,25 +220,41 @@ func (p *plan) moves() [][]move {
 	return best
 }
 
-// cheapest finds the chain of moves with the least cost, by relaxing from each node that has the most. It returns nil
-// when the counts are even.
-func (p *plan) cheapest() (chain []move) {
-	running := slices.DeleteFunc(slices.Clone(p.nodes), func(node string) bool { return p.down[node] })
-	high, low := 0, len(p.shards)
+// nextChain finds a chain of moves from the fullest nodes that have one. The nodes of a small domain may have to stay
+// fuller than all others. It returns nil when the counts are as even as they can be.
+func (p *plan) nextChain() []move {
+	var counts []int
+	low := len(p.shards)
 	for _, node := range p.nodes {
-		high = max(high, p.count[node])
+		if !p.down[node] {
+			low = min(low, p.count[node])
+		}
+		counts = append(counts, p.count[node])
 	}
-	for _, node := range running {
-		low = min(low, p.count[node])
-	}
-	if high-low <= 1 {
+	counts = slices.DeleteFunc(counts, func(count int) bool { return count-low <= 1 })
+	if len(counts) == 0 {
 		return nil
 	}
-	moves, cost, through := p.moves(), map[string]int{}, map[string]move{}
+	slices.Sort(counts)
+	moves := p.moves()
+	for _, high := range slices.Backward(slices.Compact(counts)) {
+		if chain := p.cheapest(moves, high); chain != nil {
+			return chain
+		}
+	}
+	return nil
+}
+
+// cheapest finds the chain with the least cost from a node with so many replicas to one with at least two fewer, by
+// relaxing. It returns nil if there is none.
+//
+// Of equally cheap chains it takes the shortest. That one never brings a shard into a domain twice, which each move alone
+// may do but not both: the first move could go straight to the target of the second.
+func (p *plan) cheapest(moves [][]move, high int) (chain []move) {
+	distance, through := map[string]int{}, map[string]move{}
 	for _, node := range p.nodes {
-		cost[node] = len(p.shards) * len(p.nodes)
 		if p.count[node] == high {
-			cost[node] = 0
+			distance[node] = 0
 		}
 	}
 	// A chain has at most one move per node; the limit keeps a mistake here from looping.
@@ -204,17 +262,29 @@ func (p *plan) cheapest() (chain []move) {
 		changed = false
 		for _, row := range moves {
 			for _, m := range row {
-				if m.shard >= 0 && cost[m.from]+m.cost < cost[m.to] {
-					cost[m.to], through[m.to], changed = cost[m.from]+m.cost, m, true
+				start, reached := distance[m.from]
+				if m.shard < 0 || !reached {
+					continue
+				}
+				end := start + m.cost*len(p.nodes) + 1
+				if known, reached := distance[m.to]; !reached || end < known {
+					distance[m.to] = end
+					through[m.to] = m
+					changed = true
 				}
 			}
 		}
 	}
-	fewest := slices.MinFunc(running, func(a, b string) int {
-		return cmp.Or(cmp.Compare(min(p.count[a], high-1), min(p.count[b], high-1)), cmp.Compare(cost[a], cost[b]))
+	targets := slices.DeleteFunc(slices.Clone(p.nodes), func(node string) bool {
+		_, reached := through[node]
+		return !reached || p.count[node] > high-2
 	})
-	for at := fewest; p.count[at] < high && len(chain) < len(p.nodes); at = through[at].from {
-		chain = append(chain, through[at])
+	if len(targets) == 0 {
+		return nil
+	}
+	nearest := slices.MinFunc(targets, func(a, b string) int { return cmp.Compare(distance[a], distance[b]) })
+	for m, more := through[nearest]; more && len(chain) < len(p.nodes); m, more = through[m.from] {
+		chain = append(chain, m)
 	}
 	return chain
 }

@@ -74,7 +74,7 @@ func TestReplanMovesLeast(t *testing.T) {
 			current[shard] = slices.Clone(all[:rnd.IntN(4)])
 		}
 		nodes, replicas := slices.Clone(all[:1+rnd.IntN(4)]), 1+rnd.IntN(3)
-		planned := Replan(current, nodes, replicas)
+		planned := Replan(current, Hosts{Nodes: nodes}, replicas)
 		check(t, planned, nodes, replicas)
 		if got, want := newcomers(current, planned), fewest(current, nodes, replicas); got != want {
 			t.Errorf("seed %d: %d replicas move, %d would do: %v on %v\n%v", seed, got, want, current, nodes, planned)
@@ -100,13 +100,13 @@ func TestReplanWalk(t *testing.T) {
 			if len(next) == 0 {
 				continue
 			}
-			planned := Replan(current, next, replicas)
+			planned := Replan(current, Hosts{Nodes: next}, replicas)
 			check(t, planned, next, replicas)
-			if again := Replan(planned, next, replicas); fmt.Sprint(again) != fmt.Sprint(planned) {
+			if again := Replan(planned, Hosts{Nodes: next}, replicas); fmt.Sprint(again) != fmt.Sprint(planned) {
 				t.Fatalf("seed %d: a plan that is reached is changed again:\n%v\n%v", seed, planned, again)
 			}
 			rnd.Shuffle(len(next), func(i, j int) { next[i], next[j] = next[j], next[i] })
-			if again := Replan(current, next, replicas); fmt.Sprint(again) != fmt.Sprint(planned) {
+			if again := Replan(current, Hosts{Nodes: next}, replicas); fmt.Sprint(again) != fmt.Sprint(planned) {
 				t.Fatalf("seed %d: the plan depends on the order of the nodes", seed)
 			}
 			current, nodes = planned, next
@@ -117,7 +117,7 @@ func TestReplanWalk(t *testing.T) {
 func TestReplanKeepsTheRecordWithoutNodes(t *testing.T) {
 	t.Parallel()
 	current := [][]string{{"n1", "n2"}, {"n2", "n1"}}
-	if got := Replan(current, nil, 3); fmt.Sprint(got) != fmt.Sprint(current) {
+	if got := Replan(current, Hosts{}, 3); fmt.Sprint(got) != fmt.Sprint(current) {
 		t.Fatalf("got %v, want %v", got, current)
 	}
 }
@@ -130,11 +130,11 @@ func TestReplanOneNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	grown := Replan(current, append(slices.Clone(nodes), "n5"), 3)
+	grown := Replan(current, Hosts{Nodes: append(slices.Clone(nodes), "n5")}, 3)
 	if got := newcomers(current, grown); got != 64*3/5 {
 		t.Errorf("the fifth node brings %d moves, want %d", got, 64*3/5)
 	}
-	shrunk := Replan(current, nodes[:3], 3)
+	shrunk := Replan(current, Hosts{Nodes: nodes[:3]}, 3)
 	if got, want := newcomers(current, shrunk), 48; got != want {
 		t.Errorf("without the fourth node %d replicas move, want %d", got, want)
 	}

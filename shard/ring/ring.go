@@ -1,9 +1,9 @@
 // Package ring gives shards their nodes: Place in a new cluster, Replan when the nodes change. (A timer's shard is
 // carillonv1.ShardOf.)
 //
-// The replicas of a shard are distinct, min(replicas, nodes) of them, the preferred leader first. The numbers of
-// replicas of any two nodes differ by at most one, and so do those of preferred leaders. The same input in another
-// order gives the same result.
+// The replicas of a shard are distinct, min(replicas, nodes) of them, the preferred leader first. Replan gives no failure
+// domain more of them than it must (Domains.Limit). As far as that allows, the numbers of replicas of any two nodes differ
+// by at most one, and so do those of preferred leaders. The same input in another order gives the same result.
 package ring
 
 import (

@@ -91,30 +91,32 @@ func numbersFromProto[N Departure | uint64](list []*logv1.NodeNumber) map[string
 // MemberFromProto reads a member as it is stored and sent.
 func MemberFromProto(p *logv1.DirectoryMember) Member {
 	return Member{
-		ID:         p.NodeId,
-		Boot:       p.BootId,
-		Disk:       p.DiskUuid,
-		Version:    p.Version,
-		Addrs:      Addrs{Client: p.ClientAddr, Peer: p.PeerAddr, Gossip: p.GossipAddr, HTTP: p.HttpAddr},
-		Level:      p.Level,
-		Voter:      p.Voter,
-		DiskNumber: p.DiskNumber,
+		ID:            p.NodeId,
+		Boot:          p.BootId,
+		Disk:          p.DiskUuid,
+		Version:       p.Version,
+		Addrs:         Addrs{Client: p.ClientAddr, Peer: p.PeerAddr, Gossip: p.GossipAddr, HTTP: p.HttpAddr},
+		Level:         p.Level,
+		Voter:         p.Voter,
+		DiskNumber:    p.DiskNumber,
+		FailureDomain: p.FailureDomain,
 	}
 }
 
 // Proto returns the member as it is stored and sent.
 func (m Member) Proto() *logv1.DirectoryMember {
 	return &logv1.DirectoryMember{
-		NodeId:     m.ID,
-		BootId:     m.Boot,
-		DiskUuid:   m.Disk,
-		Version:    m.Version,
-		ClientAddr: m.Client,
-		PeerAddr:   m.Peer,
-		GossipAddr: m.Gossip,
-		HttpAddr:   m.HTTP,
-		Level:      m.Level,
-		Voter:      m.Voter,
-		DiskNumber: m.DiskNumber,
+		NodeId:        m.ID,
+		BootId:        m.Boot,
+		DiskUuid:      m.Disk,
+		Version:       m.Version,
+		ClientAddr:    m.Client,
+		PeerAddr:      m.Peer,
+		GossipAddr:    m.Gossip,
+		HttpAddr:      m.HTTP,
+		Level:         m.Level,
+		Voter:         m.Voter,
+		DiskNumber:    m.DiskNumber,
+		FailureDomain: m.FailureDomain,
 	}
 }

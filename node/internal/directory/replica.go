@@ -58,12 +58,9 @@ func (r *Replica) Create(ctx context.Context, cluster *logv1.CreateCluster) erro
 	return r.propose(ctx, &logv1.DirectoryEntry{Kind: &logv1.DirectoryEntry_Create{Create: cluster}})
 }
 
-// PutMember adds a member, or changes its addresses, version or disk.
+// PutMember adds a member, or changes its addresses, version, failure domain or disk.
 func (r *Replica) PutMember(ctx context.Context, m Member) error {
-	if r.store.State().Level == 0 {
-		m.Level = 0 // releases that know no levels would skip the field, and their states would differ
-	}
-	return r.propose(ctx, putMemberEntry(m.Proto()))
+	return r.propose(ctx, putMemberEntry(m.StoredAt(r.store.State().Level).Proto()))
 }
 
 func putMemberEntry(m *logv1.DirectoryMember) *logv1.DirectoryEntry {

@@ -14,6 +14,8 @@ const (
 	MaxShards = 256
 	// MaxVoters bounds the voters of the metadata group. Further members are non-voters.
 	MaxVoters = 5
+	// MinVoters is how many voters it has at least, if there are as many nodes.
+	MinVoters = 3
 )
 
 // The feature levels that brought something to the metadata.
@@ -24,6 +26,8 @@ const (
 	RecordsLevel = 3
 	// deletedNamesLevel brought the list of deleted namespaces.
 	deletedNamesLevel = 4
+	// DomainsLevel brought the members' failure domains.
+	DomainsLevel = 4
 )
 
 // State is the replicated metadata. Before the cluster is created it is the zero value.
@@ -70,6 +74,8 @@ type Member struct {
 	// Level is the highest feature level that the node knows, or the lower one at which it holds the cluster. In a State
 	// it is 0 for as long as the State's level is.
 	Level uint32 `json:"f,omitempty"`
+	// FailureDomain names the nodes that may fail together with this one. In a State it is empty below DomainsLevel.
+	FailureDomain string `json:"fd,omitempty"`
 	// Voter says that the node votes in the metadata group.
 	Voter bool `json:"-"`
 	// DiskNumber counts the disks that the node has had before this one.
@@ -82,6 +88,18 @@ type Addrs struct {
 	Peer   string `json:"p"`
 	Gossip string `json:"-"` // memberlist carries it by itself
 	HTTP   string `json:"h,omitempty"`
+}
+
+// StoredAt returns the member without the fields that a feature level has no place for. Older versions would stop at such
+// a field, or skip it and differ from the others.
+func (m Member) StoredAt(level uint32) Member {
+	if level == 0 {
+		m.Level = 0
+	}
+	if level < DomainsLevel {
+		m.FailureDomain = ""
+	}
+	return m
 }
 
 // NextDiskNumber is the number that a disk has if this member comes back with it.
@@ -137,6 +155,15 @@ func (s *State) MemberIDs() []string { return stringset.Keys(s.Members) }
 // Voters lists the members that are meant to vote in the metadata group, sorted.
 func (s *State) Voters() []string {
 	return stringset.Filter(s.MemberIDs(), func(id string) bool { return s.Members[id].Voter })
+}
+
+// FailureDomains has the failure domain of each member, which may be empty.
+func (s *State) FailureDomains() map[string]string {
+	domains := make(map[string]string, len(s.Members))
+	for id, member := range s.Members {
+		domains[id] = member.FailureDomain
+	}
+	return domains
 }
 
 // ReplicasOf lists the nodes that have a replica of a shard: the preferred leader first, and joining nodes last. It is

@@ -89,7 +89,7 @@ func (m Meta) checkSize() error {
 	longest.DataGone = true
 	longest.Memory = memory.Critical
 	if size := len(longest.encode()); size > memberlist.MetaMaxSize {
-		return fmt.Errorf("gossip: node ID, addresses and version take %d bytes, at most %d fit: use shorter host names",
+		return fmt.Errorf("gossip: node ID, addresses, failure domain and version take %d bytes, at most %d fit: use shorter host names",
 			size, memberlist.MetaMaxSize)
 	}
 	return nil

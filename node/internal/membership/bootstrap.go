@@ -197,13 +197,13 @@ func (m *Manager) createCluster(ctx context.Context, leader *directory.Replica) 
 	for _, founder := range founders {
 		first.Level = min(first.Level, founder.Level)
 	}
+	hosts := ring.Hosts{Nodes: stored.Bootstrap.Nodes, Domains: ring.Domains{}}
 	for _, founder := range founders {
-		if first.Level == 0 {
-			founder.Level = 0 // releases that know no levels would skip the field, and their states would differ
-		}
-		first.Members = append(first.Members, founder.Proto())
+		member := founder.StoredAt(first.Level)
+		first.Members = append(first.Members, member.Proto())
+		hosts.Domains[member.ID] = member.FailureDomain
 	}
-	for _, nodes := range placement {
+	for _, nodes := range ring.Replan(placement, hosts, stored.Bootstrap.Replicas) {
 		first.Placement = append(first.Placement, &logv1.ShardReplicas{Nodes: nodes})
 	}
 	err = leader.Create(ctx, first)

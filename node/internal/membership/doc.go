@@ -21,7 +21,7 @@
 //
 // Invariants:
 //   - A data directory belongs to one cluster and one node ID for ever.
-//   - Only bootstrap and admission make a member. Gossip only updates the addresses and version of a known disk.
+//   - Only bootstrap and admission make a member. Gossip only updates the addresses, version and failure domain of a known disk.
 //   - A member never yields to a process without a cluster (duplicates.go).
 //   - The feature level rises only to one that every member knows, including those that are down.
 //

@@ -53,7 +53,7 @@ func (m *Manager) reconcile(ctx context.Context, leader *directory.Replica) erro
 	return errors.Join(m.updateMembers(ctx, leader, state), m.raiseLevel(ctx, leader))
 }
 
-// updateMembers records the addresses and versions with which members have restarted.
+// updateMembers records the addresses, versions and failure domains with which members have restarted.
 func (m *Manager) updateMembers(ctx context.Context, leader *directory.Replica, state *directory.State) error {
 	var errs []error
 	for id, process := range m.deps.Gossip.Peers() {
@@ -66,13 +66,10 @@ func (m *Manager) updateMembers(ctx context.Context, leader *directory.Replica, 
 			errs = append(errs, tooOldError(process.Member, state.Level))
 			continue
 		}
-		current := process.Member
+		current := process.StoredAt(state.Level)
 		current.Level = max(current.Level, state.Level) // a finalized upgrade overrides the node's hold
 		current.Voter = recorded.Voter
 		current.DiskNumber = recorded.DiskNumber
-		if state.Level == 0 { // no levels are recorded yet
-			current.Level = recorded.Level
-		}
 		if current != recorded {
 			errs = append(errs, leader.PutMember(ctx, current))
 		}

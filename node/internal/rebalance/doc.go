@@ -12,11 +12,13 @@
 //  4. When no step is left, the leader clears the Move. The leaving node sees that and deletes its replica.
 //
 // Two more tasks run on every node, for the shards that it leads: leaders.go returns a leadership to the preferred node,
-// and split.go gives half of a shard's timers to a new shard.
+// and split.go gives half of a shard's timers to a new shard. survival.go tells an operator which failures the groups
+// would survive as they are.
 //
 // Invariants:
 //   - Every step follows from the committed state and fresh reports, so any new leader can go on at any point.
 //   - A replica is given up only after its successor votes, and no step leaves a group without a healthy majority.
+//   - No failure domain is given a majority of a group, if the running nodes allow another placement.
 //   - A step names the Raft configuration that it was decided on, so a former leader's step changes nothing.
 //   - A replica that is down is not replaced by itself; only an operator can tell that it will not come back.
 //

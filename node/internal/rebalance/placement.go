@@ -12,29 +12,46 @@ import (
 // them to tell an operator what the cluster is waiting for.
 
 // hostsOf lists the members over which replicas are spread. A member that has replicas counts also while it is down. One
-// that has none counts once it has arrived. A member that is being replaced counts for as long as the others are too few.
-func hostsOf(state *directory.State, arrived func(node string) bool) []string {
-	hosts := stringset.Filter(state.MemberIDs(), func(id string) bool {
+// that has none counts once it has arrived. A member that is being replaced counts for as long as the others are too few,
+// or in too few failure domains.
+func hostsOf(state *directory.State, arrived func(node string) bool, down []string) []string {
+	staying := stringset.Filter(state.MemberIDs(), func(id string) bool {
 		return state.Departures[id] == directory.Staying && (state.HasReplicas(id) || arrived(id))
 	})
+	hosts := slices.Clone(staying)
 	for _, id := range stringset.Keys(state.Departures) {
-		if state.Departures[id] == directory.Replacing && len(hosts) < state.ReplicationFactor && state.HasReplicas(id) {
+		if state.Departures[id] != directory.Replacing || !state.HasReplicas(id) {
+			continue
+		}
+		tooFew := len(hosts) < state.ReplicationFactor
+		if tooFew || widensSpread(state, id, staying) || widensSpread(state, id, stringset.Minus(staying, down)) {
 			hosts = append(hosts, id)
 		}
 	}
 	return hosts
 }
 
-// replan returns the next state, in which the hosts have even shares; nil if they have them already. Hosts that are down
-// get new replicas only where the others are too few. A shard that is not known to have had a leader stays where it is,
-// because its new replicas would wait for a group that might never be founded.
+// widensSpread reports whether, without a node, the others would have to keep more of a shard's replicas in one domain.
+func widensSpread(state *directory.State, node string, others []string) bool {
+	domains := ring.Domains(state.FailureDomains())
+	with := append(slices.Clone(others), node)
+	return domains.Limit(others, state.ReplicationFactor) > domains.Limit(with, state.ReplicationFactor)
+}
+
+// anyNode stands for "has arrived" where all members count.
+func anyNode(string) bool { return true }
+
+// replan returns the next state, in which each group is spread over the failure domains and the hosts have even shares;
+// nil if that is so already. Hosts that are down get new replicas only where the others are too few. A shard that is not
+// known to have had a leader stays where it is, because its new replicas would wait for a group that might never be founded.
 func replan(state *directory.State, hosts, down []string, hasLeader func(shard int) bool) *directory.State {
 	if len(hosts) == 0 {
 		return nil
 	}
 	next := state.Next()
 	changed := false
-	for id, nodes := range ring.ReplanAvoiding(state.Placement, hosts, down, state.ReplicationFactor) {
+	on := ring.Hosts{Nodes: hosts, Down: down, Domains: state.FailureDomains()}
+	for id, nodes := range ring.Replan(state.Placement, on, state.ReplicationFactor) {
 		before := state.Moves[id]
 		if slices.Equal(nodes, state.Placement[id]) || !before.Founded && !hasLeader(id) {
 			continue
@@ -48,7 +65,7 @@ func replan(state *directory.State, hosts, down []string, hasLeader func(shard i
 		}
 		changed = true
 	}
-	voters := metadataVoters(state, hosts, down)
+	voters := metadataVoters(state, on)
 	for id, member := range state.Members {
 		if votes := slices.Contains(voters, id); votes != member.Voter {
 			member.Voter = votes
@@ -62,12 +79,31 @@ func replan(state *directory.State, hosts, down []string, hasLeader func(shard i
 	return next
 }
 
-// metadataVoters chooses the voters of the metadata group: first the hosts that vote already, then those that run.
-func metadataVoters(state *directory.State, hosts, down []string) []string {
-	newcomers := stringset.Minus(hosts, state.Voters())
-	running := stringset.Minus(newcomers, down)
-	preferred := slices.Concat(stringset.Minus(hosts, newcomers), running, stringset.Minus(newcomers, running))
-	return preferred[:min(len(preferred), directory.MaxVoters)]
+// metadataVoters chooses the voters of the metadata group: first the hosts that vote already, then those that run. A host
+// that is down gets a vote only if the voters would be too few, because the group waits for it.
+//
+// The group has fewer voters than it could have if only then it survives the loss of a domain. Of four nodes in three
+// domains, three vote: two of four would be no majority.
+func metadataVoters(state *directory.State, hosts ring.Hosts) []string {
+	fewest := max(directory.MinVoters, state.ReplicationFactor)
+	newcomers := stringset.Minus(hosts.Nodes, state.Voters())
+	voting := stringset.Minus(hosts.Nodes, newcomers)
+	runningFirst := func(nodes []string) []string {
+		running := stringset.Minus(nodes, hosts.Down)
+		return slices.Concat(running, stringset.Minus(nodes, running))
+	}
+	candidates := runningFirst(voting)
+	for _, node := range runningFirst(newcomers) {
+		if len(candidates) < fewest || !slices.Contains(hosts.Down, node) {
+			candidates = append(candidates, node)
+		}
+	}
+	for size := directory.MaxVoters; size >= fewest; size-- {
+		if hosts.Domains.Protect(candidates, size) {
+			return hosts.Domains.Choose(candidates, size)
+		}
+	}
+	return hosts.Domains.Choose(candidates, directory.MaxVoters)
 }
 
 // removeDeparted ends the membership of the nodes that are to go and have no replica left.
@@ -102,9 +138,9 @@ func placeNewShard(next *directory.State, views []groupView, alive func(node str
 	if !next.Splitting() || child < len(next.Placement) || parent.leader == "" {
 		return false
 	}
-	hosts := hostsOf(next, func(string) bool { return false })
-	down := stringset.Minus(hosts, stringset.Filter(hosts, alive))
-	nodes := ring.ReplanAvoiding(append(slices.Clone(next.Placement), nil), hosts, down, next.ReplicationFactor)[child]
+	down := stringset.Minus(next.MemberIDs(), stringset.Filter(next.MemberIDs(), alive))
+	hosts := ring.Hosts{Nodes: hostsOf(next, func(string) bool { return false }, down), Down: down, Domains: next.FailureDomains()}
+	nodes := ring.Replan(append(slices.Clone(next.Placement), nil), hosts, next.ReplicationFactor)[child]
 	if !isMajority(stringset.Filter(nodes, alive), nodes) {
 		return false
 	}

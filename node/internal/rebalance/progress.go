@@ -86,7 +86,7 @@ func departures(state *directory.State) (moves []*carillonv1.Move) {
 		move := &carillonv1.Move{Shard: nodereport.OfNode, From: []string{node}}
 		switch {
 		case state.Members[node].Voter || slices.Contains(placed, node):
-			move.Reason = "waits for a node to take its place: start one with --join"
+			move.Reason = "waits for a node to take its place: " + successorAdvice(state, node)
 		case state.Departures[node] != directory.Draining:
 			move.Reason = "leaves the cluster when its replicas have moved"
 		default:
@@ -95,4 +95,12 @@ func departures(state *directory.State) (moves []*carillonv1.Move) {
 		moves = append(moves, move)
 	}
 	return moves
+}
+
+// successorAdvice says how to give a node a successor.
+func successorAdvice(state *directory.State, node string) string {
+	if domain := state.Members[node].FailureDomain; domain != "" {
+		return fmt.Sprintf("start one with --join, in the failure domain %s or in a new one", domain)
+	}
+	return "start one with --join"
 }

@@ -120,11 +120,12 @@ func anyShard(int) bool { return true }
 
 // plan is replan over the hosts that have waited long enough.
 func (r *Rebalancer) plan(state *directory.State, hasLeader func(shard int) bool) *directory.State {
-	hosts := hostsOf(state, func(node string) bool {
+	down := r.deps.Liveness.DownMembers(state)
+	arrived := func(node string) bool {
 		wait, present := r.waitForShare(state, node)
 		return present && wait <= 0
-	})
-	return replan(state, hosts, r.deps.Liveness.DownMembers(state), hasLeader)
+	}
+	return replan(state, hostsOf(state, arrived, down), down, hasLeader)
 }
 
 // waitForShare says how much longer a new node waits for its first replicas. Nodes that are started together are then
@@ -142,8 +143,9 @@ func (r *Rebalancer) waitForShare(state *directory.State, node string) (wait tim
 
 // ExpectedHosts lists the members that have replicas, or will get some.
 func (r *Rebalancer) ExpectedHosts(state *directory.State) []string {
-	return hostsOf(state, func(node string) bool {
+	isPresent := func(node string) bool {
 		_, present := r.waitForShare(state, node)
 		return present
-	})
+	}
+	return hostsOf(state, isPresent, r.deps.Liveness.DownMembers(state))
 }

@@ -3,11 +3,13 @@ package rebalance
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/shard/ring"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
@@ -38,11 +40,11 @@ func (r *Rebalancer) Remove(ctx context.Context, request *carillonv1.RemoveReque
 type departure struct {
 	node string
 	how  directory.Departure
-	// fewerReplicas accepts that too few nodes are left for the replication factor.
+	// fewerReplicas accepts that too few nodes or failure domains are left for the replication factor.
 	fewerReplicas bool
 }
 
-// record writes the departure into a state, and refuses it if too few hosts would be left.
+// record writes the departure into a state, and refuses it if too few hosts or failure domains would be left.
 func (d departure) record(next *directory.State, alive func(node string) bool) error {
 	if _, known := next.Members[d.node]; !known {
 		return apierr.InvalidBecause("node", apierr.Quote(d.node), "the members are "+strings.Join(next.MemberIDs(), ", "))
@@ -55,12 +57,19 @@ func (d departure) record(next *directory.State, alive func(node string) bool) e
 	if d.how == directory.Replacing || !next.HasReplicas(d.node) {
 		return nil
 	}
-	switch left := len(hostsOf(next, alive)); {
+	hosts := hostsOf(next, alive, nil)
+	domains := ring.Domains(next.FailureDomains())
+	protected := domains.Protect(append(slices.Clone(hosts), d.node), next.ReplicationFactor)
+	switch left := len(hosts); {
 	case left == 0:
 		return apierr.InvalidBecause("node", apierr.Quote(d.node), "no other node is left to keep the timers")
 	case left < next.ReplicationFactor && !d.fewerReplicas:
 		reason := fmt.Sprintf("too few nodes: %d would be left for %d copies; add a node first, "+
 			"run carillon cluster replace, or accept less redundancy with --fewer-copies", left, next.ReplicationFactor)
+		return apierr.InvalidBecause("node", apierr.Quote(d.node), reason)
+	case protected && !domains.Protect(hosts, next.ReplicationFactor) && !d.fewerReplicas:
+		reason := "too few failure domains: the cluster would no longer survive the loss of one; add a node first, " +
+			"run carillon cluster replace, or accept less redundancy with --fewer-copies"
 		return apierr.InvalidBecause("node", apierr.Quote(d.node), reason)
 	}
 	return nil
@@ -73,7 +82,7 @@ func (r *Rebalancer) SetCopies(ctx context.Context, request *carillonv1.SetCopie
 		return nil, apierr.Invalid("copies", strconv.Itoa(replicas), "1, 3 or 5")
 	}
 	return r.update(ctx, func(next *directory.State) error {
-		if hosts := len(hostsOf(next, r.deps.Liveness.Alive)); replicas > max(hosts, next.ReplicationFactor) {
+		if hosts := len(hostsOf(next, r.deps.Liveness.Alive, nil)); replicas > max(hosts, next.ReplicationFactor) {
 			expected := fmt.Sprintf("at most %d, the number of nodes that can hold replicas", hosts)
 			return apierr.Invalid("copies", strconv.Itoa(replicas), expected)
 		}

@@ -83,6 +83,9 @@ func (v *groupView) nextStep() step {
 			return step{change: group.Add, node: node}
 		}
 	}
+	if next, found := v.relieveDomain(); found {
+		return next
+	}
 	if missing := stringset.Minus(v.wantVoters, v.servers.Voters); len(missing) > 0 {
 		return v.promoteOneOf(missing)
 	}
@@ -98,6 +101,25 @@ func (v *groupView) nextStep() step {
 		return step{transfer: true, node: successors[0]}
 	}
 	return v.waitFor(v.wantVoters)
+}
+
+// relieveDomain retires an old voter as soon as a new one votes in its failure domain. While both vote, the group may not
+// survive the loss of that domain, so this does not wait for the group's other new replicas to be copied.
+func (v *groupView) relieveDomain() (next step, found bool) {
+	voters := v.servers.Voters
+	surplus := stringset.Minus(voters, v.wantVoters)
+	staying := stringset.Minus(voters, surplus)
+	crowding := stringset.Filter(surplus, func(node string) bool { return v.domains.Neighbours(node, staying) > 0 })
+	if len(crowding) == 0 || len(voters) <= len(v.wantVoters) || len(v.inSync()) < len(voters) {
+		return step{}, false
+	}
+	node := slices.MaxFunc(crowding, func(a, b string) int {
+		return v.domains.Neighbours(a, voters) - v.domains.Neighbours(b, voters)
+	})
+	if node == v.leader {
+		return step{transfer: true, node: staying[0]}, true
+	}
+	return v.retireOneOf([]string{node}), true
 }
 
 func (v *groupView) promoteOneOf(missing []string) step {

@@ -61,7 +61,7 @@ func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 
 // round takes a step for each group, and says whether there was anything to do.
 func (m *modelGroups) round(t *testing.T) (busy bool) {
-	if next := replan(m.state, hostsOf(m.state, anyNode), nil, anyShard); next != nil {
+	if next := replan(m.state, hostsOf(m.state, anyNode, nil), nil, anyShard); next != nil {
 		m.state = directory.StateFromProto(next.Proto())
 		busy = true
 	}
@@ -114,14 +114,12 @@ func (m *modelGroups) take(i int, s step) {
 	m.servers[i] = next
 }
 
-func anyNode(string) bool { return true }
-
 // A node whose metadata is late may still have a replica from an earlier stay. If that were added again, the late
 // metadata would delete a replica that counts.
 func TestNoReplicaJoinsUnderALateMap(t *testing.T) {
 	t.Parallel()
 	m := newModelGroups(t, strings.Fields("a b c d"))
-	m.state = replan(m.state, hostsOf(m.state, anyNode), nil, anyShard)
+	m.state = replan(m.state, hostsOf(m.state, anyNode, nil), nil, anyShard)
 	m.state.Version = 9
 	for floor, want := range map[uint64]bool{8: false, 9: true} {
 		reports := m.reports()

@@ -9,6 +9,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard/ring"
 )
 
 // maxLag is how many log entries a replica may be behind its leader and still count as caught up.
@@ -20,6 +21,7 @@ const lacksMetadata = "has not received the latest metadata"
 type groupView struct {
 	id                        uint32
 	wantVoters, wantNonvoters []string
+	domains                   ring.Domains
 
 	// leader is empty if no node has reported that it leads. epoch and servers are the leader's word.
 	leader  string
@@ -33,8 +35,9 @@ type groupView struct {
 // groupViews returns the views of the shards in their order, and last that of the metadata group.
 func groupViews(state *directory.State, reports nodereport.Reports) []groupView {
 	var views []groupView
+	domains := state.FailureDomains()
 	for id, nodes := range state.Placement {
-		view := groupView{id: uint32(id), wantVoters: nodes}
+		view := groupView{id: uint32(id), wantVoters: nodes, domains: domains}
 		view.read(state.MemberIDs(), reports)
 		// A joining node whose metadata is late may still have a replica from an earlier stay. If that were added, the
 		// node would delete it, now a replica that counts, on hearing that it had moved away.
@@ -50,6 +53,7 @@ func groupViews(state *directory.State, reports nodereport.Reports) []groupView 
 		id:            directory.Group,
 		wantVoters:    state.Voters(),
 		wantNonvoters: stringset.Minus(state.MemberIDs(), state.Voters()),
+		domains:       domains,
 	}
 	metadata.read(state.MemberIDs(), reports)
 	return append(views, metadata)
@@ -94,4 +98,12 @@ func (v *groupView) replicaIn(report *logv1.NodeReport) *logv1.ReplicaReport {
 
 func (v *groupView) healthy(nodes []string) []string {
 	return stringset.Filter(nodes, func(node string) bool { return v.unhealthy[node] == "" })
+}
+
+// inSync lists the voters that the group can count on. Without a leader there are none.
+func (v *groupView) inSync() []string { return v.healthy(v.servers.GetVoters()) }
+
+// hasMajority reports whether some of the voters are enough to commit.
+func (v *groupView) hasMajority(voters []string) bool {
+	return isMajority(voters, v.servers.GetVoters())
 }

@@ -89,6 +89,14 @@ func replicaSummary(s client.ClusterStatus) string {
 	return fmt.Sprintf("%s, %d min left", inSync, int(s.RestoringLeft.Minutes()+0.5))
 }
 
+// survivalSummary says which failures the cluster survives, or why not. An older server does not report it.
+func survivalSummary(s client.Survival) string {
+	if s.Reason != "" {
+		return render.Safe(s.Summary + ": " + s.Reason)
+	}
+	return render.Safe(cmp.Or(s.Summary, "-"))
+}
+
 // leadersCount formats a count of timers. Only leaders report counts, so a shard without one is missing from the total.
 func leadersCount(s client.ClusterStatus, count int64) string {
 	switch s.ShardsWithLeader {
@@ -116,6 +124,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 	err := s.Print(status, []render.Row{
 		{Name: "ready", Value: ready},
 		{Name: "copies", Value: replicaSummary(status)},
+		{Name: "survives", Value: survivalSummary(status.Survives)},
 		{Name: "members alive", Value: fmt.Sprintf("%d of %d", status.MembersAlive, status.Members)},
 		{Name: "shards with a leader", Value: fmt.Sprintf("%d of %d", status.ShardsWithLeader, status.Shards)},
 		{Name: "timers pending", Value: leadersCount(status, status.Pending)},
@@ -141,13 +150,13 @@ func PrintMembers(s *conn.Session, members []client.Member) error {
 	header := []string{
 		"ID", "ALIVE", "LEADS", "REPLICAS",
 		"CLIENT", "PEER", "GOSSIP", "HTTP",
-		"VOTER", "VERSION", "DRAINED",
+		"VOTER", "VERSION", "DRAINED", "DOMAIN",
 	}
 	err := render.List(s.Out, s.Format, members, header, func(m client.Member) []any {
 		return []any{
 			m.ID, m.Alive, m.Leads, m.Replicas,
 			m.ClientAddr, m.PeerAddr, m.GossipAddr, m.HTTPAddr,
-			m.DirectoryVoter, m.Version, m.Drained,
+			m.DirectoryVoter, m.Version, m.Drained, m.FailureDomain,
 		}
 	})
 	return errors.Join(err, PrintProblems(s.Out, s.Format, problems))

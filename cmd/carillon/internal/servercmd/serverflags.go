@@ -40,6 +40,8 @@ const (
 func clusterFlags(f *pflag.FlagSet, c *node.Config) {
 	f.StringVar(&c.ID, "id", "", "the node's `name` in the cluster; it can never change")
 	f.StringVar(&c.Dir, "dir", "", "the data `directory`; it is created if it does not exist")
+	f.StringVar(&c.FailureDomain, "failure-domain", "",
+		"the `name` of the node's availability zone or rack; replicas are spread so that one domain may fail")
 	f.StringSliceVar(&c.Join, "join", nil,
 		"gossip `addresses` of the other nodes, separated by commas; the list may include this node")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0,
@@ -177,6 +179,7 @@ func zoneInfoFlag(f *pflag.FlagSet, path *string) {
 var flagOfField = map[string]string{
 	"ID":                   "id",
 	"Dir":                  "dir",
+	"FailureDomain":        "failure-domain",
 	"Join":                 "join",
 	"BootstrapExpect":      "bootstrap-expect",
 	"Cluster":              "cluster",

@@ -57,6 +57,10 @@ func (c *fakeCluster) ExpectedHosts(state *directory.State) []string  { return s
 
 func (c *fakeCluster) Moves(*directory.State, nodereport.Reports) []*carillonv1.Move { return nil }
 
+func (c *fakeCluster) Survival(*directory.State, nodereport.Reports, []string) *carillonv1.Survival {
+	return nil
+}
+
 func (c *fakeCluster) DownMembers(state *directory.State) []string {
 	return stringset.Filter(state.MemberIDs(), func(node string) bool { return !c.RunsAsMember(node) })
 }

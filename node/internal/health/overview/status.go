@@ -57,6 +57,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		v.askForProblems(ctx, stringset.Keys(reports)),
 	)
 	status.Moves = v.deps.Rebalancer.Moves(state, reports)
+	status.Survives = v.deps.Rebalancer.Survival(state, reports, v.deps.Fence.DataGone())
 	if metadata := v.deps.Directory.Replica(); metadata != nil {
 		status.DirectoryLeader = metadata.Leader()
 	}

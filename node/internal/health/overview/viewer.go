@@ -58,11 +58,12 @@ type Fence interface {
 	DataGone() []string
 }
 
-// Rebalancer tells where replicas are going.
+// Rebalancer tells where replicas are going, and what they survive where they are.
 type Rebalancer interface {
 	Moves(state *directory.State, reports nodereport.Reports) []*carillonv1.Move
 	// ExpectedHosts lists the nodes that will have replicas when all moves are done.
 	ExpectedHosts(state *directory.State) []string
+	Survival(state *directory.State, reports nodereport.Reports, dataGone []string) *carillonv1.Survival
 }
 
 // Deps are what a Viewer needs from the rest of the node.
@@ -125,6 +126,7 @@ func (v *Viewer) Members(ctx context.Context) (*carillonv1.MembersResponse, erro
 			DirectoryVoter: state.Members[id].Voter,
 			Troubles:       problems[id],
 			Drained:        state.Departures[id] != directory.Staying,
+			FailureDomain:  member.FailureDomain,
 		})
 	}
 	return response, nil
