@@ -38,15 +38,19 @@ type cluster struct {
 }
 
 func startCluster(t *testing.T, members ...string) *cluster {
-	c := &cluster{groups: newModelGroups(t, members), started: time.Now()}
+	return startOver(t, newModelGroups(t, members), Config{SettleTime: settleTime})
+}
+
+func startOver(t *testing.T, groups *modelGroups, config Config) *cluster {
+	c := &cluster{groups: groups, started: time.Now()}
 	network := &peerrpctest.Network{}
 	peers := map[string]*peerrpc.Peers{}
-	for _, id := range members {
+	for _, id := range groups.state.MemberIDs() {
 		peers[id] = network.Node(id)
 		peerrpc.Reconfigure.Handle(peers[id], c.onStep)
 	}
 	c.store = directorytest.Start(t, peers["a"], c.groups.state)
-	c.Rebalancer = New(Config{SettleTime: settleTime}, Deps{
+	c.Rebalancer = New(config, Deps{
 		Peers:         peers["a"],
 		Metadata:      c.store,
 		Reports:       c,
@@ -94,7 +98,7 @@ func (c *cluster) Ask(ctx context.Context, node string) (*logv1.NodeReport, erro
 }
 
 func (c *cluster) Alive(node string) (alive bool) {
-	c.with(func(m *modelGroups) { alive = node != m.down })
+	c.with(func(m *modelGroups) { alive = !slices.Contains(m.down, node) })
 	return alive
 }
 
@@ -103,7 +107,7 @@ func (c *cluster) DownMembers(state *directory.State) []string {
 }
 
 func (c *cluster) Find(node string) (gossip.Peer, bool) {
-	return gossip.Peer{Since: c.started}, c.Alive(node)
+	return gossip.Peer{Meta: gossip.Meta{Member: c.store.State().Members[node]}, Since: c.started}, c.Alive(node)
 }
 
 func (c *cluster) StateAfterRecovery(*directory.State) *directory.State { return nil }
@@ -154,7 +158,7 @@ func TestARemovedNodeStaysAMemberUntilItsSuccessorHasAll(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, "a", "b", "c", "d")
-		c.with(func(m *modelGroups) { m.down = "d" })
+		c.with(func(m *modelGroups) { m.down = []string{"d"} })
 		if _, err := c.Remove(t.Context(), &carillonv1.RemoveRequest{Node: "c"}); !strings.Contains(fmt.Sprint(err), "2 would be left") {
 			t.Errorf("without a successor: %v", err)
 		}
@@ -165,7 +169,7 @@ func TestARemovedNodeStaysAMemberUntilItsSuccessorHasAll(t *testing.T) {
 		if len(c.store.State().ShardsOf("c")) != 8 || !strings.Contains(c.moves(), "waits for a node to take its place") {
 			t.Errorf("c has %v, and the moves are %s", c.store.State().ShardsOf("c"), c.moves())
 		}
-		c.with(func(m *modelGroups) { m.down = "" })
+		c.with(func(m *modelGroups) { m.down = nil })
 		time.Sleep(time.Minute)
 		if state := c.store.State(); !slices.Equal(state.Voters(), []string{"a", "b", "d"}) || state.Removed["c"] != 1 {
 			t.Errorf("got the voters %v, the removed %v and the moves %s", state.Voters(), state.Removed, c.moves())
@@ -178,7 +182,7 @@ func TestLeadershipReturnsToThePreferredNodeOnceThatRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, "a", "b", "c")
 		c.with(func(m *modelGroups) {
-			m.down = "c"
+			m.down = []string{"c"}
 			m.leaders = slices.Repeat([]string{"a"}, len(m.leaders))
 		})
 		expect := func(after time.Duration, preferredAreBack ...string) {
@@ -194,7 +198,7 @@ func TestLeadershipReturnsToThePreferredNodeOnceThatRuns(t *testing.T) {
 		}
 		expect(settleTime-time.Second, "a")
 		expect(time.Minute, "a", "b")
-		c.with(func(m *modelGroups) { m.down = "" })
+		c.with(func(m *modelGroups) { m.down = nil })
 		expect(time.Minute, "a", "b", "c")
 	})
 }

@@ -56,21 +56,20 @@ func nextSteps(views []groupView) []step {
 	}
 	steps := make([]step, len(views))
 	for i, v := range views {
-		next := v.nextStep()
-		if next.change == group.Add && v.isShard() {
-			incoming[next.node]++
-			if incoming[next.node] > maxIncoming {
-				next = step{waitsFor: next.node + " gets other shards first"}
-			}
+		steps[i] = v.nextStep(func(node string) bool { return v.isShard() && incoming[node] >= maxIncoming })
+		if steps[i].change == group.Add {
+			incoming[steps[i].node]++
 		}
-		steps[i] = next
 	}
 	return steps
 }
 
 // nextStep adds before it removes. A new replica is a non-voter until it has caught up, and it votes before an old one
 // goes, so the group never has fewer complete replicas than it had.
-func (v *groupView) nextStep() step {
+//
+// A node that is busy with other shards is added later. Meanwhile the group goes on with the new replicas that it has, or
+// groups would each occupy one node while they wait for another.
+func (v *groupView) nextStep(busy func(node string) bool) step {
 	if v.leader == "" {
 		return step{waitsFor: nodereport.NoLeader}
 	}
@@ -78,16 +77,21 @@ func (v *groupView) nextStep() step {
 	if unwanted := stringset.Minus(v.servers.Nonvoters, wanted); len(unwanted) > 0 {
 		return step{change: group.Remove, node: unwanted[0]}
 	}
-	for _, node := range stringset.Minus(wanted, slices.Concat(v.servers.Voters, v.servers.Nonvoters)) {
-		if v.closed[node] == "" {
+	absent := stringset.Minus(wanted, slices.Concat(v.servers.Voters, v.servers.Nonvoters))
+	open := stringset.Filter(absent, func(node string) bool { return v.closed[node] == "" })
+	for _, node := range open {
+		if !busy(node) {
 			return step{change: group.Add, node: node}
 		}
 	}
 	if next, found := v.relieveDomain(); found {
 		return next
 	}
-	if missing := stringset.Minus(v.wantVoters, v.servers.Voters); len(missing) > 0 {
+	if missing := stringset.Minus(v.wantVoters, slices.Concat(v.servers.Voters, open)); len(missing) > 0 {
 		return v.promoteOneOf(missing)
+	}
+	if len(open) > 0 {
+		return step{waitsFor: open[0] + " gets other shards first"}
 	}
 	surplus := stringset.Minus(v.servers.Voters, v.wantVoters)
 	if len(surplus) == 0 {

@@ -20,7 +20,7 @@ type modelGroups struct {
 	state   *directory.State
 	servers []*logv1.Servers // the shards', then the directory's
 	leaders []string
-	down    string
+	down    []string
 }
 
 func newModelGroups(t *testing.T, members []string) *modelGroups {
@@ -42,7 +42,7 @@ func newModelGroups(t *testing.T, members []string) *modelGroups {
 
 func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 	reports := map[string]*logv1.NodeReport{}
-	for _, node := range stringset.Without(m.state.MemberIDs(), m.down) {
+	for _, node := range stringset.Minus(m.state.MemberIDs(), m.down) {
 		reports[node] = &logv1.NodeReport{MapFloor: m.state.Version}
 		for i, s := range m.servers {
 			r := &logv1.ReplicaReport{Shard: uint32(i), Leading: m.leaders[i] == node, Epoch: 1, Servers: s}
@@ -78,7 +78,7 @@ func (m *modelGroups) round(t *testing.T) (busy bool) {
 		voters := m.servers[i].Voters
 		var fault string
 		switch {
-		case len(voters) != len(before.Voters) && !isMajority(stringset.Without(voters, m.down), voters):
+		case len(voters) != len(before.Voters) && !isMajority(stringset.Minus(voters, m.down), voters):
 			fault = "costs the majority"
 		case len(voters) < min(len(before.Voters), len(views[i].wantVoters)):
 			fault = "costs a replica"
@@ -94,6 +94,28 @@ func (m *modelGroups) round(t *testing.T) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// settle takes rounds until there is nothing to do.
+func (m *modelGroups) settle(t *testing.T) {
+	for rounds := 0; m.round(t); rounds++ {
+		if rounds == 100 {
+			t.Fatalf("no rest: %v", nextSteps(groupViews(m.state, m.reports())))
+		}
+	}
+}
+
+// stop takes nodes down. The groups that they led elect another leader, if they still have a majority.
+func (m *modelGroups) stop(nodes ...string) {
+	m.down = append(m.down, nodes...)
+	for i, s := range m.servers {
+		switch running := stringset.Minus(s.Voters, m.down); {
+		case !isMajority(running, s.Voters):
+			m.leaders[i] = ""
+		case !slices.Contains(running, m.leaders[i]):
+			m.leaders[i] = running[0]
+		}
+	}
 }
 
 // take does what the leader of a group does with a step.
@@ -148,21 +170,28 @@ func TestStepsKeepMajorities(t *testing.T) {
 				case 2:
 					m.state.ReplicationFactor = 1 + 2*random.IntN(3)
 				case 3:
-					m.down = node
+					m.down = []string{node}
 				}
 				m.round(t)
 			}
-			m.down = ""
-			for rounds := 0; m.round(t); rounds++ {
-				if rounds == 100 {
-					t.Fatalf("no rest: %v", nextSteps(groupViews(m.state, m.reports())))
-				}
-			}
+			m.down = nil
+			m.settle(t)
 			for node := range m.state.Departures {
 				if m.state.HasReplicas(node) {
 					t.Errorf("%s is drained and has %v", node, m.state.ShardsOf(node))
 				}
 			}
 		})
+	}
+}
+
+// Three nodes were joined by three more. Each shard had been added to one new node and waited for a second, which was busy
+// with shards that waited in the same way, for ever.
+func TestShardsDoNotWaitForEachOthersNodes(t *testing.T) {
+	t.Parallel()
+	for replicas := 3; replicas <= 5; replicas += 2 {
+		m := newModelGroups(t, strings.Fields("a b c d e f"))
+		m.state.ReplicationFactor = replicas
+		m.settle(t)
 	}
 }
