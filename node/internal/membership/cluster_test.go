@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -66,8 +67,10 @@ type testNode struct {
 // nodeSpec says how a process differs from the usual one.
 type nodeSpec struct {
 	id, addr, dir string // the address is the ID by default, and the data directory a new one
+	domain        string
 	expect        int
-	old           bool // it knows no feature levels
+	level         uint32 // the highest feature level that it knows, if not the newest
+	old           bool   // it knows no feature levels
 	// vetoBootstrap is the answer of Checks.Bootstrap.
 	vetoBootstrap error
 }
@@ -85,13 +88,14 @@ func (c *testCluster) start(spec nodeSpec) *testNode {
 		c.t.Fatal(err)
 	}
 	self := directory.Member{
-		ID:    spec.id,
-		Boot:  time.Now().Format("15:04:05.000"),
-		Disk:  dir.Record().DiskUUID,
-		Addrs: directory.Addrs{Peer: spec.addr},
+		ID:            spec.id,
+		Boot:          time.Now().Format("15:04:05.000"),
+		Disk:          dir.Record().DiskUUID,
+		Addrs:         directory.Addrs{Peer: spec.addr},
+		FailureDomain: spec.domain,
 	}
 	if !spec.old {
-		self.Level = raftfsm.NewestLevel
+		self.Level = cmp.Or(spec.level, raftfsm.NewestLevel)
 	}
 	n := &testNode{cluster: c, joined: make(chan []string, 1), ended: make(chan error, 1)}
 	n.Manager = n.newManager(spec, self, dir)

@@ -216,6 +216,47 @@ func TestAnOlderMemberHoldsTheLevelBack(t *testing.T) {
 	})
 }
 
+// The release before failure domains stops at a member that has one.
+func TestDomainsAreStoredFromTheirLevelOn(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		n1 := c.start(nodeSpec{id: "n1", expect: 2, domain: "a"})
+		n2 := c.start(nodeSpec{id: "n2", expect: 2, level: directory.DomainsLevel - 1})
+		c.form(n1, n2)
+		formed := n1.state()
+		c.start(nodeSpec{id: "n3", domain: "c"})
+		time.Sleep(time.Minute)
+		state := n1.state()
+		if got := fmt.Sprint(formed.FailureDomains(), state.FailureDomains()); got != "map[n1: n2:] map[n1: n2: n3:]" {
+			t.Errorf("below the level: %s", got)
+		}
+		if state.Version != formed.Version+1 {
+			t.Errorf("one admission took the metadata from version %d to %d", formed.Version, state.Version)
+		}
+
+		n2.stop()
+		c.start(nodeSpec{id: "n2", dir: n2.deps.DataDir.Path(), domain: "b"})
+		time.Sleep(time.Minute)
+		if got := fmt.Sprint(n1.state().FailureDomains()); got != "map[n1:a n2:b n3:c]" {
+			t.Errorf("after the upgrade: %s", got)
+		}
+	})
+}
+
+func TestANewClusterIsSpreadOverDomainsAtOnce(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		var founders []*testNode
+		for i, domain := range strings.Fields("a a a a b c") {
+			founders = append(founders, c.start(nodeSpec{id: fmt.Sprint("n", i+1), expect: 6, domain: domain}))
+		}
+		c.form(founders...)
+		for shard, nodes := range founders[0].state().Placement {
+			if !slices.Contains(nodes, "n5") || !slices.Contains(nodes, "n6") {
+				t.Errorf("shard %d is placed on %v", shard, nodes)
+			}
+		}
+	})
+}
+
 // Two machines are given one ID. The second says so and ends, the first goes on, and a supervisor's next attempt does not
 // take the member's place during a restart.
 func TestASecondProcessUnderAMembersID(t *testing.T) {
