@@ -15,7 +15,7 @@ export default function cluster() {
     const ids = members.map((/** @type {Json} */ m) => m.id);
     return [
       health(status, nodes),
-      card("Nodes", nodeTable(members, nodes)),
+      card("Nodes", survival(status.survives), nodeTable(members, nodes)),
       card("Shards", h("div.shards", {}, shards.map((/** @type {Json} */ s) => shardTile(s, ids.indexOf(s.leader))))),
       card("Replica moves", table(status.moves ?? [], {
         Group: ({ shard = 0 }) => (shard >= 0 ? `shard ${shard}` : shard === -1 ? "metadata group" : "the cluster"),
@@ -49,11 +49,17 @@ export function health(status, vitals) {
     h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
 }
 
+/** @param {Json | undefined} survives */
+function survival(survives) {
+  return survives && h("p", {}, `Survives ${survives.summary}`, survives.reason && `: ${survives.reason}`, ".");
+}
+
 /** @param {Json[]} members @param {Json[]} vitals */
 function nodeTable(members, vitals) {
   return table(members.map((m, i) => ({ ...m, i, vitals: vitals.find((v) => v.node === m.id) })), {
     Node: (m) => h("b", {}, h(`i.s${m.i % 6}`), m.id),
     State: (m) => (!m.alive ? badge("down", "bad") : m.troubles ? badge("has problems", "warn") : m.drained ? badge("drained") : badge("alive", "good")),
+    Domain: (m) => m.failureDomain,
     Address: (m) => h("code", {}, m.clientAddr),
     Version: (m) => m.version,
     "#Shards led": (m) => count(m.leads),
