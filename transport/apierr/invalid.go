@@ -1,20 +1,15 @@
 package apierr
 
 import (
-	"fmt"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/shard"
 )
 
 // expectedPrefix begins the Limit of an error that Invalid has made.
 const expectedPrefix = "expected "
-
-// maxQuotedBytes is how much of a value an error repeats.
-const maxQuotedBytes = 40
 
 // Invalid refuses a value and says what would be right: `invalid wait 6m0s: expected 0 to 5 min`.
 // The value is printed as it is given, so pass text from the caller through Quote.
@@ -34,19 +29,10 @@ func IsInvalid(err error) bool {
 }
 
 // Quote formats a caller's text for an error: quoted, in ASCII, and shortened if it is long.
-func Quote(s string) string {
-	if len(s) <= maxQuotedBytes {
-		return strconv.QuoteToASCII(s)
-	}
-	end := maxQuotedBytes
-	for end > maxQuotedBytes-utf8.UTFMax && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return fmt.Sprintf("%s... (%s)", strconv.QuoteToASCII(s[:end]), ByteCount(len(s)))
-}
+func Quote(s string) string { return input.Quote(s) }
 
 // ByteCount formats a size for an error: "512 bytes".
-func ByteCount(n int) string { return fmt.Sprintf("%d bytes", n) }
+func ByteCount(n int) string { return input.ByteCount(n) }
 
 // Truncate makes a text safe to send in protobuf or in a header: valid UTF-8 of at most limit bytes.
 func Truncate(s string, limit int) string {

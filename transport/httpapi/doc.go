@@ -5,9 +5,8 @@
 //  1. Gateway.serve (gateway.go) finds its route, and has the server check the caller.
 //  2. readBody (body.go) reads and decompresses the body.
 //  3. Server.CallJSON admits it like a gRPC request, and calls back to decode it.
-//  4. A short route such as PUT /v1/timers/tea is rewritten as the JSON of its method (routes.go, put.go).
-//  5. normalize (normalize.go) rewrites durations, timestamps and enums as people write them into the one spelling that
-//     protobuf's JSON accepts, and readJSON decodes the result.
+//  4. A short route such as PUT /v1/timers/tea is rewritten as the JSON of its method (routes.go).
+//  5. Package jsonreq decodes that JSON, with durations, timestamps and enums as people write them.
 //
 // From there on it is the same call as over gRPC, with the same checks, counters, limits and errors. A new method
 // therefore needs no code here.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"mime"
@@ -23,6 +24,7 @@ import (
 	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/convert"
 	"github.com/carillon-timers/carillon/transport/internal/transfer"
+	"github.com/carillon-timers/carillon/transport/jsonreq"
 )
 
 const (
@@ -209,13 +211,13 @@ func (g *Gateway) call(ctx context.Context, method string, route route, r *http.
 		}
 		body, err := route.requestJSON(r, body, &warnings)
 		if err != nil {
-			return err
+			return apiError(err)
 		}
 		env := g.server.Env()
-		jsonWarnings, err := readJSON(body, request, clockFor(body, env), env.Zones)
+		jsonWarnings, err := jsonreq.Decode(body, request, clockFor(body, env), env.Zones)
 		warnings = append(warnings, jsonWarnings...)
 		if err != nil {
-			return err
+			return apiError(err)
 		}
 		if key := r.Header.Get(idempotencyKeyHeader); key != "" && route.method == http.MethodPost {
 			warnings.Add(setRequestID(request.(proto.Message).ProtoReflect(), key))
@@ -228,6 +230,14 @@ func (g *Gateway) call(ctx context.Context, method string, route route, r *http.
 	}
 	convert.AddWarnings(resp, warnings)
 	return resp, nil
+}
+
+// apiError turns an error of package jsonreq into the server's own.
+func apiError(err error) error {
+	if e, ok := errors.AsType[*jsonreq.InvalidError](err); ok {
+		return apierr.InvalidBecause(e.Field, e.Value, e.Limit)
+	}
+	return err
 }
 
 // remoteAddr is the address of an HTTP client.

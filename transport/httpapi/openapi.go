@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/transport/jsonreq"
 )
 
 // This file describes the contract as OpenAPI 3.1. It works from the descriptors and their comments, so a new method
@@ -91,7 +92,7 @@ func exampleOf(path string) string {
 	switch m := methods()[path]; {
 	case examples[path] != "":
 		return examples[path]
-	case m != nil && fieldAt(m.Input(), "id") != nil:
+	case m != nil && jsonreq.FieldAt(m.Input(), "id") != nil:
 		return `{"id":"tea"}`
 	}
 	return "{}"
@@ -183,7 +184,7 @@ func (s schemas) shortOperation(rt route) object {
 	m := methods()[rt.longPath]
 	output := m.Output()
 	if m.Name() == "Get" {
-		output = fieldAt(output, "timer").Message()
+		output = jsonreq.FieldAt(output, "timer").Message()
 	}
 	op := s.operation(m, output)
 	text := object{"type": "string"}
@@ -192,7 +193,7 @@ func (s schemas) shortOperation(rt route) object {
 		parameters = append(parameters, object{"name": "id", "in": "path", "required": true, "schema": text, "example": "tea"})
 	}
 	for _, name := range slices.Sorted(maps.Keys(rt.query)) {
-		schema := s.field(fieldAt(m.Input(), rt.query[name]))
+		schema := s.field(jsonreq.FieldAt(m.Input(), rt.query[name]))
 		if name == "label" {
 			schema = object{"type": "array", "items": text, "description": "KEY=VALUE"}
 		}
@@ -201,10 +202,10 @@ func (s schemas) shortOperation(rt route) object {
 	op["operationId"] = lowerFirst(string(m.Name()))
 	op["parameters"] = parameters
 	op["tags"] = []string{"Short routes"}
-	if rt.body != nil {
-		fields := s.fields(fieldAt(m.Input(), "timer").Message())
-		for name, place := range rt.body {
-			fields[name] = s.field(fieldAt(m.Input(), place))
+	if rt.method == http.MethodPut {
+		fields := s.fields(jsonreq.FieldAt(m.Input(), "timer").Message())
+		for name, place := range jsonreq.PutNames {
+			fields[name] = s.field(jsonreq.FieldAt(m.Input(), place))
 		}
 		fields["json"] = object{"description": "The payload, as any JSON."}
 		fields["ifExists"]["description"] = "What becomes of a pending timer with this ID: " +

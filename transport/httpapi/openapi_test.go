@@ -9,10 +9,15 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/carillon-timers/carillon/proto/input"
+	"github.com/carillon-timers/carillon/shard/recur"
+	"github.com/carillon-timers/carillon/transport/jsonreq"
 )
 
 func TestOpenAPIDescribesWhatIsServed(t *testing.T) {
 	t.Parallel()
+	clock := input.Clock{Now: time.Now(), In: (*recur.Zones)(nil).In}
 	w := httptest.NewRecorder()
 	OpenAPI().ServeHTTP(w, nil)
 	var doc struct {
@@ -35,7 +40,7 @@ func TestOpenAPIDescribesWhatIsServed(t *testing.T) {
 			t.Fatalf("%s is not described", path)
 		}
 		example := strings.ReplaceAll(exampleOf(path), "TOKEN-OF-THE-DELIVERY", "AAAA")
-		if err := decodeJSON([]byte(example), dynamicpb.NewMessage(methods()[path].Input()), clockAt(time.Now())); err != nil {
+		if _, err := jsonreq.Decode([]byte(example), dynamicpb.NewMessage(methods()[path].Input()), clock, nil); err != nil {
 			t.Errorf("the example of %s: %v", path, err)
 		}
 	}

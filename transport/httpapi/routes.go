@@ -18,6 +18,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/convert"
+	"github.com/carillon-timers/carillon/transport/jsonreq"
 )
 
 // Every method has a long route, POST /v1/SERVICE/METHOD, whose body is its request. The common ones also have a short
@@ -30,9 +31,8 @@ type route struct {
 	longPath string
 	// example is a valid request, which errors show.
 	example string
-	// query and body map the names that a caller may use to dotted paths in the method's request. A body may also have
-	// any field of a timer.
-	query, body map[string]string
+	// query maps the names that a caller may use to dotted paths in the method's request.
+	query map[string]string
 }
 
 const (
@@ -56,30 +56,6 @@ var shortRoutes = []route{
 		example:  putExample,
 		query: map[string]string{
 			"namespace": "timer.namespace",
-		},
-		body: map[string]string{
-			"in":               "timer.delay",
-			"at":               "timer.due",
-			"expires":          "timer.expiry",
-			"json":             "timer.text",
-			"base64":           "timer.payload",
-			"lease":            "timer.retry.lease",
-			"maxAttempts":      "timer.retry.maxAttempts",
-			"every":            "timer.repeat.every",
-			"cron":             "timer.repeat.cron",
-			"dialect":          "timer.repeat.dialect",
-			"period":           "timer.repeat.period",
-			"zone":             "timer.repeat.zone",
-			"except":           "timer.repeat.except",
-			"start":            "timer.repeat.start",
-			"end":              "timer.repeat.end",
-			"maxWait":          "maxWait",
-			"keepFirst":        "keepFirst",
-			"slack":            "slack",
-			"plan":             "plan",
-			"ifExists":         "ifExists",
-			"requestId":        "requestId",
-			"expectedRevision": "expectedRevision",
 		},
 	},
 	{
@@ -152,15 +128,18 @@ func (rt route) requestJSON(r *http.Request, body []byte, warnings *convert.Warn
 		return nil, err
 	}
 	if key := r.Header.Get(idempotencyKeyHeader); key != "" && rt.method != http.MethodGet {
-		if err := request.set(idempotencyKeyHeader, "requestId", key); err != nil {
+		if err := request.Set(idempotencyKeyHeader, "requestId", key); err != nil {
 			return nil, err
 		}
 	}
 	switch {
 	case rt.method == http.MethodPut:
-		if err := rt.addPut(request, id, r.Header, body, warnings); err != nil {
+		put := jsonreq.Put{ID: id, Body: body, IfNoneMatch: r.Header.Get("If-None-Match") == "*"}
+		lost, err := put.AddTo(request)
+		if err != nil {
 			return nil, err
 		}
+		*warnings = append(*warnings, lost...)
 	case rt.pattern == timerPath:
 		request["id"] = id
 	}
@@ -204,7 +183,7 @@ func (rt route) addQuery(request object, rawQuery string) error {
 			"NAME=VALUE, separated by &, with % and ; written as %25 and %3B")
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		path := rt.query[camel(name)]
+		path := rt.query[jsonreq.Camel(name)]
 		if path == "" {
 			return apierr.Invalid("query", apierr.Quote(name), "one of "+joinKeys(rt.query))
 		}
@@ -212,7 +191,7 @@ func (rt route) addQuery(request object, rawQuery string) error {
 		if err != nil {
 			return err
 		}
-		if err := request.set(name, path, value); err != nil {
+		if err := request.Set(name, path, value); err != nil {
 			return err
 		}
 	}
@@ -256,62 +235,15 @@ func (rt route) annotateError(err error, body []byte) error {
 	if f.Reason != carillonv1.ReasonInvalid || f.Metadata == nil {
 		return err
 	}
-	field := f.Metadata["field"]
-	for name, path := range rt.body {
-		if strings.HasSuffix("."+path, "."+camel(field)) && bytes.Contains(body, []byte(`"`+name+`"`)) {
-			f.Metadata["field"] = name
-			f.Message = strings.Replace(f.Message, "invalid "+field, "invalid "+name, 1)
-		}
+	if rt.method == http.MethodPut {
+		field := f.Metadata["field"]
+		name := jsonreq.NameInPut(body, field)
+		f.Metadata["field"] = name
+		f.Message = strings.Replace(f.Message, "invalid "+field, "invalid "+name, 1)
 	}
 	f.Metadata["example"] = rt.example
 	return f.Status().Err()
 }
 
 // object is a JSON object.
-type object map[string]any
-
-// set sets the value at a dotted path, such as "timer.retry.lease". It refuses to overwrite a different value. name is
-// what the caller has called the value, for the error.
-func (o object) set(name, path string, value any) error {
-	key, rest, nested := strings.Cut(path, ".")
-	if o[key] == nil && nested {
-		o[key] = map[string]any{}
-	}
-	if inner, isObject := o[key].(map[string]any); isObject && nested {
-		return object(inner).set(name, rest, value)
-	}
-	text, isText := value.(string)
-	if o[key] == nil || (isText && o[key] == text) {
-		o[key] = value
-		return nil
-	}
-	return apierr.Invalid(name, "given beside "+key, "only one of them")
-}
-
-// setDefault is set for a value that the caller may override.
-func (o object) setDefault(path string, value any) {
-	_ = o.set("", path, value) // it fails if the caller has given another value
-}
-
-// fieldAt returns the field at a dotted path of JSON names in a message; nil if there is none.
-func fieldAt(message protoreflect.MessageDescriptor, path string) (field protoreflect.FieldDescriptor) {
-	for name := range strings.SplitSeq(path, ".") {
-		if message == nil {
-			return nil
-		}
-		if field = message.Fields().ByJSONName(name); field == nil {
-			return nil
-		}
-		message = field.Message()
-	}
-	return field
-}
-
-// camel spells max_attempts and max-attempts as maxAttempts.
-func camel(name string) string {
-	words := strings.FieldsFunc(name, func(r rune) bool { return r == '_' || r == '-' })
-	for i := 1; i < len(words); i++ {
-		words[i] = strings.ToUpper(words[i][:1]) + words[i][1:]
-	}
-	return strings.Join(words, "")
-}
+type object = jsonreq.Object

@@ -1,10 +1,10 @@
-package httpapi
+package jsonreq
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -12,12 +12,13 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/shard/recur"
-	"github.com/carillon-timers/carillon/transport/apierr"
-	"github.com/carillon-timers/carillon/transport/convert"
 )
 
-// readJSON decodes the body of a call over HTTP into its request. The warnings are about how it was written.
-func readJSON(body []byte, request any, clock input.Clock, zones *recur.Zones) (convert.Warnings, error) {
+// maxCauseBytes is how much of an error of protobuf is repeated. Such an error can quote the whole body.
+const maxCauseBytes = 512
+
+// Decode decodes the JSON of a request. The warnings are about how it was written. Nil zones are the embedded ones.
+func Decode(body []byte, request any, clock input.Clock, zones *recur.Zones) ([]string, error) {
 	message, ok := request.(proto.Message)
 	if !ok {
 		return nil, fmt.Errorf("decode JSON: %T is not a protobuf message", request)
@@ -28,7 +29,7 @@ func readJSON(body []byte, request any, clock input.Clock, zones *recur.Zones) (
 		if descriptor.Fields().Len() == 0 { // such a request needs no body
 			return nil, nil
 		}
-		return nil, apierr.Invalid("body", "(empty)", expected+", at least {}")
+		return nil, invalid("body", "(empty)", expected+", at least {}")
 	}
 	normalized, notes, err := normalize(body, descriptor, clock)
 	if err != nil {
@@ -38,8 +39,9 @@ func readJSON(body []byte, request any, clock input.Clock, zones *recur.Zones) (
 		if broken := syntaxError(body); broken != nil {
 			err = broken // which has its position in the original body
 		}
-		expected += ": " + apierr.Truncate(err.Error(), apierr.MaxMessageBytes/2)
-		return nil, apierr.Invalid("body", "JSON of "+apierr.ByteCount(len(body)), expected)
+		cause := err.Error()
+		expected += ": " + strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
+		return nil, invalid("body", "JSON of "+input.ByteCount(len(body)), expected)
 	}
 	switch r := request.(type) {
 	case *carillonv1.ScheduleRequest:
@@ -67,7 +69,7 @@ func syntaxError(text []byte) error {
 
 // jsonNotes is what the JSON of a request says beyond what its message can hold.
 type jsonNotes struct {
-	warnings convert.Warnings
+	warnings []string
 	// written has the timestamps that name a zone or an offset, or are a date alone, by their path: "timer.repeat.start".
 	written map[string]input.Written
 }
@@ -80,7 +82,7 @@ func (n *jsonNotes) anchor(label, path string, r *carillonv1.Repeat, zones *recu
 	}
 	warn := func(text string) {
 		if text != "" {
-			n.warnings.Add(label + text)
+			n.warnings = append(n.warnings, label+text)
 		}
 	}
 	warn(recur.EndWarning(n.written[path+"repeat.end"]))
@@ -101,28 +103,4 @@ func (n *jsonNotes) anchor(label, path string, r *carillonv1.Repeat, zones *recu
 	r.Zone = anchored.Zone
 	r.LocalStart = anchored.LocalStart
 	warn(anchored.Warning)
-}
-
-// clockFor returns the clock by which relative timestamps in a body are read. Under a test clock each namespace has its
-// own time.
-func clockFor(body []byte, env convert.Env) input.Clock {
-	var probe namespaceProbe
-	if env.TestClock != nil {
-		_ = json.Unmarshal(body, &probe) // readJSON reports what is wrong with the body
-	}
-	return input.Clock{Now: env.In(probe.namespace()).Now, In: env.Zones.In}
-}
-
-// namespaceProbe has the places where the JSON of a request can name its namespace. In a batch the first item counts.
-type namespaceProbe struct {
-	Namespace string
-	Timer     struct{ Namespace string }
-	Items     []namespaceProbe
-}
-
-func (p namespaceProbe) namespace() string {
-	if len(p.Items) > 0 {
-		return p.Items[0].namespace()
-	}
-	return cmp.Or(p.Namespace, p.Timer.Namespace)
 }

@@ -1,4 +1,4 @@
-package httpapi
+package jsonreq
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ func clockAt(now time.Time) input.Clock {
 }
 
 func decodeJSON(body []byte, request any, clock input.Clock) error {
-	_, err := readJSON(body, request, clock, nil)
+	_, err := Decode(body, request, clock, nil)
 	return err
 }
 
@@ -117,17 +117,4 @@ func FuzzNormalize(f *testing.F) {
 			}
 		}
 	})
-}
-
-// A program reads a timer, gives it another payload and schedules it again: refused, since the timer had the old
-// payload as a text, too.
-func TestGatewayTextIsBesideTheTimer(t *testing.T) {
-	t.Parallel()
-	status := &carillonv1.TimerStatus{Timer: &carillonv1.Timer{Payload: []byte("order-42")}}
-	letter := &carillonv1.DeadLetter{Timer: &carillonv1.Timer{Payload: []byte("order-43")}}
-	addPayloadTexts(&carillonv1.ListResponse{Timers: []*carillonv1.TimerStatus{status, {Timer: &carillonv1.Timer{Payload: []byte{0xff}}}}})
-	addPayloadTexts(&carillonv1.ListDeadLettersResponse{Letters: []*carillonv1.DeadLetter{letter}})
-	if status.Timer.Text != "" || letter.Timer.Text != "" || status.Text != "order-42" || letter.Text != "order-43" {
-		t.Errorf("%v, %v", status, letter)
-	}
 }

@@ -1,4 +1,4 @@
-package httpapi
+package jsonreq
 
 import (
 	"bytes"
@@ -14,9 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/carillon-timers/carillon/proto/input"
-	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
-	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
 // Protobuf's JSON accepts one spelling of a duration and of a timestamp, decodes any word as base64 that happens to be
@@ -39,6 +37,9 @@ type normalizer struct {
 	err   error
 	notes jsonNotes
 }
+
+// maxWarnings allows one warning for each item of the largest batch.
+const maxWarnings = 1000
 
 // errMalformed ends the walk of a text that is not JSON, or not that of the message.
 var errMalformed = errors.New("not the JSON of the message")
@@ -148,7 +149,7 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 		}
 		if oneof := field.ContainingOneof(); oneof != nil && !oneof.IsSynthetic() {
 			if other := oneofs[oneof.Name()]; other != "" {
-				n.err = apierr.Invalid(string(oneof.Name()), string(other)+" and "+string(field.Name()), "only one of them")
+				n.err = invalid(string(oneof.Name()), string(other)+" and "+string(field.Name()), "only one of them")
 				return
 			}
 			oneofs[oneof.Name()] = field.Name()
@@ -169,8 +170,8 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 		}
 		n.path = n.path[:len(n.path)-1]
 	})
-	if !isBinary(contentType) && len(n.notes.warnings) < raftfsm.MaxBatchItems {
-		n.notes.warnings.Add(payloadWarning)
+	if payloadWarning != "" && !isBinary(contentType) && len(n.notes.warnings) < maxWarnings {
+		n.notes.warnings = append(n.notes.warnings, payloadWarning)
 	}
 }
 
@@ -183,7 +184,7 @@ func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 	case message == nil:
 		value := n.skipValue()
 		if expected := nonZeroFields[field.FullName()]; expected != "" && zeroNumber.Match(value) {
-			n.err = apierr.Invalid(n.fieldName(), "0", expected)
+			n.err = invalid(n.fieldName(), "0", expected)
 		}
 		return
 	case message.FullName() == "google.protobuf.Duration":
@@ -205,7 +206,7 @@ func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 	}
 	normalized, err := read(text)
 	if err != nil {
-		n.refuse(apierr.Quote(text), err.Error())
+		n.refuse(input.Quote(text), err.Error())
 	}
 	if normalized != text || n.in[start] != '"' {
 		n.replace(start, normalized)
@@ -219,7 +220,7 @@ func (n *normalizer) replace(start int, text string) {
 }
 
 func (n *normalizer) refuse(value, reason string) {
-	n.err = apierr.InvalidBecause(n.fieldName(), value, reason)
+	n.err = invalidBecause(n.fieldName(), value, reason)
 }
 
 // fieldName names the current field as package convert does: without "timer." and "repeat.".
@@ -322,9 +323,9 @@ func (n *normalizer) walkPayload() (warning string) {
 	case errors.Is(err, input.ErrWord):
 		return fmt.Sprintf("%s %s looks like a text, and was decoded as base64 into %s: a text goes into the field text; "+
 			"for bytes, a contentType such as application/octet-stream ends this warning",
-			n.fieldName(), apierr.Quote(text), apierr.ByteCount(len(decoded)))
+			n.fieldName(), input.Quote(text), input.ByteCount(len(decoded)))
 	case err != nil:
-		n.refuse(apierr.Quote(text), err.Error()+`; a text goes into the field text, as "text": "hello"`)
+		n.refuse(input.Quote(text), err.Error()+`; a text goes into the field text, as "text": "hello"`)
 	case strings.Contains(text, "\n"): // protobuf's JSON counts the line ends when it looks for padding
 		n.replace(start, base64.StdEncoding.EncodeToString(decoded))
 	}
