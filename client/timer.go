@@ -59,6 +59,14 @@ type Timer struct {
 	Priority int
 	// Key groups timers for a queue's per-key limits (see SetQueue), for example by customer. It is at most 255 bytes.
 	Key string
+	// KeepRuns is how many runs are kept after they have ended, up to 100. Each counts 256 bytes against the
+	// namespace's quota.
+	KeepRuns int
+	// SucceedWithin, if set, makes the timer missed when no run has succeeded that long after a due time.
+	SucceedWithin time.Duration
+	// Notify is the queue or the URL that gets a notice when the timer becomes failing, dead or missed, and when it has
+	// recovered. Empty means the namespace's default, and "none" no notices.
+	Notify string
 	// IfExists says what happens if a pending timer has the ID.
 	IfExists IfExists
 	// ExpectedRevision, if not 0, must be the revision of the timer that is replaced.
@@ -233,6 +241,10 @@ func (e *encoder) request(t *Timer, namespace string) *carillonv1.ScheduleReques
 		Priority:    int32Of(t.Priority),
 		Key:         t.Key,
 		Local:       t.Local,
+
+		KeepRuns:      int32Of(t.KeepRuns),
+		SucceedWithin: optional(t.SucceedWithin),
+		Notify:        t.Notify,
 	}
 	if t.Webhook != "" {
 		pb.Target = &carillonv1.Timer_Webhook{Webhook: t.Webhook}
@@ -332,6 +344,10 @@ func timerOf(pb *carillonv1.Timer) Timer {
 		Priority:   int(pb.GetPriority()),
 		Key:        pb.GetKey(),
 		Local:      pb.GetLocal(),
+
+		KeepRuns:      int(pb.GetKeepRuns()),
+		SucceedWithin: pb.GetSucceedWithin().AsDuration(),
+		Notify:        pb.GetNotify(),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/backup"
 	"github.com/carillon-timers/carillon/node/internal/clocksync"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
+	"github.com/carillon-timers/carillon/node/internal/deadlines"
 	"github.com/carillon-timers/carillon/node/internal/delivery"
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fence"
@@ -66,11 +67,13 @@ type components struct {
 	router         *router.Router
 	limits         *limits.Limiter
 	recurring      *recurring.Timers
+	deadlines      *deadlines.Watcher
 	webhooks       *delivery.Webhooks
 	dispatcher     *delivery.Dispatcher
 	unsentHandover *delivery.Handover
 	meter          executor.Meter // all shards count into meter and skips
 	skips          raftfsm.Skips
+	notices        raftfsm.NoticeCounts
 
 	// What tenants and operators ask for.
 	auth       *tenant.Authenticator

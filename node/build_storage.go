@@ -107,6 +107,7 @@ func (n *Node) setUpShard(common group.Config) replica.ShardSetup {
 			Zones:           n.zones,
 			Level:           n.clusterView().Level,
 			Skips:           &n.skips,
+			Notices:         &n.notices,
 			Limiter:         n.limits,
 			Meter:           &n.meter,
 			Calendar:        n.calendars.Days,

@@ -66,9 +66,10 @@ func (n *Node) buildTenants() error {
 	c := n.config.Auth
 	onlyTokensGiveAdmin := c.Required && c.AdminTokenFile == "" && c.JWTKeys == ""
 	n.admin = tenant.NewAdmin(tenant.AdminConfig{KeepLastAdmin: onlyTokensGiveAdmin}, tenant.AdminDeps{
-		Directory: n.directory,
-		Usage:     n.limits.Usage,
-		Now:       n.now,
+		Directory:     n.directory,
+		Usage:         n.limits.Usage,
+		WebhookOrigin: n.webhooks.Policy().CheckURL,
+		Now:           n.now,
 	})
 	n.deleter = tenant.NewDeleter(tenant.DeleterDeps{
 		Directory: n.directory,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/carillon-timers/carillon/node/internal/deadlines"
 	"github.com/carillon-timers/carillon/node/internal/delivery"
 	"github.com/carillon-timers/carillon/node/internal/jobs"
 	"github.com/carillon-timers/carillon/node/internal/router"
@@ -109,6 +110,17 @@ func (n *Node) buildDelivery() {
 			n.limits.QuotaWaitReason,
 			n.recurring.WaitReason,
 		},
+	})
+	n.deadlines = deadlines.New(deadlines.Config{CommitTimeout: n.peers.CommitTimeout()}, deadlines.Deps{
+		Shards: func() map[int]deadlines.Shard {
+			shards := map[int]deadlines.Shard{}
+			for id, open := range n.replicas.OpenShards() {
+				shards[id] = open
+			}
+			return shards
+		},
+		WaitReason: n.dispatcher.WaitReason,
+		Logger:     n.log,
 	})
 	n.unsentHandover = delivery.NewHandover(delivery.HandoverConfig{CallTimeout: n.config.ElectionTimeout}, delivery.HandoverDeps{
 		Unsent:  n.limits.Unsent(),

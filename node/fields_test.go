@@ -47,6 +47,7 @@ var fixedValues = map[protoreflect.FullName]any{
 	"carillon.v1.Repeat.except":  "2001-01-01",
 	"carillon.v1.Timer.local":    nil,                                        // another way to give the due time
 	"carillon.v1.Repeat.dialect": nil, "carillon.v1.Repeat.local_start": nil, // other ways to give cron and start
+	"carillon.v1.Timer.keep_runs": int32(1), // a run that is a timer of its own keeps no more
 }
 
 func fillFields(m protoreflect.Message) {

@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"datadir", "gossip", "router", "nodereport"},
 	{"liveness", "clocksync", "listen", "inspect", "scan"},
 	{"replica", "resources", "limits"},
-	{"membership", "backup", "testclock", "recurring", "tenant", "delivery", "fence"},
+	{"membership", "backup", "testclock", "recurring", "deadlines", "tenant", "delivery", "fence"},
 	{"rebalance", "jobs", "health"},
 	{"metrics", "httpserver", "clusterapi"},
 }

@@ -44,6 +44,7 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 		Retried:            n.router.Retried(),
 		ProposalLatency:    n.router.ProposalLatency(),
 		Skips:              &n.skips,
+		Notices:            &n.notices,
 		Limits:             n.limits.Stats(),
 		Unsent:             n.limits.Unsent().Stats(),
 		Totals:             totals,

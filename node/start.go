@@ -65,11 +65,12 @@ func (n *Node) startTasks() tasks {
 	return t
 }
 
-// runShards runs the shards' replicas, and for just as long the loops that serve their recurring timers.
+// runShards runs the shards' replicas, and for just as long the loops that serve their recurring timers and deadlines.
 func (n *Node) runShards(ctx context.Context) error {
-	var recurring sync.WaitGroup
-	defer recurring.Wait()
-	recurring.Go(func() { n.recurring.Run(ctx) })
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { n.recurring.Run(ctx) })
+	loops.Go(func() { n.deadlines.Run(ctx) })
 	return n.replicas.RunShards(ctx)
 }
 

@@ -133,6 +133,8 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 		r = f.advance(&t, m)
 	case *logv1.Expire:
 		r = f.expire(&t, m)
+	case *logv1.Miss:
+		r = f.miss(&t, m)
 	case *logv1.Undo:
 		r = f.undo(&t, c, m)
 	}

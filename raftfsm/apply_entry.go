@@ -105,6 +105,8 @@ func (c *command) of(m *logv1.Command) {
 		c.message = k.Import
 	case *logv1.Command_KeyUse:
 		c.message = k.KeyUse
+	case *logv1.Command_Miss:
+		c.message = k.Miss
 	case *logv1.Command_Undo:
 		c.message = k.Undo
 	case *logv1.Command_Atomic:

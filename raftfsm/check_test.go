@@ -55,7 +55,7 @@ func (s *state) check() error {
 	if err := s.order.check(); err != nil {
 		return fmt.Errorf("order: %w", err)
 	}
-	return nil
+	return s.checkHealth()
 }
 
 func (s *state) checkRecords(sum *uint64) error {

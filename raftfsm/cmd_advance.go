@@ -27,14 +27,15 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 	if r := e.validSpawn(t.id, spawn); r != nil {
 		return *r
 	}
-	f.skip(e, n)
+	f.skip(t, e, n)
+	f.recordAdvance(t, e, m)
 	repeat := e.extra.Repeat
+	if repeat.MaxCount > 0 {
+		spawn = spawn[:min(int64(len(spawn)), max(0, repeat.MaxCount-repeat.Fired))]
+	}
+	repeat.Fired += int64(len(spawn))
 	for _, due := range spawn {
-		if repeat.MaxCount > 0 && repeat.Fired >= repeat.MaxCount {
-			break
-		}
-		repeat.Fired++
-		f.spawn(t, e, due)
+		f.spawn(t, e, due, n)
 	}
 	return f.moveToNextRun(t, e, n, life{})
 }
@@ -58,8 +59,9 @@ func (e *edit) validSpawn(id string, spawn []int64) *Result {
 	return nil
 }
 
-// spawn makes a timer of one due time. If there is one already, this due time has had its own.
-func (f *FSM) spawn(parent *target, e *edit, due int64) {
+// spawn makes a timer of one due time. If there is one already, this due time has had its own. n is where the
+// recurring timer goes on.
+func (f *FSM) spawn(parent *target, e *edit, due int64, n *logv1.Next) {
 	s := f.s
 	id, refused := childID(parent.id, due)
 	if refused != nil {
@@ -71,6 +73,10 @@ func (f *FSM) spawn(parent *target, e *edit, due int64) {
 	}
 	x := e.body.settings()
 	x.WindowMs = 0 // it is used up
+	s.markRunOf(x, parent, e)
+	if !e.lasts(n) {
+		x.RunOf = nil // the recurring timer ends, so its last runs have a health and a deadline of their own
+	}
 	if limit := lateLimit(e.extra.Repeat); limit > 0 && s.level >= recurringLevel && !e.firedByHand() {
 		// The run may still wait for a consumer, so the misfire policy goes with it. Its place in the window is no
 		// lateness.

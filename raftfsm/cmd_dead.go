@@ -125,6 +125,9 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	}
 	s.keepEvent(x, eventOf(dead.GetId(), e.body.created, e.body.due, x)) // one from before the level has none
 	x.Dead, x.Failures = nil, nil
+	if x.Health != nil {
+		reviveNotices(x.Health)
+	}
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
 	r := f.addLike(&t, e, &b, x, s.now())
@@ -156,11 +159,14 @@ func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Resu
 		if refused := f.s.known(t, n); refused != nil {
 			return *refused
 		}
+	}
+	f.recordLastFailure(t, e)
+	if r != nil {
 		r.Fired++
 		if f.s.level >= deadRunsLevel {
 			r.DeadRuns++
 		}
-		f.skip(e, n)
+		f.skip(t, e, n)
 		child = e.lasts(n)
 	}
 	f.bury(t, e, event, reason, child)
@@ -188,6 +194,11 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	x.Failures = e.extra.Failures
 	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
 	s.keepEvent(x, event)
+	if child {
+		s.markRunOf(x, t, e)
+	} else {
+		x.Health, x.RunOf = e.extra.Health, e.extra.RunOf
+	}
 	b := e.body
 	b.id, b.extra = key, encodeExtra(x)
 	if r := e.extra.Repeat; r != nil {

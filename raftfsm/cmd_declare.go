@@ -223,7 +223,14 @@ func (s *state) differences(r *record, c *body, x *logv1.Extra, m *logv1.Schedul
 		setting{"guarantee", x.AtMostOnce == y.GetAtMostOnce()},
 		setting{"priority", x.Priority == y.GetPriority()},
 		setting{"key", x.Key == y.GetKey()},
+		setting{"keep_runs", x.Reporting.GetKeepRuns() == y.GetReporting().GetKeepRuns()},
+		setting{"succeed_within", x.Reporting.GetSucceedWithinMs() == y.GetReporting().GetSucceedWithinMs()},
+		setting{"notify", sameTarget(x.Reporting.GetNotify(), y.GetReporting().GetNotify())},
 	)
+}
+
+func sameTarget(a, b *logv1.NoticeTarget) bool {
+	return (a == nil) == (b == nil) && a.GetQueue() == b.GetQueue() && a.GetWebhook() == b.GetWebhook()
 }
 
 // adopt gives a timer the settings of a schedule.
@@ -233,5 +240,7 @@ func (s *state) adopt(e *edit, m *logv1.Schedule) {
 	x, was := cmp.Or(decodeExtra(encodeExtra(m.Extra)), &logv1.Extra{}), e.extra
 	x.Paused, x.PausedMs, x.Frozen, x.LeftMs = was.Paused, was.PausedMs, was.Frozen, was.LeftMs
 	x.OutRevision, x.Failures, x.Event, x.Touched = was.OutRevision, was.Failures, was.Event, was.Touched
+	x.Health, x.RunOf = was.Health, was.RunOf
 	e.extra = x
+	e.fitHealth()
 }

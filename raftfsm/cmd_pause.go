@@ -152,7 +152,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 		if r := s.known(t, n); r != nil {
 			return *r
 		}
-		f.skip(e, n)
+		f.skip(t, e, n)
 		s.markArmed(repeat, n.TickMs)
 		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
 	}
@@ -162,6 +162,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	var out Result
 	f.reportInFlight(t, false, &out)
 	x.Paused, x.PausedMs, x.Frozen, x.LeftMs, x.OutRevision = false, 0, false, 0, 0
+	f.recordResume(t, e)
 	first := e.body.due
 	s.accept(e, due)
 	if !fresh {

@@ -230,6 +230,7 @@ func (f *FSM) cancelNow(t *target, m *logv1.Cancel) Result {
 	if s.table.profiles[t.record.profile].extra {
 		e = s.edit(t)
 		firing = firing || e.extra.OutRevision != 0
+		f.recordCancel(t, e)
 	}
 	r := f.end(t, e, Cancelled, firing, life{})
 	r.Answer = AnswerCancelled
@@ -283,7 +284,7 @@ func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
 	}
 	if e != nil {
 		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
-		l.deadRuns = e.extra.Repeat.GetDeadRuns()
+		l.deadRuns, l.health = e.extra.Repeat.GetDeadRuns(), e.extra.Health
 	}
 	f.s.finish(t, how, firing, l)
 	f.s.remove(t)

@@ -68,13 +68,15 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it is not to be completed ahead"}
 	}
 	if e.extra.Repeat == nil {
+		f.recordSuccess(t, e, m)
 		return f.end(t, e, Fired, false, l)
 	}
 	if r := f.s.known(t, m.Next); r != nil {
 		return *r
 	}
+	f.recordSuccess(t, e, m)
 	e.extra.Repeat.Fired++
-	f.skip(e, m.Next)
+	f.skip(t, e, m.Next)
 	return f.moveToNextRun(t, e, m.Next, l)
 }
 
@@ -153,7 +155,10 @@ func (f *FSM) retry(t *target, m *logv1.Retry) Result {
 		return f.die(t, e, m.Next, deadRefused, l)
 	case most > 0 && e.record.attempt >= most:
 		return f.die(t, e, m.Next, deadAttempts, l)
-	case e.extra.ExpiryMs != 0 && m.DueMs >= e.extra.ExpiryMs:
+	}
+	f.recordFailure(t, e)
+	if e.extra.ExpiryMs != 0 && m.DueMs >= e.extra.ExpiryMs {
+		f.recordExpiry(t, e)
 		return f.end(t, e, Expired, false, l)
 	}
 	e.record.nextDue = m.DueMs
@@ -180,6 +185,7 @@ func (f *FSM) expire(t *target, m *logv1.Expire) Result {
 	if expiry := f.s.table.header(&t.record).Expiry; expiry == 0 || f.s.now() < expiry || e.extra.Paused {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has not expired"}
 	}
+	f.recordExpiry(t, e)
 	return f.end(t, e, Expired, false, life{})
 }
 

@@ -101,7 +101,7 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 	switch {
 	case e.extra.Repeat != nil:
 		return *invalid("id", "the timer repeats; only one that fires once can be touched")
-	case m.OutRevision == t.record.revision:
+	case m.OutRevision == f.s.table.tokenRevision(&t.record):
 		return f.touchFirst(t, c, m, AnswerFiredBefore)
 	case !m.Touch.KeepFirst:
 		f.s.adopt(e, m)

@@ -33,6 +33,8 @@
 //  7. A timer that dies becomes a dead letter in the same entry, and a recurring timer goes on after a run has died. A
 //     dead letter leaves by Redrive, which makes it a timer in the same entry, or by Purge; the oldest letters of a
 //     recurring timer also make way for newer ones (cmd_runletters.go).
+//  8. The health of a timer changes, and its notices are created, in the entry that settles the delivery or passes the
+//     deadline. A timer has at most one notice of each kind (cmd_health.go).
 //
 // Goroutines: the package starts none. Any goroutine may call any method, but Apply and Restore must not run beside
 // each other. One mutex guards all. Under it the package calls Feed.PushN and the callbacks of Options, none of which

@@ -30,6 +30,8 @@ type Options struct {
 	ClocksApart int64
 	// Skips counts what is dropped while this replica leads; may be nil.
 	Skips *Skips
+	// Notices counts those that are created while this replica leads; may be nil.
+	Notices *NoticeCounts
 	// Failed is told of each attempt that fails while this replica leads, under the table's lock; may be nil.
 	Failed func(namespace, queue string, dead bool)
 	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (leader_testclock.go); else

@@ -24,8 +24,8 @@ const (
 	NewTimers
 	// RestoredTimers come from a backup.
 	RestoredTimers
-	// Byproducts come of timers that were accepted: the children and the dead letters of a recurring timer, and the
-	// copies that a job keeps for its undo.
+	// Byproducts come of timers that were accepted: the children and the dead letters of a recurring timer, notices,
+	// and the copies that a job keeps for its undo.
 	Byproducts
 )
 
@@ -48,7 +48,7 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 		return RestoredTimers
 	case cmd.GetSchedule() != nil && f.enlarges(cmd.GetSchedule()):
 		return NewTimers
-	case cmd.GetRetry() != nil && f.buriesRun(cmd.GetRetry()):
+	case cmd.GetRetry() != nil && f.leavesByproduct(cmd.GetRetry()), cmd.GetMiss() != nil:
 		return Byproducts
 	case cmd.GetAdvance() != nil && f.spawns(cmd.GetAdvance()):
 		return Byproducts
@@ -71,15 +71,16 @@ func (f *FSM) enlarges(m *logv1.Schedule) bool {
 	return contentBytes(m)+int64(m.Extra.SizeVT()) > old.contentBytes()+int64(len(old.extra))+sameSizeSlack
 }
 
-// buriesRun says whether a failed attempt makes a dead letter of a recurring timer, which stays. Called with mu held.
-func (f *FSM) buriesRun(m *logv1.Retry) bool {
+// leavesByproduct says whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
+// Called with mu held.
+func (f *FSM) leavesByproduct(m *logv1.Retry) bool {
 	t := f.s.find(space(m.Namespace), m.Id)
 	if !t.pending || m.Returned {
 		return false
 	}
 	e := f.s.edit(&t)
 	most := e.profile.retry.MaxAttempts
-	return e.extra.Repeat != nil && (m.Dead || most > 0 && e.record.attempt+1 >= most)
+	return e.mayRaiseNotice() || e.extra.Repeat != nil && (m.Dead || most > 0 && e.record.attempt+1 >= most)
 }
 
 // spawns says whether an advance is that of a recurring timer whose runs become timers. Called with mu held.

@@ -73,7 +73,7 @@ func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
 		k.Undo.Hold = f.lockDelivery(epoch, &t)
 	case *logv1.Command_Resume:
 		t := f.s.find(space(k.Resume.Namespace), k.Resume.Id)
-		k.Resume.Next, k.Resume.Revision = f.resumed(&t), t.record.revision
+		k.Resume.Next, k.Resume.Revision = f.withSkippedRuns(&t, f.resumed(&t), afterPause), t.record.revision
 	case *logv1.Command_Complete:
 		return f.prepareComplete(epoch, k.Complete)
 	case *logv1.Command_Retry:
@@ -130,9 +130,10 @@ func (f *FSM) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 			return &Result{Code: StaleToken, Detail: "its epoch " + revisionText(c.TokenEpoch) + " is over"}
 		}
 	}
+	f.prepareNote(&t, c)
 	c.Next = nil
 	if f.repeats(&t, c.Revision, c.Attempt) {
-		c.Next = f.nextOf(&t)
+		c.Next = f.withSkippedRuns(&t, f.nextOf(&t), afterDelivery)
 		c.Next.Rule = f.s.appliedRule(&t)
 	}
 	c.Hold = f.lockDelivery(epoch, &t)
@@ -151,7 +152,7 @@ func (f *FSM) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
 	if f.repeats(&t, c.Revision, c.Attempt) {
 		most := f.s.table.profiles[t.record.profile].retry.MaxAttempts
 		if c.Dead || most > 0 && c.Attempt+1 >= most {
-			c.Next = f.nextOf(&t)
+			c.Next = f.withSkippedRuns(&t, f.nextOf(&t), afterDelivery)
 			c.Next.Rule = f.s.appliedRule(&t)
 		}
 	}

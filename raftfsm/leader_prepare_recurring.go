@@ -279,6 +279,7 @@ func (f *FSM) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 				return refused
 			}
 		}
+		c.Next = f.withSkippedRuns(&t, c.Next, afterMisfire)
 		c.Next.Rule = f.s.appliedRule(&t)
 	} else if t.pending && f.s.table.header(&t.record).leeway() > 0 {
 		c.Next = f.prepareCorrection(&t)

@@ -57,7 +57,8 @@ func end(n *logv1.Next, now int64) int64 {
 }
 
 // skip notes the due times of a recurring timer that are not fired.
-func (f *FSM) skip(e *edit, n *logv1.Next) {
+func (f *FSM) skip(t *target, e *edit, n *logv1.Next) {
+	f.recordSkippedRuns(t, e, n)
 	k := n.GetSkipped()
 	if k == nil {
 		return

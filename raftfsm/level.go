@@ -28,9 +28,11 @@ func (o *Options) knownLevel(level uint32) error {
 	return nil
 }
 
-// Above names a setting in a command for which a level has no place yet, and its value; the name is empty if there is
-// none.
-func Above(level uint32, c *Command) (field, value string) { return above(level, c.ProtoReflect()) }
+// Above names a setting in a message of the log for which a level has no place yet, and its value; the name is empty if
+// there is none.
+func Above(level uint32, m proto.Message) (field, value string) {
+	return above(level, m.ProtoReflect())
+}
 
 // byTimeLevel is the feature level from which all nodes can list by time.
 const byTimeLevel = 4

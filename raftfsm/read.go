@@ -40,8 +40,8 @@ func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 		Attempt:   it.attempt,
 		Created:   it.created,
 	}
-	if len(l.failures) > 0 {
-		record.Extra = &logv1.Extra{Failures: l.failures}
+	if len(l.failures) > 0 || l.health != nil {
+		record.Extra = &logv1.Extra{Failures: l.failures, Health: l.health}
 	}
 	if it.state == Dead {
 		if letter := f.s.letterOf(namespace, id, it.revision); letter != nil {
@@ -90,6 +90,7 @@ func (f *FSM) pending(slot uint32, r *record) Status {
 	}
 	if x := st.Record.Extra; x.GetRepeat() != nil {
 		st.Fired, st.DeadRuns = x.Repeat.Fired, x.Repeat.DeadRuns
+		f.showExceptedRuns(st.Record)
 	}
 	shown := st.Record
 	shown.NextDue = f.dueOf(slot, r)

@@ -43,7 +43,8 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 		switch {
 		case q.Queue != "" && t.profiles[r.profile].queue != q.Queue,
 			states != 0 && states>>f.stateOf(slot, r)&1 == 0,
-			(q.HasFrom || q.HasBefore) && !inDueRange(q, f.dueOf(slot, r)):
+			(q.HasFrom || q.HasBefore) && !inDueRange(q, f.dueOf(slot, r)),
+			(q.Failing || q.Missed || q.Recurring) && !t.hasHealth(q, r):
 			return false
 		case len(want) == 0:
 			return true
@@ -51,6 +52,12 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 		c := t.body(r)
 		return hasPairs(c.labels, want)
 	}
+}
+
+// hasHealth says that a timer is failing, missed and recurring, as far as a filter asks for that.
+func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
+	h, active := v.reportingOf(r), !v.profiles[r.profile].parked
+	return (!q.Failing || active && h.failing(r)) && (!q.Missed || active && h.missed) && (!q.Recurring || h.recurs)
 }
 
 // inDueRange says that a due time is within the bounds of a filter.

@@ -330,6 +330,7 @@ func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
 		Fired:      l.fired,
 		DeadRuns:   l.deadRuns,
 		Failures:   l.failures,
+		Health:     l.health,
 	}
 }
 

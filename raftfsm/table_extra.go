@@ -74,7 +74,7 @@ func (c *body) settings() *logv1.Extra {
 	}
 	x.Repeat, x.Receipt, x.Local, x.Touched, x.Before, x.TokenRevision = nil, nil, nil, nil, nil, 0 // it is about one due time
 	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
-	x.KeyUsedMs = 0
+	x.KeyUsedMs, x.Health, x.RunOf = 0, nil, nil
 	x.LateLimitMs = 0 // a run that is redriven is never too late
 	return x
 }
@@ -272,6 +272,9 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 		return invalid("priority", "%d; 0 to %d are allowed", x.Priority, MaxPriority)
 	case x.AtMostOnce && m.Retry.GetMaxAttempts() > 1:
 		return invalid("retry.max_attempts", "%d; an at-most-once timer has 1", m.Retry.MaxAttempts)
+	}
+	if r := validReporting(m); r != nil {
+		return r
 	}
 	if x.Repeat == nil {
 		return nil

@@ -65,6 +65,8 @@ type life struct {
 	deadRuns int64
 	// failures are the attempts that failed.
 	failures []*logv1.Failure
+	// health is that of the timer at its end; nil if none was kept.
+	health *logv1.Health
 }
 
 // maxFinishedFailureBytes is how much is kept of what each failed attempt of a finished timer said.
@@ -79,7 +81,7 @@ func (it *finishedItem) known() life {
 	epoch, b := cutUvarint(b)
 	fired, b := cutVarint(b)
 	x := decodeExtra(b)
-	l := life{epoch: epoch, fired: fired, deadRuns: x.GetRepeat().GetDeadRuns(), failures: x.GetFailures()}
+	l := life{epoch: epoch, fired: fired, deadRuns: x.GetRepeat().GetDeadRuns(), failures: x.GetFailures(), health: x.GetHealth()}
 	if ago != 0 {
 		l.dispatched = it.at + 1 - ago
 	}
@@ -89,7 +91,7 @@ func (it *finishedItem) known() life {
 // append writes the life of an item that ended at an instant; nothing if nothing is known. It is part of the state
 // hash.
 func (l life) append(b []byte, at int64) []byte {
-	if l.dispatched == 0 && l.epoch == 0 && l.fired == 0 && len(l.failures) == 0 {
+	if l.dispatched == 0 && l.epoch == 0 && l.fired == 0 && len(l.failures) == 0 && l.health == nil {
 		return b
 	}
 	ago := int64(0)
@@ -100,10 +102,10 @@ func (l life) append(b []byte, at int64) []byte {
 		}
 	}
 	b = binary.AppendVarint(binary.AppendUvarint(binary.AppendVarint(b, ago), l.epoch), l.fired)
-	if len(l.failures) == 0 && l.deadRuns == 0 {
+	if len(l.failures) == 0 && l.deadRuns == 0 && l.health == nil {
 		return b
 	}
-	x := &logv1.Extra{}
+	x := &logv1.Extra{Health: l.health}
 	if l.deadRuns > 0 {
 		x.Repeat = &logv1.Repeat{DeadRuns: l.deadRuns}
 	}

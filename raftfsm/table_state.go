@@ -39,6 +39,9 @@ type state struct {
 	usages       usages
 	receipts     receipts
 	letters      letterIndex
+	// unhealthy has the queues with failing or missed timers, deadlines those of each namespace (table_health.go).
+	unhealthy map[queueKey]QueueHealth
+	deadlines map[string]*deadlineHeap
 	// epochs are the last ones. The slice is replaced, never written: readers share it.
 	epochs []EpochStart
 	// load counts the armed timers by the second, once that is needed. Not replicated.
@@ -66,6 +69,8 @@ func newState(o Options) *state {
 		finished:  newWindow(o.MaxFinished),
 		requests:  newWindow(o.MaxRequests),
 		seed:      maphash.MakeSeed(),
+		unhealthy: map[queueKey]QueueHealth{},
+		deadlines: map[string]*deadlineHeap{},
 	}
 	s.order = newOrder(&s.table)
 	return s
@@ -201,7 +206,7 @@ func (s *state) tally(r *record, c *body) {
 
 // count counts a timer by what its profile says. There is nothing to count of most.
 func (s *state) count(r *record, n int) {
-	if p := &s.table.profiles[r.profile]; p.parked || s.load.seconds != nil {
+	if p := &s.table.profiles[r.profile]; p.extra || r.attempt > 0 || s.load.seconds != nil {
 		s.countRare(p, r, n)
 	}
 }
@@ -210,6 +215,7 @@ func (s *state) countRare(p *profile, r *record, n int) {
 	switch {
 	case !p.parked:
 		s.load.add(r.nextDue, n)
+		s.countHealth(p, r, int64(n))
 	case p.isDead():
 		s.dead += n
 		s.countRunLetter(p.namespace, r, n)

@@ -8,7 +8,8 @@ import (
 
 // A namespace reports the bytes of its payloads. Its quota must count more, or a client could fill the memory with
 // headers. So the table keeps two sums: payloads, and attributes. The attributes of a timer are the other texts that a
-// client can make long: headers, labels, the webhook URL, the key, and the cron expression and exceptions of a rule.
+// client can make long: headers, labels, the URLs of its webhook and its notices, the key, and the cron expression and
+// exceptions of a rule. The history that a timer may keep counts among them, at its full size.
 
 // Usage is a number of timers and a number of bytes.
 type Usage struct{ Timers, Bytes int64 }
@@ -27,7 +28,8 @@ func (u Usage) Minus(v Usage) Usage {
 func QuotaBytes(m *logv1.Schedule) int64 {
 	x := m.Extra
 	texts := len(x.GetWebhook()) + len(x.GetKey()) + len(x.GetRepeat().GetCron()) + len(x.GetRepeat().GetExcept())
-	return contentBytes(m) + int64(texts)
+	reporting := len(x.GetReporting().GetNotify().GetWebhook()) + RunBytes*int(x.GetReporting().GetKeepRuns())
+	return contentBytes(m) + int64(texts+reporting)
 }
 
 // quotaBytes is QuotaBytes for a timer in the table.
@@ -48,12 +50,16 @@ func (c *body) attributeBytes() int64 {
 	return pairs + own + rule
 }
 
-// extraTextBytes measures the attributes in an encoded Extra: the timer's own, and those of its rule.
+// extraTextBytes measures the attributes in an encoded Extra: the timer's own, and those that its runs do not inherit.
 func extraTextBytes(extra []byte) (own, rule int64) {
 	eachField(extra, func(field, _ uint64, bytes []byte) {
 		switch field {
 		case extraWebhookField, extraKeyField:
 			own += int64(len(bytes))
+		case extraReportingField:
+			url, keepRuns := reportingSizes(bytes)
+			own += url + RunBytes*min(keepRuns, 1)
+			rule += RunBytes * max(keepRuns-1, 0)
 		case extraRepeatField:
 			eachField(bytes, func(field, _ uint64, bytes []byte) {
 				if field == repeatCronField || field == repeatExceptField {
@@ -63,6 +69,23 @@ func extraTextBytes(extra []byte) (own, rule int64) {
 		}
 	})
 	return own, rule
+}
+
+// reportingSizes reads the length of the URL, and the number of runs to keep, from an encoded Reporting.
+func reportingSizes(reporting []byte) (url, keepRuns int64) {
+	eachField(reporting, func(field, value uint64, bytes []byte) {
+		switch field {
+		case reportingKeepRunsField:
+			keepRuns = int64(value)
+		case reportingNotifyField:
+			eachField(bytes, func(field, _ uint64, bytes []byte) {
+				if field == noticeTargetWebhookField {
+					url = int64(len(bytes))
+				}
+			})
+		}
+	})
+	return url, keepRuns
 }
 
 // namespaceUsage is what the table has in one of its namespaces.

@@ -80,7 +80,7 @@ type RetryPolicy struct {
 }
 
 // Status is a timer as a reader sees it. For a finished timer Record holds no payload, headers or labels, and of Extra
-// only the failures, shorter; for a Dead one, while its letter is there, the last error and what the letter's Extra
+// only the health and the failures, shorter; for a Dead one, while its letter is there, the last error and what the letter's Extra
 // tells.
 type Status struct {
 	Record *Record

@@ -28,7 +28,7 @@ func (ample) CheckCapacity(raftfsm.Growth) error { return nil }
 func (ample) Refused(int)                        {}
 func (ample) HasMemoryForCopy() bool             { return true }
 
-// shortErrorBytes is how much of a failed attempt's error is kept while there is no capacity for byproducts.
+// shortErrorBytes is how much of an error or a note is kept while there is no capacity for byproducts.
 const shortErrorBytes = 32
 
 // refuseGrowth answers the commands of an entry for which there is no capacity. It judges each by itself, and as late
@@ -61,6 +61,9 @@ func (s *Shard) refuseGrowth(e *group.Entry[*raftfsm.Command, raftfsm.Result]) {
 	for _, cmd := range e.Commands {
 		if nack := cmd.GetRetry(); len(nack.GetError()) > shortErrorBytes {
 			nack.Error = strings.ToValidUTF8(nack.Error[:shortErrorBytes], "")
+		}
+		if ack := cmd.GetComplete(); len(ack.GetNote()) > shortErrorBytes {
+			ack.Note = strings.ToValidUTF8(ack.Note[:shortErrorBytes], "")
 		}
 	}
 }

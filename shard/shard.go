@@ -37,6 +37,8 @@ type Deps struct {
 	Zones *recur.Zones
 	// Skips counts what is dropped by the shards of a process while it leads them; may be nil.
 	Skips *raftfsm.Skips
+	// Notices counts the notices that they create; may be nil.
+	Notices *raftfsm.NoticeCounts
 	// Delivered is told when the log shows that timers fire, whoever leads. It must not wait; may be nil.
 	Delivered func()
 	// Level is the feature level of the cluster as this node knows it. The leader brings the shard to it. May be nil:
@@ -112,6 +114,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		Feed:        s.exec.Feed(),
 		Repeats:     repeats,
 		Skips:       d.Skips,
+		Notices:     d.Notices,
 		Failed:      d.Meter.Failed,
 		TestClock:   d.TestClock,
 		Rules:       rules{repeats: repeats, calendarsLoaded: d.CalendarsLoaded},

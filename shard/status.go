@@ -50,12 +50,23 @@ func (s *Shard) Depths(namespace string, of func(executor.Queue) *logv1.QueueDep
 		return
 	}
 	s.exec.Depths(namespace, of)
+	s.fsm.EachUnhealthyQueue(namespace, func(namespace, queue string, health raftfsm.QueueHealth) {
+		d := of(executor.Queue{Namespace: namespace, Name: queue})
+		d.Failing += health.Failing
+		d.FailingSchedules += health.FailingSchedules
+		d.Missed += health.Missed
+	})
 	if namespace != "" {
 		s.fsm.EachQueue(namespace, func(queue string, timers, dead int64) {
 			d := of(executor.Queue{Namespace: namespace, Name: queue})
 			d.Timers, d.Dead = d.Timers+timers, d.Dead+dead
 		})
 	}
+}
+
+// PassedDeadlines is that of raftfsm.FSM.
+func (s *Shard) PassedDeadlines(most int) []raftfsm.PassedDeadline {
+	return s.fsm.PassedDeadlines(most)
 }
 
 // ScanTestClock is that of raftfsm.FSM.

@@ -73,6 +73,7 @@ var requirements = map[string]requirement{
 
 	"Timers/Get":                 needRead,
 	"Timers/Explain":             needRead,
+	"Timers/ListRuns":            needRead,
 	"Timers/List":                needRead,
 	"Timers/ListFinished":        needRead,
 	"Timers/Count":               needRead,

@@ -26,6 +26,9 @@ func (d *deliveryService) Ack(ctx context.Context, r *carillonv1.AckRequest) (*c
 	if err := convert.CheckTokens("tokens", r.Tokens); err != nil {
 		return nil, err
 	}
+	if err := convert.CheckNotes("notes", r.Notes, len(r.Tokens)); err != nil {
+		return nil, err
+	}
 	reader := d.server.tokenReader(ctx)
 	settlements := make([]settlement, len(r.Tokens))
 	for i, signed := range r.Tokens {
@@ -33,7 +36,7 @@ func (d *deliveryService) Ack(ctx context.Context, r *carillonv1.AckRequest) (*c
 		if err != nil {
 			return nil, err
 		}
-		settlements[i] = settlement{token: signed, command: token.Complete()}
+		settlements[i] = settlement{token: signed, command: convert.AckCommand(token, r.Notes, i)}
 	}
 	return &carillonv1.SettleResponse{Settled: d.server.settle(ctx, settlements, d.server.backend.Apply)}, nil
 }

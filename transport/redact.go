@@ -26,6 +26,8 @@ func redactCredentials(grant *auth.Grant, resp any) {
 		redactTimer(m.GetTimer().GetTimer())
 	case *carillonv1.ExplainResponse:
 		redactTimer(m.GetTimer().GetTimer())
+	case *carillonv1.ListRunsResponse:
+		redactTimer(m.GetTimer().GetTimer())
 	case *carillonv1.ListResponse:
 		for _, status := range m.GetTimers() {
 			redactTimer(status.Timer)
@@ -38,6 +40,9 @@ func redactCredentials(grant *auth.Grant, resp any) {
 }
 
 func redactTimer(t *carillonv1.Timer) {
+	if strings.Contains(t.GetNotify(), "://") {
+		t.Notify = redactQuery(t.Notify)
+	}
 	if t.GetWebhook() == "" {
 		return
 	}
@@ -47,9 +52,13 @@ func redactTimer(t *carillonv1.Timer) {
 			t.Headers[name] = convert.Redacted
 		}
 	}
-	base, query, found := strings.Cut(t.GetWebhook(), "?")
+	t.Target = &carillonv1.Timer_Webhook{Webhook: redactQuery(t.GetWebhook())}
+}
+
+func redactQuery(url string) string {
+	base, query, found := strings.Cut(url, "?")
 	if !found {
-		return
+		return url
 	}
 	parameters := strings.Split(query, "&")
 	for i, parameter := range parameters {
@@ -57,5 +66,5 @@ func redactTimer(t *carillonv1.Timer) {
 			parameters[i] = name + "=" + convert.Redacted
 		}
 	}
-	t.Target = &carillonv1.Timer_Webhook{Webhook: base + "?" + strings.Join(parameters, "&")}
+	return base + "?" + strings.Join(parameters, "&")
 }

@@ -45,6 +45,19 @@ func (t *timerService) Explain(ctx context.Context, r *carillonv1.ExplainRequest
 	return &carillonv1.ExplainResponse{Timer: t.timerStatus(status), Events: convert.Events(status, now, queueLimits)}, nil
 }
 
+func (t *timerService) ListRuns(ctx context.Context, r *carillonv1.ListRunsRequest) (*carillonv1.ListRunsResponse, error) {
+	status, err := t.server.backend.Get(ctx, convert.Namespace(r.Namespace), r.Id)
+	if err != nil {
+		return nil, err
+	}
+	env := t.server.Env().In(r.Namespace)
+	now := env.Now.UnixMilli()
+	if env.TestClock != nil {
+		status = convert.InTestTime(status, now)
+	}
+	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, now), Timer: t.timerStatus(status)}, nil
+}
+
 func (t *timerService) List(ctx context.Context, r *carillonv1.ListRequest) (*carillonv1.ListResponse, error) {
 	query, err := t.listQuery(ctx, r)
 	if err != nil {

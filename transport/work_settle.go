@@ -98,8 +98,8 @@ func (w *work) parseSettlements(msg *carillonv1.WorkRequest) (settlements []sett
 		settlements = append(settlements, settlement{token: signed, command: command(token), shard: token.Shard})
 		tokens = append(tokens, token)
 	}
-	for _, signed := range msg.Acks {
-		add(signed, raftfsm.Token.Complete)
+	for i, signed := range msg.Acks {
+		add(signed, func(t raftfsm.Token) *raftfsm.Command { return convert.AckCommand(t, msg.AckNotes, i) })
 	}
 	for _, nack := range msg.Nacks {
 		add(nack.Token, func(t raftfsm.Token) *raftfsm.Command { return convert.NackCommand(t, nack) })

@@ -155,7 +155,7 @@ func checkNotNegative(field string, n int64) error {
 }
 
 // CheckUpTo checks that a number, or the value of an enum, is from 0 to highest.
-func CheckUpTo[N ~int32](field string, n, highest N) error {
+func CheckUpTo[N ~int32 | ~int64](field string, n, highest N) error {
 	if n < 0 || n > highest {
 		return apierr.Invalid(field, strconv.Itoa(int(n)), fmt.Sprintf("0 to %d", int(highest)))
 	}

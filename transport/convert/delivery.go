@@ -24,6 +24,7 @@ func FillDelivery(into *carillonv1.Delivery, d executor.Delivery) {
 	into.Headers = pairMap(record.Headers)
 	into.Labels = pairMap(record.Labels)
 	into.RunId = record.RunID()
+	into.WantsNote = record.Extra.GetReporting().GetKeepRuns() > 0
 
 	into.Due = reuseTimestamp(into.Due, record.Due)
 	into.HandedOut = reuseTimestamp(into.HandedOut, d.DispatchedAt)
@@ -102,6 +103,7 @@ func CheckWork(r *carillonv1.WorkRequest) error {
 	var first firstError
 	first.check(checkNoUnknownFields(r))
 	first.check(CheckTokens("acks", r.Acks))
+	first.check(CheckNotes("ack_notes", r.AckNotes, len(r.Acks)))
 	first.check(CheckTokens("returns", r.Returns))
 	first.check(CheckNacks(r.Nacks))
 	return first.err

@@ -25,7 +25,14 @@ func Filter(r *carillonv1.Filter) (*logv1.Filter, error) {
 	if r == nil {
 		return nil, nil
 	}
-	filter := &logv1.Filter{Labels: sortedPairs(r.Labels), Queue: StoredQueue(r.Queue), Search: r.Search}
+	filter := &logv1.Filter{
+		Labels:    sortedPairs(r.Labels),
+		Queue:     StoredQueue(r.Queue),
+		Search:    r.Search,
+		Failing:   r.Failing,
+		Missed:    r.Missed,
+		Recurring: r.Recurring,
+	}
 	var first firstError
 	first.check(checkNoUnknownFields(r))
 	first.check(CheckText("filter.queue", r.Queue, raftfsm.MaxQueueBytes))

@@ -102,6 +102,9 @@ func setTimer(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
 	if err := setDeliveryOptions(s, t); err != nil {
 		return err
 	}
+	if err := setReporting(s, t, env); err != nil {
+		return err
+	}
 	if err := setWindow(s, t.Window); err != nil {
 		return err
 	}

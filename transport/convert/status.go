@@ -43,6 +43,7 @@ func TimerStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 	if record.Extra != nil {
 		fillExtra(status, record.Extra, record.Due)
 	}
+	fillHealth(status, s)
 	if s.FinishedAt != 0 { // a finished timer has no next delivery
 		status.Finished = Timestamp(s.FinishedAt)
 		return status
@@ -67,6 +68,7 @@ func fillExtra(status *carillonv1.TimerStatus, extra *logv1.Extra, dueMs int64) 
 	t := status.Timer
 	t.Priority = int32(extra.Priority)
 	t.Key = extra.Key
+	fillReporting(t, extra.Reporting)
 	if extra.AtMostOnce {
 		t.Guarantee = carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE
 	}

@@ -45,45 +45,49 @@ func setTarget(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
 	return CheckText("queue", s.Queue, raftfsm.MaxQueueBytes)
 }
 
-func setWebhook(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
-	if env.CheckWebhookURL == nil {
-		return &shard.NotSupportedError{Field: "webhook"}
-	}
-	url := t.GetWebhook()
-	if err := checkUTF8("webhook", url); err != nil {
-		return err
-	}
-	origin, err := env.CheckWebhookURL(url)
+func setWebhook(s *logv1.Schedule, t *carillonv1.Timer, env Env) (err error) {
+	s.Queue, err = webhookQueue(t.GetWebhook(), env.CheckWebhookURL)
 	if err != nil {
 		return err
 	}
-	const maxOriginBytes = raftfsm.MaxQueueBytes - len(webhookQueuePrefix)
-	if len(origin) > maxOriginBytes {
-		return apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(maxOriginBytes))
-	}
-	s.Queue = webhookQueuePrefix + origin
-	extraOf(s).Webhook = url
+	extraOf(s).Webhook = t.GetWebhook()
 	if env.CheckWebhookHeaders != nil {
 		if err := env.CheckWebhookHeaders(t.ContentType, t.Headers); err != nil {
 			return err
 		}
 	}
-	return checkNotRedacted(t)
-}
-
-// checkNotRedacted refuses a webhook that was exported with a read-only token: it would be posted without its
-// credentials.
-func checkNotRedacted(t *carillonv1.Timer) error {
-	const expected = "the real credential; export with a token that has the role schedule"
-	if strings.Contains(t.GetWebhook(), "="+Redacted) {
-		return apierr.Invalid("webhook", Redacted, expected)
-	}
 	for name, value := range t.Headers {
 		if value == Redacted {
-			return apierr.Invalid("headers["+apierr.Quote(name)+"]", Redacted, expected)
+			return errRedacted("headers[" + apierr.Quote(name) + "]")
 		}
 	}
 	return nil
+}
+
+// webhookQueue checks the URL of a webhook, and returns the queue of its timers. checkURL is Config.CheckWebhookURL.
+func webhookQueue(url string, checkURL func(url string) (origin string, err error)) (string, error) {
+	if checkURL == nil {
+		return "", &shard.NotSupportedError{Field: "webhook"}
+	}
+	if err := checkUTF8("webhook", url); err != nil {
+		return "", err
+	}
+	origin, err := checkURL(url)
+	const maxOriginBytes = raftfsm.MaxQueueBytes - len(webhookQueuePrefix)
+	switch {
+	case err != nil:
+		return "", err
+	case len(origin) > maxOriginBytes:
+		return "", apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(maxOriginBytes))
+	case strings.Contains(url, "="+Redacted):
+		return "", errRedacted("webhook")
+	}
+	return webhookQueuePrefix + origin, nil
+}
+
+// errRedacted refuses a webhook that was exported with a read-only token: it would be posted without its credentials.
+func errRedacted(field string) error {
+	return apierr.Invalid(field, Redacted, "the real credential; export with a token that has the role schedule")
 }
 
 // fillTarget is the inverse of setTarget. Of a finished webhook timer only the origin is left.

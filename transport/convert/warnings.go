@@ -34,6 +34,10 @@ func timerWarnings(t *carillonv1.Timer, env Env) Warnings {
 	w.Add(NameWarning("id", t.Id))
 	w.Add(NameWarning("queue", t.GetQueue()))
 	w.Add(NameWarning("key", t.Key))
+	w.Add(NameWarning("notify", t.Notify))
+	if t.Notify != "" && t.Notify == t.GetQueue() {
+		w.Add("notify names the timer's own queue: its workers get the notices, and nobody does while they are gone")
+	}
 	w.Add(DelayWarning(t.GetDelay(), env.Now))
 	if t.Local != "" {
 		if zone := ZoneOf(t, env.Zones); zone != nil {

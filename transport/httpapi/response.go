@@ -70,6 +70,8 @@ func addPayloadTexts(message proto.Message) {
 		statuses = append(statuses, m)
 	case *carillonv1.GetResponse:
 		statuses = append(statuses, m.Timer)
+	case *carillonv1.ListRunsResponse:
+		statuses = append(statuses, m.Timer)
 	case *carillonv1.ExplainResponse:
 		statuses = append(statuses, m.Timer)
 	case *carillonv1.ListResponse:

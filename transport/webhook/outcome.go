@@ -68,7 +68,7 @@ func (o Outcome) unreachable() bool { return o >= Unresolved && o <= Broken }
 // result is the outcome of a post, and what follows from it.
 type result struct {
 	outcome   Outcome
-	text      string        // the error that is kept with the timer
+	text      string        // the error, or the note, that is kept with the timer
 	delay     time.Duration // how long the receiver wants to be left alone; 0 leaves it to the timer's back-off
 	uncounted bool          // it counts as no attempt
 }

@@ -58,7 +58,11 @@ func (p *Poster) settle(j *job, res result) {
 // settleCommand returns the command for the result of a post.
 func settleCommand(j *job, res result) *raftfsm.Command {
 	if res.outcome == OK {
-		return j.Token.Complete()
+		cmd := j.Token.Complete()
+		if j.Record.Extra.GetReporting().GetKeepRuns() > 0 {
+			cmd.GetComplete().Note = cleanText(res.text)
+		}
+		return cmd
 	}
 	cmd := j.Token.Retry(cleanText(res.text))
 	retry := cmd.GetRetry()

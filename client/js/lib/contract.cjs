@@ -124,6 +124,9 @@ const METHODS = {
   "timers/explain": {
     request: "ExplainRequest", response: "ExplainResponse", idempotent: true, slow: false,
   },
+  "timers/listRuns": {
+    request: "ListRunsRequest", response: "ListRunsResponse", idempotent: true, slow: false,
+  },
   "timers/preview": {
     request: "PreviewRequest", response: "PreviewResponse", idempotent: true, slow: false,
   },
@@ -189,6 +192,7 @@ const ENUM_PREFIXES = {
   IfExists: "IF_EXISTS_",
   Effect: "EFFECT_",
   State: "STATE_",
+  RunOutcome: "RUN_OUTCOME_",
   Sort: "SORT_",
   CancelOutcome: "CANCEL_OUTCOME_",
   SettleOutcome: "SETTLE_OUTCOME_",
@@ -240,6 +244,8 @@ const MESSAGES = {
     retention: "duration?",
     retentionCount: "int?",
     retentionBytes: "int?",
+    maxAttempts: "int?",
+    notify: "string?",
   },
   Namespace: {
     name: "string",
@@ -522,6 +528,9 @@ const MESSAGES = {
     priority: "int",
     key: "string",
     local: "string",
+    keepRuns: "int",
+    succeedWithin: "duration?",
+    notify: "string",
   },
   RetryPolicy: {
     lease: "duration?",
@@ -620,6 +629,19 @@ const MESSAGES = {
     ruleDue: "instant?",
     retryDue: "instant?",
     finished: "instant?",
+    retrying: "bool",
+    failing: "bool",
+    failuresInARow: "int",
+    lastSuccess: "instant?",
+    lastFailure: "instant?",
+    lastFailureError: "string",
+    missed: "Missed?",
+    recentOutcomes: "RunOutcome[]",
+  },
+  Missed: {
+    due: "instant?",
+    at: "instant?",
+    reason: "string",
   },
   ListRequest: {
     namespace: "string",
@@ -636,6 +658,9 @@ const MESSAGES = {
     dueBefore: "instant?",
     queue: "string",
     search: "string",
+    failing: "bool",
+    missed: "bool",
+    recurring: "bool",
   },
   ListResponse: {
     timers: "TimerStatus[]",
@@ -750,6 +775,23 @@ const MESSAGES = {
     epoch: "int",
     text: "string",
   },
+  ListRunsRequest: {
+    namespace: "string",
+    id: "string",
+  },
+  ListRunsResponse: {
+    runs: "Run[]",
+    timer: "TimerStatus?",
+  },
+  Run: {
+    due: "instant?",
+    started: "instant?",
+    duration: "duration?",
+    attempts: "int",
+    outcome: "RunOutcome",
+    note: "string",
+    count: "int",
+  },
   PreviewRequest: {
     repeat: "Repeat?",
     from: "instant?",
@@ -804,10 +846,12 @@ const MESSAGES = {
     last: "bool",
     guarantee: "Guarantee",
     runId: "int",
+    wantsNote: "bool",
     text: "string",
   },
   AckRequest: {
     tokens: "bytes[]",
+    notes: "string[]",
   },
   SettleResponse: {
     settled: "Settled[]",
@@ -961,11 +1005,14 @@ const MESSAGES = {
     paused: "bool",
     pausedUntil: "instant?",
     warnings: "string[]",
+    failing: "int",
+    missed: "int",
   },
   QueueSettings: {
     concurrency: "int?",
     perKeyConcurrency: "int?",
     perKeyRate: "string?",
+    rate: "string?",
   },
   SetQueueRequest: {
     namespace: "string",

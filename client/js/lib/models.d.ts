@@ -9,6 +9,7 @@ export type Guarantee = "" | "at_least_once" | "at_most_once";
 export type IfExists = "" | "fail" | "replace" | "keep" | "touch" | "apply";
 export type Effect = "" | "made" | "moved" | "at_bound" | "fired_before" | "changed" | "unchanged" | "ended";
 export type State = "" | "pending" | "firing" | "fired" | "cancelled" | "paused" | "dead" | "expired";
+export type RunOutcome = "" | "succeeded" | "failed" | "skipped" | "expired" | "cancelled" | "sent" | "waiting" | "running" | "retrying";
 export type Sort = "" | "id" | "due";
 export type CancelOutcome = "" | "cancelled" | "firing" | "fired";
 export type SettleOutcome = "" | "done" | "stale" | "failed";
@@ -77,6 +78,13 @@ export interface NamespaceSettings {
   retention?: Milliseconds;
   retentionCount?: number;
   retentionBytes?: number;
+  /** Max_attempts is for timers that set none, up to 1,000,000. */
+  maxAttempts?: number;
+  /**
+   * Notify is for timers that set none: a queue or a URL, as in Timer. The empty text and "none" take it
+   * away.
+   */
+  notify?: string;
 }
 
 export interface ListNamespacesResponse {
@@ -501,6 +509,33 @@ export interface TimerStatus {
   retryDue?: Date;
   /** Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished. */
   finished?: Date;
+  /**
+   * Retrying says that an attempt has failed, and the next is awaited or under way. The state is PENDING or
+   * FIRING.
+   */
+  retrying: boolean;
+  /**
+   * Failing says that the timer is retrying, or that no run has succeeded since one failed. A timer that is
+   * paused or finished is neither retrying, failing nor missed.
+   */
+  failing: boolean;
+  /** FailuresInARow counts the failed attempts since the last success, over all runs. */
+  failuresInARow: number;
+  /**
+   * LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs,
+   * succeed_within or notify.
+   */
+  lastSuccess?: Date;
+  /**
+   * LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike
+   * last_error they outlast their run.
+   */
+  lastFailure?: Date;
+  lastFailureError: string;
+  /** Missed is set from when succeed_within has passed until the next success. */
+  missed?: Missed;
+  /** RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20. */
+  recentOutcomes: RunOutcome[];
 }
 
 /** Timer is what a client schedules. */
@@ -573,6 +608,25 @@ export interface Timer {
    * zone's law changes. It counts in the place of due. Not with a delay, a repeat or a window.
    */
   local: string;
+  /**
+   * KeepRuns is how many runs ListRuns shows after they have ended, 0 (the default) to 100. Each counts 256
+   * bytes against the namespace's max_bytes from the start.
+   */
+  keepRuns: number;
+  /**
+   * SucceedWithin, 1 ms to 100 years, makes the timer missed if no run has succeeded that long after a due
+   * time. It does not change deliveries. A paused timer, and a day that the repeat leaves out, miss nothing.
+   */
+  succeedWithin?: Milliseconds;
+  /**
+   * Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or
+   * missed, and when it has recovered. Empty means the namespace's default, and "none" no notices. A notice
+   * is a timer in the same namespace, with the ID "{ID}/KIND@NUMBER", the label carillon.notice=KIND and a
+   * JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people),
+   * namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error,
+   * reason (of missed) and replaces (an earlier notice of its kind that nobody had acked).
+   */
+  notify: string;
 }
 
 /** RetryPolicy says when a delivery that was not acked is tried again. */
@@ -667,6 +721,16 @@ export interface Skipped {
   late: number;
 }
 
+/** Missed says that no run has succeeded in time. */
+export interface Missed {
+  /** Due is the due time after which none has. */
+  due?: Date;
+  /** At is when the timer became missed. */
+  at?: Date;
+  /** Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. */
+  reason: string;
+}
+
 export interface ListResponse {
   timers: TimerStatus[];
   /** NextCursor is empty on the last page. */
@@ -749,6 +813,30 @@ export interface Event {
   text: string;
 }
 
+export interface ListRunsResponse {
+  runs: Run[];
+  /** Timer is what Get answers. */
+  timer?: TimerStatus;
+}
+
+/** Run is one due time of a timer, or several in a row that were skipped for the same reason. */
+export interface Run {
+  due?: Date;
+  /** Started and duration are those of the last attempt; unset if there was none, or it is not known. */
+  started?: Date;
+  duration?: Milliseconds;
+  /** Attempts counts the deliveries, with the last. */
+  attempts: number;
+  outcome: RunOutcome;
+  /**
+   * Note is the consumer's note or error, at most 200 bytes, or the reason for which the run was skipped or
+   * waits.
+   */
+  note: string;
+  /** Count is how many due times it stands for, from due on. It is 1 unless they were skipped. */
+  count: number;
+}
+
 export interface PreviewResponse {
   /** Times are in order. None is more than 100 years after from and start. */
   times: PreviewTime[];
@@ -821,6 +909,11 @@ export interface Delivery {
    * id it is a deduplication key.
    */
   runId: number;
+  /**
+   * WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse
+   * notes, and never set it.
+   */
+  wantsNote: boolean;
   /** Text is the payload if that is a text; only in answers over HTTP. */
   text: string;
 }
@@ -971,6 +1064,9 @@ export interface Queue {
   pausedUntil?: Date;
   /** Warnings say what was accepted but is probably not what the caller meant. */
   warnings: string[];
+  /** Failing and missed count the timers whose TimerStatus says so. */
+  failing: number;
+  missed: number;
 }
 
 /**
@@ -987,6 +1083,8 @@ export interface QueueSettings {
    * 1,000 a second.
    */
   perKeyRate?: string;
+  /** Rate is the same for all deliveries of the queue together, in the whole cluster. */
+  rate?: string;
 }
 
 export interface ListWorkersResponse {

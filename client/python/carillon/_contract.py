@@ -132,6 +132,9 @@ METHODS: dict[str, Method] = {
     "timers/explain": Method(
         "ExplainRequest", "ExplainResponse", idempotent=True, slow=False,
     ),
+    "timers/listRuns": Method(
+        "ListRunsRequest", "ListRunsResponse", idempotent=True, slow=False,
+    ),
     "timers/preview": Method(
         "PreviewRequest", "PreviewResponse", idempotent=True, slow=False,
     ),
@@ -196,6 +199,7 @@ ENUM_PREFIXES: dict[str, str] = {
     "IfExists": "IF_EXISTS_",
     "Effect": "EFFECT_",
     "State": "STATE_",
+    "RunOutcome": "RUN_OUTCOME_",
     "Sort": "SORT_",
     "CancelOutcome": "CANCEL_OUTCOME_",
     "SettleOutcome": "SETTLE_OUTCOME_",
@@ -244,6 +248,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "retention": "duration?",
         "retention_count": "int?",
         "retention_bytes": "int?",
+        "max_attempts": "int?",
+        "notify": "string?",
     },
     "Namespace": {
         "name": "string",
@@ -526,6 +532,9 @@ MESSAGES: dict[str, dict[str, str]] = {
         "priority": "int",
         "key": "string",
         "local": "string",
+        "keep_runs": "int",
+        "succeed_within": "duration?",
+        "notify": "string",
     },
     "RetryPolicy": {
         "lease": "duration?",
@@ -624,6 +633,19 @@ MESSAGES: dict[str, dict[str, str]] = {
         "rule_due": "instant?",
         "retry_due": "instant?",
         "finished": "instant?",
+        "retrying": "bool",
+        "failing": "bool",
+        "failures_in_a_row": "int",
+        "last_success": "instant?",
+        "last_failure": "instant?",
+        "last_failure_error": "string",
+        "missed": "Missed?",
+        "recent_outcomes": "RunOutcome[]",
+    },
+    "Missed": {
+        "due": "instant?",
+        "at": "instant?",
+        "reason": "string",
     },
     "ListRequest": {
         "namespace": "string",
@@ -640,6 +662,9 @@ MESSAGES: dict[str, dict[str, str]] = {
         "due_before": "instant?",
         "queue": "string",
         "search": "string",
+        "failing": "bool",
+        "missed": "bool",
+        "recurring": "bool",
     },
     "ListResponse": {
         "timers": "TimerStatus[]",
@@ -754,6 +779,23 @@ MESSAGES: dict[str, dict[str, str]] = {
         "epoch": "int",
         "text": "string",
     },
+    "ListRunsRequest": {
+        "namespace": "string",
+        "id": "string",
+    },
+    "ListRunsResponse": {
+        "runs": "Run[]",
+        "timer": "TimerStatus?",
+    },
+    "Run": {
+        "due": "instant?",
+        "started": "instant?",
+        "duration": "duration?",
+        "attempts": "int",
+        "outcome": "RunOutcome",
+        "note": "string",
+        "count": "int",
+    },
     "PreviewRequest": {
         "repeat": "Repeat?",
         "from": "instant?",
@@ -808,10 +850,12 @@ MESSAGES: dict[str, dict[str, str]] = {
         "last": "bool",
         "guarantee": "Guarantee",
         "run_id": "int",
+        "wants_note": "bool",
         "text": "string",
     },
     "AckRequest": {
         "tokens": "bytes[]",
+        "notes": "string[]",
     },
     "SettleResponse": {
         "settled": "Settled[]",
@@ -965,11 +1009,14 @@ MESSAGES: dict[str, dict[str, str]] = {
         "paused": "bool",
         "paused_until": "instant?",
         "warnings": "string[]",
+        "failing": "int",
+        "missed": "int",
     },
     "QueueSettings": {
         "concurrency": "int?",
         "per_key_concurrency": "int?",
         "per_key_rate": "string?",
+        "rate": "string?",
     },
     "SetQueueRequest": {
         "namespace": "string",

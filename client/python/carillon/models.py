@@ -29,6 +29,9 @@ Effect = Literal[
 State = Literal[
     "", "pending", "firing", "fired", "cancelled", "paused", "dead", "expired",
 ]
+RunOutcome = Literal[
+    "", "succeeded", "failed", "skipped", "expired", "cancelled", "sent", "waiting", "running", "retrying",
+]
 Sort = Literal[
     "", "id", "due",
 ]
@@ -108,6 +111,12 @@ class NamespaceSettings:
     """
     retention_count: int | None
     retention_bytes: int | None
+    max_attempts: int | None
+    """Max_attempts is for timers that set none, up to 1,000,000."""
+    notify: str | None
+    """Notify is for timers that set none: a queue or a URL, as in Timer. The empty text and 'none' take it
+    away.
+    """
 
 
 @dataclass(frozen=True)
@@ -535,6 +544,29 @@ class TimerStatus:
     """
     finished: datetime | None
     """Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."""
+    retrying: bool
+    """Retrying says that an attempt has failed, and the next is awaited or under way. The state is PENDING or
+    FIRING.
+    """
+    failing: bool
+    """Failing says that the timer is retrying, or that no run has succeeded since one failed. A timer that is
+    paused or finished is neither retrying, failing nor missed.
+    """
+    failures_in_a_row: int
+    """FailuresInARow counts the failed attempts since the last success, over all runs."""
+    last_success: datetime | None
+    """LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs,
+    succeed_within or notify.
+    """
+    last_failure: datetime | None
+    """LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike
+    last_error they outlast their run.
+    """
+    last_failure_error: str
+    missed: Missed | None
+    """Missed is set from when succeed_within has passed until the next success."""
+    recent_outcomes: list[RunOutcome]
+    """RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20."""
 
 
 @dataclass(frozen=True)
@@ -597,6 +629,22 @@ class Timer:
     local: str
     """Local is the due time by the clock of a zone, '2030-03-31 09:00 Europe/Berlin', and stays that when the
     zone's law changes. It counts in the place of due. Not with a delay, a repeat or a window.
+    """
+    keep_runs: int
+    """KeepRuns is how many runs ListRuns shows after they have ended, 0 (the default) to 100. Each counts 256
+    bytes against the namespace's max_bytes from the start.
+    """
+    succeed_within: timedelta | None
+    """SucceedWithin, 1 ms to 100 years, makes the timer missed if no run has succeeded that long after a due
+    time. It does not change deliveries. A paused timer, and a day that the repeat leaves out, miss nothing.
+    """
+    notify: str
+    """Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or
+    missed, and when it has recovered. Empty means the namespace's default, and 'none' no notices. A notice
+    is a timer in the same namespace, with the ID '{ID}/KIND@NUMBER', the label carillon.notice=KIND and a
+    JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people),
+    namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error,
+    reason (of missed) and replaces (an earlier notice of its kind that nobody had acked).
     """
 
 
@@ -684,6 +732,17 @@ class Skipped:
     """Merged: they were missed, and another one was fired in their place."""
     late: int
     """Late: they were missed by more than max_lateness."""
+
+
+@dataclass(frozen=True)
+class Missed:
+    """Missed says that no run has succeeded in time."""
+    due: datetime | None
+    """Due is the due time after which none has."""
+    at: datetime | None
+    """At is when the timer became missed."""
+    reason: str
+    """Reason says why, for people: no worker was connected, the queue was paused, the attempts failed."""
 
 
 @dataclass(frozen=True)
@@ -780,6 +839,31 @@ class Event:
 
 
 @dataclass(frozen=True)
+class ListRunsResponse:
+    runs: list[Run]
+    timer: TimerStatus | None
+    """Timer is what Get answers."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """Run is one due time of a timer, or several in a row that were skipped for the same reason."""
+    due: datetime | None
+    started: datetime | None
+    """Started and duration are those of the last attempt; unset if there was none, or it is not known."""
+    duration: timedelta | None
+    attempts: int
+    """Attempts counts the deliveries, with the last."""
+    outcome: RunOutcome
+    note: str
+    """Note is the consumer's note or error, at most 200 bytes, or the reason for which the run was skipped or
+    waits.
+    """
+    count: int
+    """Count is how many due times it stands for, from due on. It is 1 unless they were skipped."""
+
+
+@dataclass(frozen=True)
 class PreviewResponse:
     times: list[PreviewTime]
     """Times are in order. None is more than 100 years after from and start."""
@@ -853,6 +937,10 @@ class Delivery:
     """RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time
     of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and
     id it is a deduplication key.
+    """
+    wants_note: bool
+    """WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse
+    notes, and never set it.
     """
     text: str
     """Text is the payload if that is a text; only in answers over HTTP."""
@@ -1015,6 +1103,9 @@ class Queue:
     """PausedUntil is when the pause ends by itself; unset if it does not."""
     warnings: list[str]
     """Warnings say what was accepted but is probably not what the caller meant."""
+    failing: int
+    """Failing and missed count the timers whose TimerStatus says so."""
+    missed: int
 
 
 @dataclass(frozen=True)
@@ -1030,6 +1121,8 @@ class QueueSettings:
     """PerKeyRate is how many deliveries of a key start, evenly spaced: '5/s', '100/m', '1/10m'; one a day to
     1,000 a second.
     """
+    rate: str | None
+    """Rate is the same for all deliveries of the queue together, in the whole cluster."""
 
 
 @dataclass(frozen=True)

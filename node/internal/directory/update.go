@@ -11,8 +11,13 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
+
+// NeedsUpgrade is the reason for which a setting above the cluster's feature level is refused.
+const NeedsUpgrade = `only once all nodes run a version that knows it, and the upgrade is finalized ` +
+	`("carillon cluster status" says what holds the feature level)`
 
 const (
 	// SpreadTimeout bounds how long UpdateTenancy waits for the other nodes to learn of a change.
@@ -69,6 +74,9 @@ func (s *Store) UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) e
 		proto.Merge(tenancy, next.Tenancy.Stored)
 		if err := change(tenancy); err != nil {
 			return err
+		}
+		if field, value := raftfsm.Above(next.Level, tenancy); field != "" {
+			return apierr.InvalidBecause(field, value, NeedsUpgrade)
 		}
 		slices.SortFunc(tenancy.Tokens, func(a, b *logv1.Token) int { return strings.Compare(a.Name, b.Name) })
 		next.Tenancy = NewTenancy(tenancy)

@@ -85,7 +85,7 @@ func schedulesOf(command *raftfsm.Command) []*logv1.Schedule {
 	return schedules
 }
 
-// admit refuses a command whose timers exceed a quota, and gives the timers of any other their defaults.
+// admit gives the timers of a command their defaults, and refuses it if they exceed a quota.
 func (r *round) admit(ctx context.Context, command *raftfsm.Command) error {
 	schedules := schedulesOf(command)
 	if len(schedules) == 0 {
@@ -94,6 +94,11 @@ func (r *round) admit(ctx context.Context, command *raftfsm.Command) error {
 	ns := r.state.Tenancy.Namespaces[schedules[0].Namespace]
 	if ns == nil {
 		return nil // nobody has created it, so it has no quotas and no defaults
+	}
+	for _, schedule := range schedules {
+		if err := setDefaults(schedule, ns, r.state.ShardCount()); err != nil {
+			return err
+		}
 	}
 	err := r.takeSchedules(ctx, ns, schedules)
 	if _, isFull := errors.AsType[*apierr.QuotaError](err); isFull {
@@ -105,14 +110,7 @@ func (r *round) admit(ctx context.Context, command *raftfsm.Command) error {
 	if full, isFull := errors.AsType[*apierr.QuotaError](err); isFull {
 		return r.refuseFull(ns, full, len(schedules))
 	}
-	if err != nil {
-		return err
-	}
-	for _, schedule := range schedules {
-		setRetention(schedule, ns, r.state.ShardCount())
-		setRetryDefaults(schedule, ns)
-	}
-	return nil
+	return err
 }
 
 func (r *round) takeSchedules(ctx context.Context, ns *logv1.Namespace, schedules []*logv1.Schedule) error {

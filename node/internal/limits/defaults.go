@@ -2,9 +2,11 @@ package limits
 
 import (
 	"cmp"
+	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/convert"
 )
 
 // These bound the retention of a namespace that sets only a duration.
@@ -16,6 +18,45 @@ const (
 // Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
 func (l *Limiter) Retention(namespace string) int64 {
 	return l.deps.Directory.State().Tenancy.Namespaces[namespace].GetRetentionMs()
+}
+
+// setDefaults gives a new timer the settings of its namespace.
+func setDefaults(schedule *logv1.Schedule, ns *logv1.Namespace, shards int) error {
+	setRetention(schedule, ns, shards)
+	setRetryDefaults(schedule, ns)
+	if isNotice(schedule) { // an imported one stays as it was: it never gives up, and has no notices
+		return nil
+	}
+	setMaxAttempts(schedule, ns)
+	return setNotify(schedule, ns)
+}
+
+func isNotice(schedule *logv1.Schedule) bool {
+	return slices.ContainsFunc(schedule.Labels, func(label *logv1.Pair) bool { return label.Key == raftfsm.NoticeLabel })
+}
+
+func setMaxAttempts(schedule *logv1.Schedule, ns *logv1.Namespace) {
+	if ns.MaxAttempts == 0 || schedule.Retry.GetMaxAttempts() != 0 || schedule.Extra.GetAtMostOnce() {
+		return
+	}
+	if schedule.Retry == nil {
+		schedule.Retry = &logv1.RetryPolicy{}
+	}
+	schedule.Retry.MaxAttempts = uint32(ns.MaxAttempts)
+}
+
+func setNotify(schedule *logv1.Schedule, ns *logv1.Namespace) error {
+	if ns.Notify == nil || schedule.Extra.GetReporting().GetNotify() != nil {
+		return nil
+	}
+	if schedule.Extra == nil {
+		schedule.Extra = &logv1.Extra{}
+	}
+	if schedule.Extra.Reporting == nil {
+		schedule.Extra.Reporting = &logv1.Reporting{}
+	}
+	schedule.Extra.Reporting.Notify = &logv1.NoticeTarget{Queue: ns.Notify.Queue, Webhook: ns.Notify.Webhook}
+	return convert.CheckNotifyingID(schedule)
 }
 
 // setRetention gives a new timer the retention of its namespace. Each shard keeps an equal part of the count and bytes.

@@ -36,6 +36,7 @@ func TestASnapshotBecomesSeries(t *testing.T) {
 		Ready:       true,
 		ClockOffset: 1500 * time.Millisecond,
 		Skips:       &raftfsm.Skips{},
+		Notices:     &raftfsm.NoticeCounts{},
 		Replicas:    []Replica{{Shard: 3, Totals: replica.Totals{Fired: 7}}},
 	}
 	families, err := NewRegistry(func() *Snapshot { return snapshot }).Gather()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -93,6 +94,10 @@ func timerTable(s *Snapshot) table {
 		"late":    s.Skips.Late.Load(),
 		"expired": s.Skips.Expired.Load(),
 	}
+	notices := labeled{}
+	for kind := range s.Notices {
+		notices[raftfsm.NoticeKind(kind).String()] = s.Notices[kind].Load()
+	}
 	refused := labeled{"timers": s.Limits.RefusedTimers, "bytes": s.Limits.RefusedBytes, "rate": s.Limits.RefusedRate}
 	var t table
 	t.add("calls_forwarded_total", s.Forwarded, "Calls forwarded to the leader of their shard.")
@@ -108,6 +113,7 @@ func timerTable(s *Snapshot) table {
 	t.add("due_times_skipped_total", skipped,
 		"Due times skipped on the shards that this node leads. Reasons: overlap (a delivery was in flight), misfire "+
 			"(missed, with the policy none), merged (covered by another delivery), late, expired.", "reason")
+	t.add("notices_total", notices, "Notices created on the shards that this node leads.", "kind")
 	t.add("dead_letters_dropped_total", s.Skips.Letters.Load(),
 		"Old dead letters of recurring timers dropped on the shards that this node leads. Each timer keeps its newest "+
 			"100.")

@@ -34,7 +34,9 @@ type queueStats struct {
 	ready    int64
 	inFlight int64
 	overdue  time.Duration
-	// size ranks the queue. It sums what was due, in flight and fired at recent scrapes.
+	// failingSchedules are those of failing that recur.
+	failing, failingSchedules, missed int64
+	// size ranks the queue. It sums what was due, in flight, failing and fired at recent scrapes.
 	size float64
 }
 
@@ -45,6 +47,9 @@ func queueTable(q *queueStats) table {
 			"The 50 largest queues are named, and the rest are summed up as other.")
 	t.add("queue_in_flight", q.inFlight, "Deliveries that wait for an ack or nack.")
 	t.add("queue_overdue_seconds", q.overdue, "How long the oldest due timer has been waiting.")
+	t.add("queue_failing_timers", q.failing, "Timers that have failed and not succeeded since. Paused ones do not count.")
+	t.add("queue_failing_schedules", q.failingSchedules, "Those of them that recur.")
+	t.add("queue_missed_timers", q.missed, "Timers without a success within their succeed_within, until the next.")
 	t.add("queue_fired_total", q.Fired, "Deliveries dispatched. The counters of a new queue stay at 0 for one scrape.")
 	t.add("queue_failed_total", q.Failed, "Deliveries that were nacked or whose lease expired.")
 	t.add("queue_dead_total", q.Dead, "Failed deliveries that made their timer a dead letter.")
@@ -66,7 +71,7 @@ func (l *largestQueues) update(
 		sizes[publicQueue(queue)] += float64(events.Fired)
 	}
 	for queue, depth := range depths {
-		sizes[publicQueue(queue)] += float64(depth.Ready + depth.Out)
+		sizes[publicQueue(queue)] += float64(depth.Ready + depth.Out + depth.Failing + depth.Missed)
 	}
 	bySize := slices.SortedFunc(maps.Keys(sizes), func(a, b executor.Queue) int { return cmp.Compare(sizes[b], sizes[a]) })
 	named := map[executor.Queue]*queueStats{}
@@ -86,6 +91,9 @@ func (l *largestQueues) update(
 		stats := statsOf(queue)
 		stats.ready += depth.Ready
 		stats.inFlight += depth.Out
+		stats.failing += depth.Failing
+		stats.failingSchedules += depth.FailingSchedules
+		stats.missed += depth.Missed
 		stats.overdue = max(stats.overdue, time.Duration(depth.OverdueMs)*time.Millisecond)
 	}
 	exported := map[executor.Queue]queueStats{}

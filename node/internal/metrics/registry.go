@@ -24,7 +24,7 @@ type Description struct {
 func Describe() []Description {
 	var all []Description
 	for _, m := range slices.Concat(
-		nodeTable(&Snapshot{Skips: &raftfsm.Skips{}}),
+		nodeTable(&Snapshot{Skips: &raftfsm.Skips{}, Notices: &raftfsm.NoticeCounts{}}),
 		replicaTable(&Replica{}),
 		openShardTable(&shard.Status{}, time.Time{}),
 		queueTable(&queueStats{}),

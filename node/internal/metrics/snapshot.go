@@ -44,6 +44,7 @@ type Snapshot struct {
 	Retried         int64
 	ProposalLatency executor.HistogramSnapshot
 	Skips           *raftfsm.Skips
+	Notices         *raftfsm.NoticeCounts
 	Limits          limits.Stats
 	Unsent          executor.UnsentStats
 	Loops           []executor.LoopStats

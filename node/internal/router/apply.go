@@ -102,15 +102,14 @@ func (r *Router) apply(ctx context.Context, commands []*raftfsm.Command, outcome
 	}
 }
 
-// needsUpgrade is why a field is refused that is above the cluster's feature level.
-const needsUpgrade = `only once all nodes run a version that knows it, and the upgrade is finalized ` +
-	`("carillon cluster status" says what holds the feature level)`
-
 // refuseAboveLevel refuses the commands that need a higher feature level than the cluster has.
 func refuseAboveLevel(level uint32, commands []*raftfsm.Command, outcomes []transport.Outcome) {
 	for i, command := range commands {
+		if ack := command.GetComplete(); ack != nil && level < raftfsm.ReportingLevel {
+			ack.Note = "" // no timer keeps its runs yet, and the ack must count
+		}
 		if field, value := raftfsm.Above(level, command); field != "" {
-			outcomes[i].Err = apierr.InvalidBecause(field, value, needsUpgrade)
+			outcomes[i].Err = apierr.InvalidBecause(field, value, directory.NeedsUpgrade)
 		}
 	}
 }

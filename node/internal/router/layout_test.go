@@ -24,6 +24,7 @@ var routedKinds = map[protoreflect.Name]bool{
 	"atomic":     true,
 	"advance":    false,
 	"expire":     false,
+	"miss":       false,
 	"key_use":    false,
 	"redrive":    false,
 	"purge":      false,

@@ -134,7 +134,7 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 // it would answer with timers that were not asked for.
 func checkListLevel(level uint32, query raftfsm.ListQuery) error {
 	if field, value := query.Above(level); field != "" {
-		return apierr.InvalidBecause(field, value, needsUpgrade)
+		return apierr.InvalidBecause(field, value, directory.NeedsUpgrade)
 	}
 	return nil
 }

@@ -28,7 +28,9 @@ type AdminDeps struct {
 	Directory Directory
 	// Usage returns what a namespace keeps, by its name; what every namespace keeps if none is named.
 	Usage func(ctx context.Context, namespace string) map[string]*logv1.NamespaceUsage
-	Now   func() time.Time
+	// WebhookOrigin checks the URL of a webhook, and returns its scheme, host and port.
+	WebhookOrigin func(url string) (string, error)
+	Now           func() time.Time
 }
 
 // Admin serves carillon.v1.Admin: tokens.go and namespaces.go have its methods. It keeps no state.

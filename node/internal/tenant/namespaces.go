@@ -34,7 +34,7 @@ func checkNamespaceName(field, name string) error {
 func (a *Admin) CreateNamespace(ctx context.Context, r *carillonv1.NamespaceRequest) (*carillonv1.Namespace, error) {
 	return a.changeNamespace(ctx, r.Name, func(all *logv1.Tenancy) error {
 		created := &logv1.Namespace{Name: r.Name}
-		if err := applySettings(created, r.Settings); err != nil {
+		if err := a.applySettings(created, r.Settings); err != nil {
 			return err
 		}
 		switch old := directory.ByName(all.Namespaces, r.Name); {
@@ -63,7 +63,7 @@ func (a *Admin) UpdateNamespace(ctx context.Context, r *carillonv1.NamespaceRequ
 		case ns.Deleting:
 			return directory.DeletingError("name", r.Name)
 		}
-		return applySettings(ns, r.Settings)
+		return a.applySettings(ns, r.Settings)
 	})
 }
 

@@ -18,7 +18,7 @@ const maxQuota = 1 << 50
 
 // applySettings checks and stores the settings that are set. A zero removes a setting. The error is that of the first
 // bad field, and ns must be dropped after it.
-func applySettings(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) error {
+func (a *Admin) applySettings(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) error {
 	if given == nil {
 		given = &carillonv1.NamespaceSettings{}
 	}
@@ -33,6 +33,9 @@ func applySettings(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) err
 		setMillis(&ns.RetentionMs, "retention", given.Retention, retentionRange),
 		setNumber(&ns.RetentionCount, "retention_count", given.RetentionCount),
 		setNumber(&ns.RetentionBytes, "retention_bytes", given.RetentionBytes),
+		convert.CheckUpTo("max_attempts", given.GetMaxAttempts(), raftfsm.MaxAttempts),
+		setNumber(&ns.MaxAttempts, "max_attempts", given.MaxAttempts),
+		a.setNotify(ns, given.Notify),
 	} {
 		if err != nil {
 			return err
@@ -46,6 +49,17 @@ func applySettings(ns *logv1.Namespace, given *carillonv1.NamespaceSettings) err
 		return apierr.Invalid("max_backoff", durationText(ns.MaxBackoffMs), expected)
 	}
 	return nil
+}
+
+func (a *Admin) setNotify(ns *logv1.Namespace, given *string) (err error) {
+	switch {
+	case given == nil:
+	case *given == convert.NoNotices:
+		ns.Notify = nil
+	default:
+		ns.Notify, err = convert.NoticeTarget(*given, a.deps.WebhookOrigin)
+	}
+	return err
 }
 
 func setNumber(stored *int64, field string, given *int64) error {
@@ -98,7 +112,7 @@ func publicSettings(ns *logv1.Namespace) *carillonv1.NamespaceSettings {
 		}
 		return convert.Duration(millis)
 	}
-	return &carillonv1.NamespaceSettings{
+	settings := &carillonv1.NamespaceSettings{
 		MaxTimers:      number(ns.GetMaxTimers()),
 		MaxBytes:       number(ns.GetMaxBytes()),
 		ScheduleRate:   number(ns.GetScheduleRate()),
@@ -109,5 +123,10 @@ func publicSettings(ns *logv1.Namespace) *carillonv1.NamespaceSettings {
 		Retention:      duration(ns.GetRetentionMs()),
 		RetentionCount: number(ns.GetRetentionCount()),
 		RetentionBytes: number(ns.GetRetentionBytes()),
+		MaxAttempts:    number(ns.GetMaxAttempts()),
 	}
+	if ns.GetNotify() != nil {
+		settings.Notify = new(convert.PublicNotify(ns.Notify))
+	}
+	return settings
 }

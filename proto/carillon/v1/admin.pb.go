@@ -370,8 +370,12 @@ type NamespaceSettings struct {
 	Retention      *durationpb.Duration `protobuf:"bytes,8,opt,name=retention,proto3" json:"retention,omitempty"`
 	RetentionCount *int64               `protobuf:"varint,9,opt,name=retention_count,json=retentionCount,proto3,oneof" json:"retention_count,omitempty"`
 	RetentionBytes *int64               `protobuf:"varint,10,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Max_attempts is for timers that set none, up to 1,000,000.
+	MaxAttempts *int64 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3,oneof" json:"max_attempts,omitempty"`
+	// Notify is for timers that set none: a queue or a URL, as in Timer. The empty text and "none" take it away.
+	Notify        *string `protobuf:"bytes,12,opt,name=notify,proto3,oneof" json:"notify,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NamespaceSettings) Reset() {
@@ -472,6 +476,20 @@ func (x *NamespaceSettings) GetRetentionBytes() int64 {
 		return *x.RetentionBytes
 	}
 	return 0
+}
+
+func (x *NamespaceSettings) GetMaxAttempts() int64 {
+	if x != nil && x.MaxAttempts != nil {
+		return *x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *NamespaceSettings) GetNotify() string {
+	if x != nil && x.Notify != nil {
+		return *x.Notify
+	}
+	return ""
 }
 
 type Namespace struct {
@@ -771,7 +789,7 @@ const file_carillon_v1_admin_proto_rawDesc = "" +
 	"\x12ListTokensResponse\x12*\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x12.carillon.v1.TokenR\x06tokens\"(\n" +
 	"\x12RevokeTokenRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xdc\x04\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xbd\x05\n" +
 	"\x11NamespaceSettings\x12\"\n" +
 	"\n" +
 	"max_timers\x18\x01 \x01(\x03H\x00R\tmaxTimers\x88\x01\x01\x12 \n" +
@@ -785,14 +803,18 @@ const file_carillon_v1_admin_proto_rawDesc = "" +
 	"\tretention\x18\b \x01(\v2\x19.google.protobuf.DurationR\tretention\x12,\n" +
 	"\x0fretention_count\x18\t \x01(\x03H\x04R\x0eretentionCount\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\n" +
-	" \x01(\x03H\x05R\x0eretentionBytes\x88\x01\x01B\r\n" +
+	" \x01(\x03H\x05R\x0eretentionBytes\x88\x01\x01\x12&\n" +
+	"\fmax_attempts\x18\v \x01(\x03H\x06R\vmaxAttempts\x88\x01\x01\x12\x1b\n" +
+	"\x06notify\x18\f \x01(\tH\aR\x06notify\x88\x01\x01B\r\n" +
 	"\v_max_timersB\f\n" +
 	"\n" +
 	"_max_bytesB\x10\n" +
 	"\x0e_schedule_rateB\x10\n" +
 	"\x0e_delivery_rateB\x12\n" +
 	"\x10_retention_countB\x12\n" +
-	"\x10_retention_bytes\"\xe0\x01\n" +
+	"\x10_retention_bytesB\x0f\n" +
+	"\r_max_attemptsB\t\n" +
+	"\a_notify\"\xe0\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.carillon.v1.NamespaceSettingsR\bsettings\x12\x18\n" +

@@ -43,6 +43,10 @@ func Comment(name string) string {
 		return "Rates are for a second. Schedules beyond are refused, deliveries wait."
 	case "carillon.v1.NamespaceSettings.retention":
 		return "Retention is how long Get and Explain tell how a timer ended, 10 minutes to 30 days; of at most so many (1,000,000) and so many bytes (256 MiB)."
+	case "carillon.v1.NamespaceSettings.max_attempts":
+		return "Max_attempts is for timers that set none, up to 1,000,000."
+	case "carillon.v1.NamespaceSettings.notify":
+		return "Notify is for timers that set none: a queue or a URL, as in Timer. The empty text and \"none\" take it away."
 	case "carillon.v1.Namespace.timers":
 		return "Timers is what counts against max_timers."
 	case "carillon.v1.Namespace.bytes":
@@ -333,6 +337,8 @@ func Comment(name string) string {
 		return "FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid."
 	case "carillon.v1.Timers.Explain":
 		return "Explain tells a timer's life from what the cluster has kept."
+	case "carillon.v1.Timers.ListRuns":
+		return "ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has kept. It finds a finished timer for as long as Get does."
 	case "carillon.v1.Timers.Preview":
 		return "Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself."
 	case "carillon.v1.Timer":
@@ -375,6 +381,12 @@ func Comment(name string) string {
 		return "Key, at most 255 bytes, names the timers of a queue that share its limits for each key (QueueSettings): those of one customer."
 	case "carillon.v1.Timer.local":
 		return "Local is the due time by the clock of a zone, \"2030-03-31 09:00 Europe/Berlin\", and stays that when the zone's law changes. It counts in the place of due. Not with a delay, a repeat or a window."
+	case "carillon.v1.Timer.keep_runs":
+		return "KeepRuns is how many runs ListRuns shows after they have ended, 0 (the default) to 100. Each counts 256 bytes against the namespace's max_bytes from the start."
+	case "carillon.v1.Timer.succeed_within":
+		return "SucceedWithin, 1 ms to 100 years, makes the timer missed if no run has succeeded that long after a due time. It does not change deliveries. A paused timer, and a day that the repeat leaves out, miss nothing."
+	case "carillon.v1.Timer.notify":
+		return "Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or missed, and when it has recovered. Empty means the namespace's default, and \"none\" no notices. A notice is a timer in the same namespace, with the ID \"{ID}/KIND@NUMBER\", the label carillon.notice=KIND and a JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people), namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error, reason (of missed) and replaces (an earlier notice of its kind that nobody had acked)."
 	case "carillon.v1.RetryPolicy":
 		return "RetryPolicy says when a delivery that was not acked is tried again."
 	case "carillon.v1.RetryPolicy.lease":
@@ -449,6 +461,40 @@ func Comment(name string) string {
 		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt."
 	case "carillon.v1.TimerStatus.finished":
 		return "Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."
+	case "carillon.v1.TimerStatus.retrying":
+		return "Retrying says that an attempt has failed, and the next is awaited or under way. The state is PENDING or FIRING."
+	case "carillon.v1.TimerStatus.failing":
+		return "Failing says that the timer is retrying, or that no run has succeeded since one failed. A timer that is paused or finished is neither retrying, failing nor missed."
+	case "carillon.v1.TimerStatus.failures_in_a_row":
+		return "FailuresInARow counts the failed attempts since the last success, over all runs."
+	case "carillon.v1.TimerStatus.last_success":
+		return "LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs, succeed_within or notify."
+	case "carillon.v1.TimerStatus.last_failure":
+		return "LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike last_error they outlast their run."
+	case "carillon.v1.TimerStatus.missed":
+		return "Missed is set from when succeed_within has passed until the next success."
+	case "carillon.v1.TimerStatus.recent_outcomes":
+		return "RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20."
+	case "carillon.v1.Missed":
+		return "Missed says that no run has succeeded in time."
+	case "carillon.v1.Missed.due":
+		return "Due is the due time after which none has."
+	case "carillon.v1.Missed.at":
+		return "At is when the timer became missed."
+	case "carillon.v1.Missed.reason":
+		return "Reason says why, for people: no worker was connected, the queue was paused, the attempts failed."
+	case "carillon.v1.Run":
+		return "Run is one due time of a timer, or several in a row that were skipped for the same reason."
+	case "carillon.v1.Run.started":
+		return "Started and duration are those of the last attempt; unset if there was none, or it is not known."
+	case "carillon.v1.Run.attempts":
+		return "Attempts counts the deliveries, with the last."
+	case "carillon.v1.Run.note":
+		return "Note is the consumer's note or error, at most 200 bytes, or the reason for which the run was skipped or waits."
+	case "carillon.v1.Run.count":
+		return "Count is how many due times it stands for, from due on. It is 1 unless they were skipped."
+	case "carillon.v1.ListRunsResponse.timer":
+		return "Timer is what Get answers."
 	case "carillon.v1.Skipped":
 		return "Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted."
 	case "carillon.v1.Skipped.overlap":
@@ -523,6 +569,8 @@ func Comment(name string) string {
 		return "Queue that a timer must be for, or scheme, host and port of a webhook (\"https://example.com:443\"); empty means any target."
 	case "carillon.v1.Filter.search":
 		return "Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error may contain it instead."
+	case "carillon.v1.Filter.failing":
+		return "Failing and missed choose the timers whose TimerStatus says so, recurring those with a repeat."
 	case "carillon.v1.ListResponse.next_cursor":
 		return "NextCursor is empty on the last page."
 	case "carillon.v1.ListResponse.total":
@@ -603,6 +651,8 @@ func Comment(name string) string {
 		return "Dialect says for which system a cron expression was written. The server translates it, and stores and shows the translation."
 	case "carillon.v1.State":
 		return "State is how far a timer has come."
+	case "carillon.v1.RunOutcome":
+		return "RunOutcome is what has become of a run."
 	case "carillon.v1.IfExists":
 		return "IfExists says what Schedule does when a pending timer has the ID already."
 	case "carillon.v1.Effect":
@@ -653,6 +703,8 @@ func Comment(name string) string {
 		return "Extends give deliveries more time; at most 1,000 a message. They are not answered."
 	case "carillon.v1.WorkRequest.leaving":
 		return "Leaving takes back all credits that are not used: the worker is about to end. For nodes that say so in the header carillon-leaving."
+	case "carillon.v1.WorkRequest.ack_notes":
+		return "AckNotes are none, or have a place for each of acks; see AckRequest."
 	case "carillon.v1.Extend.lease":
 		return "Lease counts from now; 100 ms to 24 h; unset means the timer's lease."
 	case "carillon.v1.WorkStart.worker":
@@ -687,8 +739,12 @@ func Comment(name string) string {
 		return "Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing."
 	case "carillon.v1.Delivery.run_id":
 		return "RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key."
+	case "carillon.v1.Delivery.wants_note":
+		return "WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse notes, and never set it."
 	case "carillon.v1.Delivery.text":
 		return "Text is the payload if that is a text; only in answers over HTTP."
+	case "carillon.v1.AckRequest.notes":
+		return "Notes are none, or have a place for each token. A note is kept with the run if the timer has keep_runs: at most 200 bytes (longer text is cut)."
 	case "carillon.v1.SettleResponse.settled":
 		return "Settled is in the order of the request."
 	case "carillon.v1.ExtendLeaseResponse.results":
@@ -791,6 +847,8 @@ func Comment(name string) string {
 		return "PerKeyConcurrency is the same for each key. If that is no hash tag it counts on each node."
 	case "carillon.v1.QueueSettings.per_key_rate":
 		return "PerKeyRate is how many deliveries of a key start, evenly spaced: \"5/s\", \"100/m\", \"1/10m\"; one a day to 1,000 a second."
+	case "carillon.v1.QueueSettings.rate":
+		return "Rate is the same for all deliveries of the queue together, in the whole cluster."
 	case "carillon.v1.Queue.timers":
 		return "Timers counts those that are not finished. Ready of them are due and wait, in_flight are with consumers."
 	case "carillon.v1.Queue.dead":
@@ -803,6 +861,8 @@ func Comment(name string) string {
 		return "PausedUntil is when the pause ends by itself; unset if it does not."
 	case "carillon.v1.Queue.warnings":
 		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.Queue.failing":
+		return "Failing and missed count the timers whose TimerStatus says so."
 	case "carillon.v1.ListQueuesRequest.cursor":
 		return "Cursor is next_cursor of the page before; empty starts."
 	case "carillon.v1.ListQueuesResponse.queues":

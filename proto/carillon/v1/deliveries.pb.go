@@ -289,7 +289,9 @@ type WorkRequest struct {
 	Extends []*Extend `protobuf:"bytes,6,rep,name=extends,proto3" json:"extends,omitempty"`
 	// Leaving takes back all credits that are not used: the worker is about to end. For nodes that say so in the header
 	// carillon-leaving.
-	Leaving       bool `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// AckNotes are none, or have a place for each of acks; see AckRequest.
+	AckNotes      []string `protobuf:"bytes,8,rep,name=ack_notes,json=ackNotes,proto3" json:"ack_notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,6 +373,13 @@ func (x *WorkRequest) GetLeaving() bool {
 		return x.Leaving
 	}
 	return false
+}
+
+func (x *WorkRequest) GetAckNotes() []string {
+	if x != nil {
+		return x.AckNotes
+	}
+	return nil
 }
 
 type Extend struct {
@@ -695,6 +704,8 @@ type Delivery struct {
 	// RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a
 	// timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key.
 	RunId int64 `protobuf:"varint,25,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	// WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse notes, and never set it.
+	WantsNote bool `protobuf:"varint,26,opt,name=wants_note,json=wantsNote,proto3" json:"wants_note,omitempty"`
 	// Text is the payload if that is a text; only in answers over HTTP.
 	Text          string `protobuf:"bytes,30,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -857,6 +868,13 @@ func (x *Delivery) GetRunId() int64 {
 	return 0
 }
 
+func (x *Delivery) GetWantsNote() bool {
+	if x != nil {
+		return x.WantsNote
+	}
+	return false
+}
+
 func (x *Delivery) GetText() string {
 	if x != nil {
 		return x.Text
@@ -917,8 +935,11 @@ func (x *Settled) GetOutcome() SettleOutcome {
 }
 
 type AckRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tokens        [][]byte               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tokens [][]byte               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// Notes are none, or have a place for each token. A note is kept with the run if the timer has keep_runs: at most 200 bytes
+	// (longer text is cut).
+	Notes         []string `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -956,6 +977,13 @@ func (*AckRequest) Descriptor() ([]byte, []int) {
 func (x *AckRequest) GetTokens() [][]byte {
 	if x != nil {
 		return x.Tokens
+	}
+	return nil
+}
+
+func (x *AckRequest) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -1897,7 +1925,7 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x15.carillon.v1.DeliveryR\n" +
 	"deliveries\x12\x14\n" +
-	"\x05ready\x18\x02 \x01(\bR\x05ready\"\xf5\x01\n" +
+	"\x05ready\x18\x02 \x01(\bR\x05ready\"\x92\x02\n" +
 	"\vWorkRequest\x12,\n" +
 	"\x05start\x18\x01 \x01(\v2\x16.carillon.v1.WorkStartR\x05start\x12\x18\n" +
 	"\acredits\x18\x02 \x01(\x05R\acredits\x12\x12\n" +
@@ -1905,7 +1933,8 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\x05nacks\x18\x04 \x03(\v2\x11.carillon.v1.NackR\x05nacks\x12\x18\n" +
 	"\areturns\x18\x05 \x03(\fR\areturns\x12-\n" +
 	"\aextends\x18\x06 \x03(\v2\x13.carillon.v1.ExtendR\aextends\x12\x18\n" +
-	"\aleaving\x18\a \x01(\bR\aleaving\"O\n" +
+	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1b\n" +
+	"\tack_notes\x18\b \x03(\tR\backNotes\"O\n" +
 	"\x06Extend\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\"W\n" +
@@ -1925,7 +1954,7 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\asettled\x18\x02 \x03(\v2\x14.carillon.v1.SettledR\asettled\x124\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x16.carillon.v1.HeartbeatR\theartbeat\"9\n" +
 	"\tHeartbeat\x12,\n" +
-	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\x8a\x06\n" +
+	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\xa9\x06\n" +
 	"\bDelivery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -1946,7 +1975,9 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\x05shard\x18\x0f \x01(\x05R\x05shard\x12\x12\n" +
 	"\x04last\x18\x10 \x01(\bR\x04last\x124\n" +
 	"\tguarantee\x18\x11 \x01(\x0e2\x16.carillon.v1.GuaranteeR\tguarantee\x12\x15\n" +
-	"\x06run_id\x18\x19 \x01(\x03R\x05runId\x12\x12\n" +
+	"\x06run_id\x18\x19 \x01(\x03R\x05runId\x12\x1d\n" +
+	"\n" +
+	"wants_note\x18\x1a \x01(\bR\twantsNote\x12\x12\n" +
 	"\x04text\x18\x1e \x01(\tR\x04text\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -1956,10 +1987,11 @@ const file_carillon_v1_deliveries_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"U\n" +
 	"\aSettled\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x124\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x1a.carillon.v1.SettleOutcomeR\aoutcome\"$\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x1a.carillon.v1.SettleOutcomeR\aoutcome\":\n" +
 	"\n" +
 	"AckRequest\x12\x16\n" +
-	"\x06tokens\x18\x01 \x03(\fR\x06tokens\"6\n" +
+	"\x06tokens\x18\x01 \x03(\fR\x06tokens\x12\x14\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\"6\n" +
 	"\vNackRequest\x12'\n" +
 	"\x05nacks\x18\x01 \x03(\v2\x11.carillon.v1.NackR\x05nacks\"@\n" +
 	"\x0eSettleResponse\x12.\n" +

@@ -33,7 +33,9 @@ type QueueSettings struct {
 	// PerKeyConcurrency is the same for each key. If that is no hash tag it counts on each node.
 	PerKeyConcurrency *int32 `protobuf:"varint,2,opt,name=per_key_concurrency,json=perKeyConcurrency,proto3,oneof" json:"per_key_concurrency,omitempty"`
 	// PerKeyRate is how many deliveries of a key start, evenly spaced: "5/s", "100/m", "1/10m"; one a day to 1,000 a second.
-	PerKeyRate    *string `protobuf:"bytes,3,opt,name=per_key_rate,json=perKeyRate,proto3,oneof" json:"per_key_rate,omitempty"`
+	PerKeyRate *string `protobuf:"bytes,3,opt,name=per_key_rate,json=perKeyRate,proto3,oneof" json:"per_key_rate,omitempty"`
+	// Rate is the same for all deliveries of the queue together, in the whole cluster.
+	Rate          *string `protobuf:"bytes,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -89,6 +91,13 @@ func (x *QueueSettings) GetPerKeyRate() string {
 	return ""
 }
 
+func (x *QueueSettings) GetRate() string {
+	if x != nil && x.Rate != nil {
+		return *x.Rate
+	}
+	return ""
+}
+
 type Queue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -107,7 +116,10 @@ type Queue struct {
 	// PausedUntil is when the pause ends by itself; unset if it does not.
 	PausedUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=paused_until,json=pausedUntil,proto3" json:"paused_until,omitempty"`
 	// Warnings say what was accepted but is probably not what the caller meant.
-	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Failing and missed count the timers whose TimerStatus says so.
+	Failing       int64 `protobuf:"varint,12,opt,name=failing,proto3" json:"failing,omitempty"`
+	Missed        int64 `protobuf:"varint,13,opt,name=missed,proto3" json:"missed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +229,20 @@ func (x *Queue) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Queue) GetFailing() int64 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *Queue) GetMissed() int64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
 }
 
 type ListQueuesRequest struct {
@@ -737,15 +763,17 @@ var File_carillon_v1_queues_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_queues_proto_rawDesc = "" +
 	"\n" +
-	"\x18carillon/v1/queues.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcb\x01\n" +
+	"\x18carillon/v1/queues.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xed\x01\n" +
 	"\rQueueSettings\x12%\n" +
 	"\vconcurrency\x18\x01 \x01(\x05H\x00R\vconcurrency\x88\x01\x01\x123\n" +
 	"\x13per_key_concurrency\x18\x02 \x01(\x05H\x01R\x11perKeyConcurrency\x88\x01\x01\x12%\n" +
 	"\fper_key_rate\x18\x03 \x01(\tH\x02R\n" +
-	"perKeyRate\x88\x01\x01B\x0e\n" +
+	"perKeyRate\x88\x01\x01\x12\x17\n" +
+	"\x04rate\x18\x04 \x01(\tH\x03R\x04rate\x88\x01\x01B\x0e\n" +
 	"\f_concurrencyB\x16\n" +
 	"\x14_per_key_concurrencyB\x0f\n" +
-	"\r_per_key_rate\"\xf8\x02\n" +
+	"\r_per_key_rateB\a\n" +
+	"\x05_rate\"\xaa\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06timers\x18\x02 \x01(\x03R\x06timers\x12\x14\n" +
@@ -758,7 +786,9 @@ const file_carillon_v1_queues_proto_rawDesc = "" +
 	"\x06paused\x18\t \x01(\bR\x06paused\x12=\n" +
 	"\fpaused_until\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\vpausedUntil\x12\x1a\n" +
-	"\bwarnings\x18\v \x03(\tR\bwarnings\"I\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\x12\x18\n" +
+	"\afailing\x18\f \x01(\x03R\afailing\x12\x16\n" +
+	"\x06missed\x18\r \x01(\x03R\x06missed\"I\n" +
 	"\x11ListQueuesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\"a\n" +

@@ -324,6 +324,83 @@ func (State) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
 }
 
+// RunOutcome is what has become of a run.
+type RunOutcome int32
+
+const (
+	RunOutcome_RUN_OUTCOME_UNSPECIFIED RunOutcome = 0
+	// Succeeded: it was acked.
+	RunOutcome_RUN_OUTCOME_SUCCEEDED RunOutcome = 1
+	// Failed: its last attempt failed, and it became a dead letter.
+	RunOutcome_RUN_OUTCOME_FAILED RunOutcome = 2
+	// Skipped: it was not fired; the note says why.
+	RunOutcome_RUN_OUTCOME_SKIPPED RunOutcome = 3
+	RunOutcome_RUN_OUTCOME_EXPIRED RunOutcome = 4
+	// Cancelled: the timer was cancelled after the run was due.
+	RunOutcome_RUN_OUTCOME_CANCELLED RunOutcome = 5
+	// Sent: it was at-most-once, and a consumer took it. That counts as a success.
+	RunOutcome_RUN_OUTCOME_SENT RunOutcome = 6
+	// Waiting, running and retrying are those of the run that has not ended: it is due, with a consumer, or in its back-off.
+	RunOutcome_RUN_OUTCOME_WAITING  RunOutcome = 7
+	RunOutcome_RUN_OUTCOME_RUNNING  RunOutcome = 8
+	RunOutcome_RUN_OUTCOME_RETRYING RunOutcome = 9
+)
+
+// Enum value maps for RunOutcome.
+var (
+	RunOutcome_name = map[int32]string{
+		0: "RUN_OUTCOME_UNSPECIFIED",
+		1: "RUN_OUTCOME_SUCCEEDED",
+		2: "RUN_OUTCOME_FAILED",
+		3: "RUN_OUTCOME_SKIPPED",
+		4: "RUN_OUTCOME_EXPIRED",
+		5: "RUN_OUTCOME_CANCELLED",
+		6: "RUN_OUTCOME_SENT",
+		7: "RUN_OUTCOME_WAITING",
+		8: "RUN_OUTCOME_RUNNING",
+		9: "RUN_OUTCOME_RETRYING",
+	}
+	RunOutcome_value = map[string]int32{
+		"RUN_OUTCOME_UNSPECIFIED": 0,
+		"RUN_OUTCOME_SUCCEEDED":   1,
+		"RUN_OUTCOME_FAILED":      2,
+		"RUN_OUTCOME_SKIPPED":     3,
+		"RUN_OUTCOME_EXPIRED":     4,
+		"RUN_OUTCOME_CANCELLED":   5,
+		"RUN_OUTCOME_SENT":        6,
+		"RUN_OUTCOME_WAITING":     7,
+		"RUN_OUTCOME_RUNNING":     8,
+		"RUN_OUTCOME_RETRYING":    9,
+	}
+)
+
+func (x RunOutcome) Enum() *RunOutcome {
+	p := new(RunOutcome)
+	*p = x
+	return p
+}
+
+func (x RunOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RunOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
+}
+
+func (RunOutcome) Type() protoreflect.EnumType {
+	return &file_carillon_v1_timers_proto_enumTypes[5]
+}
+
+func (x RunOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RunOutcome.Descriptor instead.
+func (RunOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+}
+
 // IfExists says what Schedule does when a pending timer has the ID already.
 type IfExists int32
 
@@ -374,11 +451,11 @@ func (x IfExists) String() string {
 }
 
 func (IfExists) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[5].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[6].Descriptor()
 }
 
 func (IfExists) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[5]
+	return &file_carillon_v1_timers_proto_enumTypes[6]
 }
 
 func (x IfExists) Number() protoreflect.EnumNumber {
@@ -387,7 +464,7 @@ func (x IfExists) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use IfExists.Descriptor instead.
 func (IfExists) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
 }
 
 // Effect is what a touch or an apply has done.
@@ -446,11 +523,11 @@ func (x Effect) String() string {
 }
 
 func (Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[6].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[7].Descriptor()
 }
 
 func (Effect) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[6]
+	return &file_carillon_v1_timers_proto_enumTypes[7]
 }
 
 func (x Effect) Number() protoreflect.EnumNumber {
@@ -459,7 +536,7 @@ func (x Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Effect.Descriptor instead.
 func (Effect) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
 }
 
 // Sort is the order of a list of timers.
@@ -499,11 +576,11 @@ func (x Sort) String() string {
 }
 
 func (Sort) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[7].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[8].Descriptor()
 }
 
 func (Sort) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[7]
+	return &file_carillon_v1_timers_proto_enumTypes[8]
 }
 
 func (x Sort) Number() protoreflect.EnumNumber {
@@ -512,7 +589,7 @@ func (x Sort) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Sort.Descriptor instead.
 func (Sort) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
 }
 
 // CancelOutcome has three answers; a timer that is not known is the error NOT_FOUND.
@@ -556,11 +633,11 @@ func (x CancelOutcome) String() string {
 }
 
 func (CancelOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_timers_proto_enumTypes[8].Descriptor()
+	return file_carillon_v1_timers_proto_enumTypes[9].Descriptor()
 }
 
 func (CancelOutcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_timers_proto_enumTypes[8]
+	return &file_carillon_v1_timers_proto_enumTypes[9]
 }
 
 func (x CancelOutcome) Number() protoreflect.EnumNumber {
@@ -569,7 +646,7 @@ func (x CancelOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CancelOutcome.Descriptor instead.
 func (CancelOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
 }
 
 // Timer is what a client schedules.
@@ -625,7 +702,19 @@ type Timer struct {
 	Key string `protobuf:"bytes,18,opt,name=key,proto3" json:"key,omitempty"`
 	// Local is the due time by the clock of a zone, "2030-03-31 09:00 Europe/Berlin", and stays that when the zone's law changes. It counts in the
 	// place of due. Not with a delay, a repeat or a window.
-	Local         string `protobuf:"bytes,19,opt,name=local,proto3" json:"local,omitempty"`
+	Local string `protobuf:"bytes,19,opt,name=local,proto3" json:"local,omitempty"`
+	// KeepRuns is how many runs ListRuns shows after they have ended, 0 (the default) to 100. Each counts 256 bytes against the
+	// namespace's max_bytes from the start.
+	KeepRuns int32 `protobuf:"varint,20,opt,name=keep_runs,json=keepRuns,proto3" json:"keep_runs,omitempty"`
+	// SucceedWithin, 1 ms to 100 years, makes the timer missed if no run has succeeded that long after a due time. It does not
+	// change deliveries. A paused timer, and a day that the repeat leaves out, miss nothing.
+	SucceedWithin *durationpb.Duration `protobuf:"bytes,21,opt,name=succeed_within,json=succeedWithin,proto3" json:"succeed_within,omitempty"`
+	// Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or missed, and when
+	// it has recovered. Empty means the namespace's default, and "none" no notices. A notice is a timer in the same namespace,
+	// with the ID "{ID}/KIND@NUMBER", the label carillon.notice=KIND and a JSON payload. So the ID may have at most 228 bytes.
+	// The payload has kind, text (a sentence for people), namespace, id, queue, at, due, attempts and failures_in_a_row; where
+	// they apply also last_success, error, reason (of missed) and replaces (an earlier notice of its kind that nobody had acked).
+	Notify        string `protobuf:"bytes,22,opt,name=notify,proto3" json:"notify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -811,6 +900,27 @@ func (x *Timer) GetKey() string {
 func (x *Timer) GetLocal() string {
 	if x != nil {
 		return x.Local
+	}
+	return ""
+}
+
+func (x *Timer) GetKeepRuns() int32 {
+	if x != nil {
+		return x.KeepRuns
+	}
+	return 0
+}
+
+func (x *Timer) GetSucceedWithin() *durationpb.Duration {
+	if x != nil {
+		return x.SucceedWithin
+	}
+	return nil
+}
+
+func (x *Timer) GetNotify() string {
+	if x != nil {
+		return x.Notify
 	}
 	return ""
 }
@@ -1193,9 +1303,26 @@ type TimerStatus struct {
 	// unless the timer is paused, is not frozen, and has a failed attempt.
 	RetryDue *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=retry_due,json=retryDue,proto3" json:"retry_due,omitempty"`
 	// Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished.
-	Finished      *timestamppb.Timestamp `protobuf:"bytes,35,opt,name=finished,proto3" json:"finished,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Finished *timestamppb.Timestamp `protobuf:"bytes,35,opt,name=finished,proto3" json:"finished,omitempty"`
+	// Retrying says that an attempt has failed, and the next is awaited or under way. The state is PENDING or FIRING.
+	Retrying bool `protobuf:"varint,23,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	// Failing says that the timer is retrying, or that no run has succeeded since one failed. A timer that is paused or
+	// finished is neither retrying, failing nor missed.
+	Failing bool `protobuf:"varint,24,opt,name=failing,proto3" json:"failing,omitempty"`
+	// FailuresInARow counts the failed attempts since the last success, over all runs.
+	FailuresInARow int64 `protobuf:"varint,25,opt,name=failures_in_a_row,json=failuresInARow,proto3" json:"failures_in_a_row,omitempty"`
+	// LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs, succeed_within or notify.
+	LastSuccess *timestamppb.Timestamp `protobuf:"bytes,26,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	// LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike last_error they
+	// outlast their run.
+	LastFailure      *timestamppb.Timestamp `protobuf:"bytes,27,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	LastFailureError string                 `protobuf:"bytes,28,opt,name=last_failure_error,json=lastFailureError,proto3" json:"last_failure_error,omitempty"`
+	// Missed is set from when succeed_within has passed until the next success.
+	Missed *Missed `protobuf:"bytes,29,opt,name=missed,proto3" json:"missed,omitempty"`
+	// RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20.
+	RecentOutcomes []RunOutcome `protobuf:"varint,19,rep,packed,name=recent_outcomes,json=recentOutcomes,proto3,enum=carillon.v1.RunOutcome" json:"recent_outcomes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TimerStatus) Reset() {
@@ -1354,6 +1481,328 @@ func (x *TimerStatus) GetFinished() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TimerStatus) GetRetrying() bool {
+	if x != nil {
+		return x.Retrying
+	}
+	return false
+}
+
+func (x *TimerStatus) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *TimerStatus) GetFailuresInARow() int64 {
+	if x != nil {
+		return x.FailuresInARow
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetLastSuccess() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
+func (x *TimerStatus) GetLastFailure() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastFailure
+	}
+	return nil
+}
+
+func (x *TimerStatus) GetLastFailureError() string {
+	if x != nil {
+		return x.LastFailureError
+	}
+	return ""
+}
+
+func (x *TimerStatus) GetMissed() *Missed {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *TimerStatus) GetRecentOutcomes() []RunOutcome {
+	if x != nil {
+		return x.RecentOutcomes
+	}
+	return nil
+}
+
+// Missed says that no run has succeeded in time.
+type Missed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Due is the due time after which none has.
+	Due *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
+	// At is when the timer became missed.
+	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	// Reason says why, for people: no worker was connected, the queue was paused, the attempts failed.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Missed) Reset() {
+	*x = Missed{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Missed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Missed) ProtoMessage() {}
+
+func (x *Missed) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Missed.ProtoReflect.Descriptor instead.
+func (*Missed) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Missed) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Missed) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Missed) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// Run is one due time of a timer, or several in a row that were skipped for the same reason.
+type Run struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Due   *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
+	// Started and duration are those of the last attempt; unset if there was none, or it is not known.
+	Started  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
+	Duration *durationpb.Duration   `protobuf:"bytes,3,opt,name=duration,proto3" json:"duration,omitempty"`
+	// Attempts counts the deliveries, with the last.
+	Attempts int32      `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Outcome  RunOutcome `protobuf:"varint,5,opt,name=outcome,proto3,enum=carillon.v1.RunOutcome" json:"outcome,omitempty"`
+	// Note is the consumer's note or error, at most 200 bytes, or the reason for which the run was skipped or waits.
+	Note string `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`
+	// Count is how many due times it stands for, from due on. It is 1 unless they were skipped.
+	Count         int64 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Run) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Run) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *Run) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+func (x *Run) GetAttempts() int32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Run) GetOutcome() RunOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return RunOutcome_RUN_OUTCOME_UNSPECIFIED
+}
+
+func (x *Run) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
+func (x *Run) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type ListRunsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunsRequest) Reset() {
+	*x = ListRunsRequest{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunsRequest) ProtoMessage() {}
+
+func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
+func (*ListRunsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ListRunsRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListRunsRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type ListRunsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Runs  []*Run                 `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// Timer is what Get answers.
+	Timer         *TimerStatus `protobuf:"bytes,2,opt,name=timer,proto3" json:"timer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunsResponse) Reset() {
+	*x = ListRunsResponse{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunsResponse) ProtoMessage() {}
+
+func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
+func (*ListRunsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ListRunsResponse) GetRuns() []*Run {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *ListRunsResponse) GetTimer() *TimerStatus {
+	if x != nil {
+		return x.Timer
+	}
+	return nil
+}
+
 // Skipped counts due times by the reason for which they were not fired. Of a long outage no more than 2,000 of a cron rule are counted.
 type Skipped struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1371,7 +1820,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1832,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1845,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -1453,7 +1902,7 @@ type ScheduleRequest struct {
 
 func (x *ScheduleRequest) Reset() {
 	*x = ScheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1914,7 @@ func (x *ScheduleRequest) String() string {
 func (*ScheduleRequest) ProtoMessage() {}
 
 func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1927,7 @@ func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScheduleRequest) GetTimer() *Timer {
@@ -1567,7 +2016,7 @@ type ImportedState struct {
 
 func (x *ImportedState) Reset() {
 	*x = ImportedState{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +2028,7 @@ func (x *ImportedState) String() string {
 func (*ImportedState) ProtoMessage() {}
 
 func (x *ImportedState) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +2041,7 @@ func (x *ImportedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedState.ProtoReflect.Descriptor instead.
 func (*ImportedState) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ImportedState) GetPaused() bool {
@@ -1678,7 +2127,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +2139,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +2152,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -1795,7 +2244,7 @@ type ScheduleBatchRequest struct {
 
 func (x *ScheduleBatchRequest) Reset() {
 	*x = ScheduleBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +2256,7 @@ func (x *ScheduleBatchRequest) String() string {
 func (*ScheduleBatchRequest) ProtoMessage() {}
 
 func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +2269,7 @@ func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScheduleBatchRequest) GetItems() []*ScheduleRequest {
@@ -1849,7 +2298,7 @@ type ScheduleBatchResponse struct {
 
 func (x *ScheduleBatchResponse) Reset() {
 	*x = ScheduleBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +2310,7 @@ func (x *ScheduleBatchResponse) String() string {
 func (*ScheduleBatchResponse) ProtoMessage() {}
 
 func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +2323,7 @@ func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScheduleBatchResponse) GetResults() []*ScheduleResult {
@@ -1904,7 +2353,7 @@ type ScheduleResult struct {
 
 func (x *ScheduleResult) Reset() {
 	*x = ScheduleResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2365,7 @@ func (x *ScheduleResult) String() string {
 func (*ScheduleResult) ProtoMessage() {}
 
 func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2378,7 @@ func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResult.ProtoReflect.Descriptor instead.
 func (*ScheduleResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScheduleResult) GetOutcome() isScheduleResult_Outcome {
@@ -1986,7 +2435,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2447,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2460,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -2052,7 +2501,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2513,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2526,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetRequest) GetNamespace() string {
@@ -2103,7 +2552,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2564,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2577,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetResponse) GetTimer() *TimerStatus {
@@ -2155,7 +2604,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2616,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2629,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRequest) GetNamespace() string {
@@ -2240,14 +2689,18 @@ type Filter struct {
 	Queue string `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error
 	// may contain it instead.
-	Search        string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
+	Search string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
+	// Failing and missed choose the timers whose TimerStatus says so, recurring those with a repeat.
+	Failing       bool `protobuf:"varint,6,opt,name=failing,proto3" json:"failing,omitempty"`
+	Missed        bool `protobuf:"varint,7,opt,name=missed,proto3" json:"missed,omitempty"`
+	Recurring     bool `protobuf:"varint,8,opt,name=recurring,proto3" json:"recurring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2712,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2725,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Filter) GetLabels() map[string]string {
@@ -2317,6 +2770,27 @@ func (x *Filter) GetSearch() string {
 	return ""
 }
 
+func (x *Filter) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *Filter) GetMissed() bool {
+	if x != nil {
+		return x.Missed
+	}
+	return false
+}
+
+func (x *Filter) GetRecurring() bool {
+	if x != nil {
+		return x.Recurring
+	}
+	return false
+}
+
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -2328,7 +2802,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2814,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2827,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CountRequest) GetNamespace() string {
@@ -2386,7 +2860,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2872,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2885,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -2434,7 +2908,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2920,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2933,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListResponse) GetTimers() []*TimerStatus {
@@ -2506,7 +2980,7 @@ type ListFinishedRequest struct {
 
 func (x *ListFinishedRequest) Reset() {
 	*x = ListFinishedRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2992,7 @@ func (x *ListFinishedRequest) String() string {
 func (*ListFinishedRequest) ProtoMessage() {}
 
 func (x *ListFinishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +3005,7 @@ func (x *ListFinishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFinishedRequest.ProtoReflect.Descriptor instead.
 func (*ListFinishedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListFinishedRequest) GetNamespace() string {
@@ -2612,7 +3086,7 @@ type ListFinishedResponse struct {
 
 func (x *ListFinishedResponse) Reset() {
 	*x = ListFinishedResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +3098,7 @@ func (x *ListFinishedResponse) String() string {
 func (*ListFinishedResponse) ProtoMessage() {}
 
 func (x *ListFinishedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +3111,7 @@ func (x *ListFinishedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFinishedResponse.ProtoReflect.Descriptor instead.
 func (*ListFinishedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListFinishedResponse) GetTimers() []*TimerStatus {
@@ -2680,7 +3154,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +3166,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +3179,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelRequest) GetNamespace() string {
@@ -2746,7 +3220,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +3232,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +3245,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelResponse) GetOutcome() CancelOutcome {
@@ -2799,7 +3273,7 @@ type CancelBatchRequest struct {
 
 func (x *CancelBatchRequest) Reset() {
 	*x = CancelBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +3285,7 @@ func (x *CancelBatchRequest) String() string {
 func (*CancelBatchRequest) ProtoMessage() {}
 
 func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +3298,7 @@ func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelBatchRequest) GetItems() []*CancelRequest {
@@ -2850,7 +3324,7 @@ type CancelBatchResponse struct {
 
 func (x *CancelBatchResponse) Reset() {
 	*x = CancelBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +3336,7 @@ func (x *CancelBatchResponse) String() string {
 func (*CancelBatchResponse) ProtoMessage() {}
 
 func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +3349,7 @@ func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchResponse.ProtoReflect.Descriptor instead.
 func (*CancelBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CancelBatchResponse) GetResults() []*CancelResult {
@@ -2898,7 +3372,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +3384,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3397,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -2984,7 +3458,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2996,7 +3470,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3009,7 +3483,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RescheduleRequest) GetNamespace() string {
@@ -3094,7 +3568,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3580,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3593,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RescheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -3164,7 +3638,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3650,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3663,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PauseRequest) GetNamespace() string {
@@ -3237,7 +3711,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3723,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3736,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PauseResponse) GetRevision() int64 {
@@ -3291,7 +3765,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3303,7 +3777,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3316,7 +3790,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -3358,7 +3832,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3844,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3857,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ResumeResponse) GetDue() *timestamppb.Timestamp {
@@ -3419,7 +3893,7 @@ type FireNowRequest struct {
 
 func (x *FireNowRequest) Reset() {
 	*x = FireNowRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3905,7 @@ func (x *FireNowRequest) String() string {
 func (*FireNowRequest) ProtoMessage() {}
 
 func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3918,7 @@ func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowRequest.ProtoReflect.Descriptor instead.
 func (*FireNowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FireNowRequest) GetNamespace() string {
@@ -3486,7 +3960,7 @@ type FireNowResponse struct {
 
 func (x *FireNowResponse) Reset() {
 	*x = FireNowResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3498,7 +3972,7 @@ func (x *FireNowResponse) String() string {
 func (*FireNowResponse) ProtoMessage() {}
 
 func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3511,7 +3985,7 @@ func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowResponse.ProtoReflect.Descriptor instead.
 func (*FireNowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FireNowResponse) GetDue() *timestamppb.Timestamp {
@@ -3545,7 +4019,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +4031,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +4044,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExplainRequest) GetNamespace() string {
@@ -3598,7 +4072,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +4084,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +4097,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ExplainResponse) GetTimer() *TimerStatus {
@@ -3657,7 +4131,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3669,7 +4143,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3682,7 +4156,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Event) GetAt() *timestamppb.Timestamp {
@@ -3736,7 +4210,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3748,7 +4222,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3761,7 +4235,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PreviewRequest) GetRepeat() *Repeat {
@@ -3816,7 +4290,7 @@ type PreviewResponse struct {
 
 func (x *PreviewResponse) Reset() {
 	*x = PreviewResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[38]
+	mi := &file_carillon_v1_timers_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +4302,7 @@ func (x *PreviewResponse) String() string {
 func (*PreviewResponse) ProtoMessage() {}
 
 func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[38]
+	mi := &file_carillon_v1_timers_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +4315,7 @@ func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResponse.ProtoReflect.Descriptor instead.
 func (*PreviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PreviewResponse) GetTimes() []*PreviewTime {
@@ -3918,7 +4392,7 @@ type PreviewTime struct {
 
 func (x *PreviewTime) Reset() {
 	*x = PreviewTime{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[39]
+	mi := &file_carillon_v1_timers_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3930,7 +4404,7 @@ func (x *PreviewTime) String() string {
 func (*PreviewTime) ProtoMessage() {}
 
 func (x *PreviewTime) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[39]
+	mi := &file_carillon_v1_timers_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3943,7 +4417,7 @@ func (x *PreviewTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTime.ProtoReflect.Descriptor instead.
 func (*PreviewTime) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PreviewTime) GetDue() *timestamppb.Timestamp {
@@ -3985,7 +4459,7 @@ var File_carillon_v1_timers_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
-	"\x18carillon/v1/timers.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd7\x06\n" +
+	"\x18carillon/v1/timers.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xce\a\n" +
 	"\x05Timer\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12.\n" +
@@ -4006,7 +4480,10 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x04text\x18\x10 \x01(\tR\x04text\x12\x1a\n" +
 	"\bpriority\x18\x11 \x01(\x05R\bpriority\x12\x10\n" +
 	"\x03key\x18\x12 \x01(\tR\x03key\x12\x14\n" +
-	"\x05local\x18\x13 \x01(\tR\x05local\x1a:\n" +
+	"\x05local\x18\x13 \x01(\tR\x05local\x12\x1b\n" +
+	"\tkeep_runs\x18\x14 \x01(\x05R\bkeepRuns\x12@\n" +
+	"\x0esucceed_within\x18\x15 \x01(\v2\x19.google.protobuf.DurationR\rsucceedWithin\x12\x16\n" +
+	"\x06notify\x18\x16 \x01(\tR\x06notify\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -4044,7 +4521,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\adialect\x18\x0e \x01(\x0e2\x14.carillon.v1.DialectR\adialect\x12\x1f\n" +
 	"\vlocal_start\x18\x0f \x01(\tR\n" +
 	"localStartB\x06\n" +
-	"\x04rule\"\xdf\x05\n" +
+	"\x04rule\"\xdb\b\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x12.carillon.v1.StateR\x05state\x12\x1a\n" +
@@ -4065,7 +4542,33 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\tdead_runs\x18\x14 \x01(\x03R\bdeadRuns\x125\n" +
 	"\brule_due\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\aruleDue\x127\n" +
 	"\tretry_due\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\bretryDue\x126\n" +
-	"\bfinished\x18# \x01(\v2\x1a.google.protobuf.TimestampR\bfinished\"i\n" +
+	"\bfinished\x18# \x01(\v2\x1a.google.protobuf.TimestampR\bfinished\x12\x1a\n" +
+	"\bretrying\x18\x17 \x01(\bR\bretrying\x12\x18\n" +
+	"\afailing\x18\x18 \x01(\bR\afailing\x12)\n" +
+	"\x11failures_in_a_row\x18\x19 \x01(\x03R\x0efailuresInARow\x12=\n" +
+	"\flast_success\x18\x1a \x01(\v2\x1a.google.protobuf.TimestampR\vlastSuccess\x12=\n" +
+	"\flast_failure\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\vlastFailure\x12,\n" +
+	"\x12last_failure_error\x18\x1c \x01(\tR\x10lastFailureError\x12+\n" +
+	"\x06missed\x18\x1d \x01(\v2\x13.carillon.v1.MissedR\x06missed\x12@\n" +
+	"\x0frecent_outcomes\x18\x13 \x03(\x0e2\x17.carillon.v1.RunOutcomeR\x0erecentOutcomes\"z\n" +
+	"\x06Missed\x12,\n" +
+	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x99\x02\n" +
+	"\x03Run\x12,\n" +
+	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x124\n" +
+	"\astarted\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x125\n" +
+	"\bduration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bduration\x12\x1a\n" +
+	"\battempts\x18\x04 \x01(\x05R\battempts\x121\n" +
+	"\aoutcome\x18\x05 \x01(\x0e2\x17.carillon.v1.RunOutcomeR\aoutcome\x12\x12\n" +
+	"\x04note\x18\x06 \x01(\tR\x04note\x12\x14\n" +
+	"\x05count\x18\a \x01(\x03R\x05count\"?\n" +
+	"\x0fListRunsRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"h\n" +
+	"\x10ListRunsResponse\x12$\n" +
+	"\x04runs\x18\x01 \x03(\v2\x10.carillon.v1.RunR\x04runs\x12.\n" +
+	"\x05timer\x18\x02 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"i\n" +
 	"\aSkipped\x12\x18\n" +
 	"\aoverlap\x18\x01 \x01(\x03R\aoverlap\x12\x18\n" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
@@ -4135,7 +4638,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\x05R\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12+\n" +
 	"\x06filter\x18\x05 \x01(\v2\x13.carillon.v1.FilterR\x06filter\x12%\n" +
-	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\"\xc8\x02\n" +
+	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\"\x98\x03\n" +
 	"\x06Filter\x127\n" +
 	"\x06labels\x18\x01 \x03(\v2\x1f.carillon.v1.Filter.LabelsEntryR\x06labels\x12*\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x12.carillon.v1.StateR\x06states\x125\n" +
@@ -4143,7 +4646,10 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\n" +
 	"due_before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdueBefore\x12\x14\n" +
 	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06search\x18# \x01(\tR\x06search\x1a9\n" +
+	"\x06search\x18# \x01(\tR\x06search\x12\x18\n" +
+	"\afailing\x18\x06 \x01(\bR\afailing\x12\x16\n" +
+	"\x06missed\x18\a \x01(\bR\x06missed\x12\x1c\n" +
+	"\trecurring\x18\b \x01(\bR\trecurring\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +
@@ -4297,7 +4803,19 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\fSTATE_PAUSED\x10\x05\x12\x0e\n" +
 	"\n" +
 	"STATE_DEAD\x10\x06\x12\x11\n" +
-	"\rSTATE_EXPIRED\x10\a*\x8e\x01\n" +
+	"\rSTATE_EXPIRED\x10\a*\x8b\x02\n" +
+	"\n" +
+	"RunOutcome\x12\x1b\n" +
+	"\x17RUN_OUTCOME_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15RUN_OUTCOME_SUCCEEDED\x10\x01\x12\x16\n" +
+	"\x12RUN_OUTCOME_FAILED\x10\x02\x12\x17\n" +
+	"\x13RUN_OUTCOME_SKIPPED\x10\x03\x12\x17\n" +
+	"\x13RUN_OUTCOME_EXPIRED\x10\x04\x12\x19\n" +
+	"\x15RUN_OUTCOME_CANCELLED\x10\x05\x12\x14\n" +
+	"\x10RUN_OUTCOME_SENT\x10\x06\x12\x17\n" +
+	"\x13RUN_OUTCOME_WAITING\x10\a\x12\x17\n" +
+	"\x13RUN_OUTCOME_RUNNING\x10\b\x12\x18\n" +
+	"\x14RUN_OUTCOME_RETRYING\x10\t*\x8e\x01\n" +
 	"\bIfExists\x12\x19\n" +
 	"\x15IF_EXISTS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eIF_EXISTS_FAIL\x10\x01\x12\x15\n" +
@@ -4322,7 +4840,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x1aCANCEL_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CANCEL_OUTCOME_CANCELLED\x10\x01\x12\x19\n" +
 	"\x15CANCEL_OUTCOME_FIRING\x10\x02\x12\x18\n" +
-	"\x14CANCEL_OUTCOME_FIRED\x10\x032\xfa\b\n" +
+	"\x14CANCEL_OUTCOME_FIRED\x10\x032\xc3\t\n" +
 	"\x06Timers\x12G\n" +
 	"\bSchedule\x12\x1c.carillon.v1.ScheduleRequest\x1a\x1d.carillon.v1.ScheduleResponse\x12V\n" +
 	"\rScheduleBatch\x12!.carillon.v1.ScheduleBatchRequest\x1a\".carillon.v1.ScheduleBatchResponse\x12D\n" +
@@ -4339,7 +4857,8 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x05Pause\x12\x19.carillon.v1.PauseRequest\x1a\x1a.carillon.v1.PauseResponse\x12A\n" +
 	"\x06Resume\x12\x1a.carillon.v1.ResumeRequest\x1a\x1b.carillon.v1.ResumeResponse\x12D\n" +
 	"\aFireNow\x12\x1b.carillon.v1.FireNowRequest\x1a\x1c.carillon.v1.FireNowResponse\x12D\n" +
-	"\aExplain\x12\x1b.carillon.v1.ExplainRequest\x1a\x1c.carillon.v1.ExplainResponse\x12D\n" +
+	"\aExplain\x12\x1b.carillon.v1.ExplainRequest\x1a\x1c.carillon.v1.ExplainResponse\x12G\n" +
+	"\bListRuns\x12\x1c.carillon.v1.ListRunsRequest\x1a\x1d.carillon.v1.ListRunsResponse\x12D\n" +
 	"\aPreview\x12\x1b.carillon.v1.PreviewRequest\x1a\x1c.carillon.v1.PreviewResponseBBZ@github.com/carillon-timers/carillon/proto/carillon/v1;carillonv1b\x06proto3"
 
 var (
@@ -4354,181 +4873,201 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_timers_proto_rawDescData
 }
 
-var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
 	(Misfire)(0),                  // 1: carillon.v1.Misfire
 	(Overlap)(0),                  // 2: carillon.v1.Overlap
 	(Dialect)(0),                  // 3: carillon.v1.Dialect
 	(State)(0),                    // 4: carillon.v1.State
-	(IfExists)(0),                 // 5: carillon.v1.IfExists
-	(Effect)(0),                   // 6: carillon.v1.Effect
-	(Sort)(0),                     // 7: carillon.v1.Sort
-	(CancelOutcome)(0),            // 8: carillon.v1.CancelOutcome
-	(*Timer)(nil),                 // 9: carillon.v1.Timer
-	(*RetryPolicy)(nil),           // 10: carillon.v1.RetryPolicy
-	(*Repeat)(nil),                // 11: carillon.v1.Repeat
-	(*TimerStatus)(nil),           // 12: carillon.v1.TimerStatus
-	(*Skipped)(nil),               // 13: carillon.v1.Skipped
-	(*ScheduleRequest)(nil),       // 14: carillon.v1.ScheduleRequest
-	(*ImportedState)(nil),         // 15: carillon.v1.ImportedState
-	(*ScheduleResponse)(nil),      // 16: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 17: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 18: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 19: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 20: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 21: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 22: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 23: carillon.v1.ListRequest
-	(*Filter)(nil),                // 24: carillon.v1.Filter
-	(*CountRequest)(nil),          // 25: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 26: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 27: carillon.v1.ListResponse
-	(*ListFinishedRequest)(nil),   // 28: carillon.v1.ListFinishedRequest
-	(*ListFinishedResponse)(nil),  // 29: carillon.v1.ListFinishedResponse
-	(*CancelRequest)(nil),         // 30: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 31: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 32: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 33: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 34: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 35: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 36: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 37: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 38: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 39: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 40: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 41: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 42: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 43: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 44: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 45: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 46: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 47: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 48: carillon.v1.PreviewTime
-	nil,                           // 49: carillon.v1.Timer.HeadersEntry
-	nil,                           // 50: carillon.v1.Timer.LabelsEntry
-	nil,                           // 51: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 52: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 54: google.protobuf.Duration
+	(RunOutcome)(0),               // 5: carillon.v1.RunOutcome
+	(IfExists)(0),                 // 6: carillon.v1.IfExists
+	(Effect)(0),                   // 7: carillon.v1.Effect
+	(Sort)(0),                     // 8: carillon.v1.Sort
+	(CancelOutcome)(0),            // 9: carillon.v1.CancelOutcome
+	(*Timer)(nil),                 // 10: carillon.v1.Timer
+	(*RetryPolicy)(nil),           // 11: carillon.v1.RetryPolicy
+	(*Repeat)(nil),                // 12: carillon.v1.Repeat
+	(*TimerStatus)(nil),           // 13: carillon.v1.TimerStatus
+	(*Missed)(nil),                // 14: carillon.v1.Missed
+	(*Run)(nil),                   // 15: carillon.v1.Run
+	(*ListRunsRequest)(nil),       // 16: carillon.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),      // 17: carillon.v1.ListRunsResponse
+	(*Skipped)(nil),               // 18: carillon.v1.Skipped
+	(*ScheduleRequest)(nil),       // 19: carillon.v1.ScheduleRequest
+	(*ImportedState)(nil),         // 20: carillon.v1.ImportedState
+	(*ScheduleResponse)(nil),      // 21: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 22: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 23: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 24: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 25: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 26: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 27: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 28: carillon.v1.ListRequest
+	(*Filter)(nil),                // 29: carillon.v1.Filter
+	(*CountRequest)(nil),          // 30: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 31: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 32: carillon.v1.ListResponse
+	(*ListFinishedRequest)(nil),   // 33: carillon.v1.ListFinishedRequest
+	(*ListFinishedResponse)(nil),  // 34: carillon.v1.ListFinishedResponse
+	(*CancelRequest)(nil),         // 35: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 36: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 37: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 38: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 39: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 40: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 41: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 42: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 43: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 44: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 45: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 46: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 47: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 48: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 49: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 50: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 51: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 52: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 53: carillon.v1.PreviewTime
+	nil,                           // 54: carillon.v1.Timer.HeadersEntry
+	nil,                           // 55: carillon.v1.Timer.LabelsEntry
+	nil,                           // 56: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 57: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	53, // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	54, // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	49, // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	50, // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
-	10, // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
-	11, // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	54, // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	53, // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
-	0,  // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	54, // 9: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	54, // 10: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	54, // 11: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	54, // 12: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	53, // 13: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	53, // 14: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
-	1,  // 15: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	54, // 16: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
-	2,  // 17: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
-	3,  // 18: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
-	9,  // 19: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
-	4,  // 20: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	53, // 21: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	53, // 22: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	54, // 23: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
-	13, // 24: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	53, // 25: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
-	53, // 26: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
-	53, // 27: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
-	53, // 28: carillon.v1.TimerStatus.finished:type_name -> google.protobuf.Timestamp
-	9,  // 29: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	5,  // 30: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	54, // 31: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
-	54, // 32: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
-	15, // 33: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
-	54, // 34: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
-	53, // 35: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
-	53, // 36: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
-	13, // 37: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
-	53, // 38: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	6,  // 39: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
-	53, // 40: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
-	14, // 41: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	19, // 42: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	16, // 43: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	20, // 44: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	51, // 45: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	12, // 46: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	24, // 47: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	7,  // 48: carillon.v1.ListRequest.sort:type_name -> carillon.v1.Sort
-	52, // 49: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	4,  // 50: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	53, // 51: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	53, // 52: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	24, // 53: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	12, // 54: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	4,  // 55: carillon.v1.ListFinishedRequest.states:type_name -> carillon.v1.State
-	53, // 56: carillon.v1.ListFinishedRequest.finished_from:type_name -> google.protobuf.Timestamp
-	53, // 57: carillon.v1.ListFinishedRequest.finished_before:type_name -> google.protobuf.Timestamp
-	12, // 58: carillon.v1.ListFinishedResponse.timers:type_name -> carillon.v1.TimerStatus
-	54, // 59: carillon.v1.ListFinishedResponse.retention:type_name -> google.protobuf.Duration
-	8,  // 60: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	30, // 61: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	34, // 62: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	31, // 63: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	20, // 64: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	53, // 65: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	54, // 66: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	53, // 67: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	53, // 68: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	53, // 69: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	12, // 70: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	45, // 71: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	53, // 72: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	11, // 73: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	53, // 74: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	48, // 75: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	53, // 76: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
-	53, // 77: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	14, // 78: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	17, // 79: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	14, // 80: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
-	14, // 81: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
-	21, // 82: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	23, // 83: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	28, // 84: carillon.v1.Timers.ListFinished:input_type -> carillon.v1.ListFinishedRequest
-	30, // 85: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	25, // 86: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	32, // 87: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	35, // 88: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	37, // 89: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	39, // 90: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	41, // 91: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	43, // 92: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	46, // 93: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	16, // 94: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	18, // 95: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	16, // 96: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
-	16, // 97: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
-	22, // 98: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	27, // 99: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	29, // 100: carillon.v1.Timers.ListFinished:output_type -> carillon.v1.ListFinishedResponse
-	31, // 101: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	26, // 102: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	33, // 103: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	36, // 104: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	38, // 105: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	40, // 106: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	42, // 107: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	44, // 108: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	47, // 109: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	94, // [94:110] is the sub-list for method output_type
-	78, // [78:94] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	58,  // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	59,  // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	54,  // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	55,  // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	11,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
+	12,  // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
+	59,  // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	58,  // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	0,   // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
+	59,  // 9: carillon.v1.Timer.succeed_within:type_name -> google.protobuf.Duration
+	59,  // 10: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	59,  // 11: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	59,  // 12: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	59,  // 13: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	58,  // 14: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	58,  // 15: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	1,   // 16: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
+	59,  // 17: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	2,   // 18: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
+	3,   // 19: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
+	10,  // 20: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
+	4,   // 21: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
+	58,  // 22: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	58,  // 23: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	59,  // 24: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	18,  // 25: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
+	58,  // 26: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	58,  // 27: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
+	58,  // 28: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
+	58,  // 29: carillon.v1.TimerStatus.finished:type_name -> google.protobuf.Timestamp
+	58,  // 30: carillon.v1.TimerStatus.last_success:type_name -> google.protobuf.Timestamp
+	58,  // 31: carillon.v1.TimerStatus.last_failure:type_name -> google.protobuf.Timestamp
+	14,  // 32: carillon.v1.TimerStatus.missed:type_name -> carillon.v1.Missed
+	5,   // 33: carillon.v1.TimerStatus.recent_outcomes:type_name -> carillon.v1.RunOutcome
+	58,  // 34: carillon.v1.Missed.due:type_name -> google.protobuf.Timestamp
+	58,  // 35: carillon.v1.Missed.at:type_name -> google.protobuf.Timestamp
+	58,  // 36: carillon.v1.Run.due:type_name -> google.protobuf.Timestamp
+	58,  // 37: carillon.v1.Run.started:type_name -> google.protobuf.Timestamp
+	59,  // 38: carillon.v1.Run.duration:type_name -> google.protobuf.Duration
+	5,   // 39: carillon.v1.Run.outcome:type_name -> carillon.v1.RunOutcome
+	15,  // 40: carillon.v1.ListRunsResponse.runs:type_name -> carillon.v1.Run
+	13,  // 41: carillon.v1.ListRunsResponse.timer:type_name -> carillon.v1.TimerStatus
+	10,  // 42: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	6,   // 43: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	59,  // 44: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	59,  // 45: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	20,  // 46: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
+	59,  // 47: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
+	58,  // 48: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
+	58,  // 49: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
+	18,  // 50: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
+	58,  // 51: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	7,   // 52: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	58,  // 53: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
+	19,  // 54: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	24,  // 55: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	21,  // 56: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	25,  // 57: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	56,  // 58: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	13,  // 59: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	29,  // 60: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	8,   // 61: carillon.v1.ListRequest.sort:type_name -> carillon.v1.Sort
+	57,  // 62: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	4,   // 63: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	58,  // 64: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	58,  // 65: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	29,  // 66: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	13,  // 67: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	4,   // 68: carillon.v1.ListFinishedRequest.states:type_name -> carillon.v1.State
+	58,  // 69: carillon.v1.ListFinishedRequest.finished_from:type_name -> google.protobuf.Timestamp
+	58,  // 70: carillon.v1.ListFinishedRequest.finished_before:type_name -> google.protobuf.Timestamp
+	13,  // 71: carillon.v1.ListFinishedResponse.timers:type_name -> carillon.v1.TimerStatus
+	59,  // 72: carillon.v1.ListFinishedResponse.retention:type_name -> google.protobuf.Duration
+	9,   // 73: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	35,  // 74: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	39,  // 75: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	36,  // 76: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	25,  // 77: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	58,  // 78: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	59,  // 79: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	58,  // 80: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	58,  // 81: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	58,  // 82: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	13,  // 83: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	50,  // 84: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	58,  // 85: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	12,  // 86: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	58,  // 87: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	53,  // 88: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	58,  // 89: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
+	58,  // 90: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	19,  // 91: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	22,  // 92: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	19,  // 93: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	19,  // 94: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	26,  // 95: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	28,  // 96: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	33,  // 97: carillon.v1.Timers.ListFinished:input_type -> carillon.v1.ListFinishedRequest
+	35,  // 98: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	30,  // 99: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	37,  // 100: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	40,  // 101: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	42,  // 102: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	44,  // 103: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	46,  // 104: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	48,  // 105: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	16,  // 106: carillon.v1.Timers.ListRuns:input_type -> carillon.v1.ListRunsRequest
+	51,  // 107: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	21,  // 108: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	23,  // 109: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	21,  // 110: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	21,  // 111: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	27,  // 112: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	32,  // 113: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	34,  // 114: carillon.v1.Timers.ListFinished:output_type -> carillon.v1.ListFinishedResponse
+	36,  // 115: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	31,  // 116: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	38,  // 117: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	41,  // 118: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	43,  // 119: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	45,  // 120: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	47,  // 121: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	49,  // 122: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	17,  // 123: carillon.v1.Timers.ListRuns:output_type -> carillon.v1.ListRunsResponse
+	52,  // 124: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	108, // [108:125] is the sub-list for method output_type
+	91,  // [91:108] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -4547,15 +5086,15 @@ func file_carillon_v1_timers_proto_init() {
 		(*Repeat_Cron)(nil),
 		(*Repeat_Period)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[10].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[14].OneofWrappers = []any{
 		(*ScheduleResult_Ok)(nil),
 		(*ScheduleResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[25].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[29].OneofWrappers = []any{
 		(*CancelResult_Ok)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[26].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[30].OneofWrappers = []any{
 		(*RescheduleRequest_Due)(nil),
 		(*RescheduleRequest_Delay)(nil),
 	}
@@ -4564,8 +5103,8 @@ func file_carillon_v1_timers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   44,
+			NumEnums:      10,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

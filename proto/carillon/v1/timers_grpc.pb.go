@@ -36,6 +36,7 @@ const (
 	Timers_Resume_FullMethodName        = "/carillon.v1.Timers/Resume"
 	Timers_FireNow_FullMethodName       = "/carillon.v1.Timers/FireNow"
 	Timers_Explain_FullMethodName       = "/carillon.v1.Timers/Explain"
+	Timers_ListRuns_FullMethodName      = "/carillon.v1.Timers/ListRuns"
 	Timers_Preview_FullMethodName       = "/carillon.v1.Timers/Preview"
 )
 
@@ -87,6 +88,9 @@ type TimersClient interface {
 	FireNow(ctx context.Context, in *FireNowRequest, opts ...grpc.CallOption) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
+	// ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has
+	// kept. It finds a finished timer for as long as Get does.
+	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself.
 	Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*PreviewResponse, error)
 }
@@ -249,6 +253,16 @@ func (c *timersClient) Explain(ctx context.Context, in *ExplainRequest, opts ...
 	return out, nil
 }
 
+func (c *timersClient) ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRunsResponse)
+	err := c.cc.Invoke(ctx, Timers_ListRuns_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *timersClient) Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*PreviewResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PreviewResponse)
@@ -307,6 +321,9 @@ type TimersServer interface {
 	FireNow(context.Context, *FireNowRequest) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
+	// ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has
+	// kept. It finds a finished timer for as long as Get does.
+	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself.
 	Preview(context.Context, *PreviewRequest) (*PreviewResponse, error)
 	mustEmbedUnimplementedTimersServer()
@@ -363,6 +380,9 @@ func (UnimplementedTimersServer) FireNow(context.Context, *FireNowRequest) (*Fir
 }
 func (UnimplementedTimersServer) Explain(context.Context, *ExplainRequest) (*ExplainResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Explain not implemented")
+}
+func (UnimplementedTimersServer) ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRuns not implemented")
 }
 func (UnimplementedTimersServer) Preview(context.Context, *PreviewRequest) (*PreviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Preview not implemented")
@@ -658,6 +678,24 @@ func _Timers_Explain_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Timers_ListRuns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRunsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TimersServer).ListRuns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Timers_ListRuns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TimersServer).ListRuns(ctx, req.(*ListRunsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Timers_Preview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PreviewRequest)
 	if err := dec(in); err != nil {
@@ -742,6 +780,10 @@ var Timers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Explain",
 			Handler:    _Timers_Explain_Handler,
+		},
+		{
+			MethodName: "ListRuns",
+			Handler:    _Timers_ListRuns_Handler,
 		},
 		{
 			MethodName: "Preview",

@@ -940,6 +940,8 @@ type Namespace struct {
 	RetentionMs      int64                  `protobuf:"varint,10,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	RetentionCount   int64                  `protobuf:"varint,11,opt,name=retention_count,json=retentionCount,proto3" json:"retention_count,omitempty"`
 	RetentionBytes   int64                  `protobuf:"varint,12,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
+	MaxAttempts      int64                  `protobuf:"varint,13,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	Notify           *NoticeTarget          `protobuf:"bytes,14,opt,name=notify,proto3" json:"notify,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1058,6 +1060,20 @@ func (x *Namespace) GetRetentionBytes() int64 {
 	return 0
 }
 
+func (x *Namespace) GetMaxAttempts() int64 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *Namespace) GetNotify() *NoticeTarget {
+	if x != nil {
+		return x.Notify
+	}
+	return nil
+}
+
 type Queue struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Namespace         string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1066,6 +1082,7 @@ type Queue struct {
 	PerKeyConcurrency int32                  `protobuf:"varint,4,opt,name=per_key_concurrency,json=perKeyConcurrency,proto3" json:"per_key_concurrency,omitempty"`
 	PerKeyRate        string                 `protobuf:"bytes,5,opt,name=per_key_rate,json=perKeyRate,proto3" json:"per_key_rate,omitempty"`
 	PausedUntilMs     int64                  `protobuf:"varint,6,opt,name=paused_until_ms,json=pausedUntilMs,proto3" json:"paused_until_ms,omitempty"`
+	Rate              string                 `protobuf:"bytes,7,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1140,6 +1157,13 @@ func (x *Queue) GetPausedUntilMs() int64 {
 		return x.PausedUntilMs
 	}
 	return 0
+}
+
+func (x *Queue) GetRate() string {
+	if x != nil {
+		return x.Rate
+	}
+	return ""
 }
 
 type Calendar struct {
@@ -1401,6 +1425,9 @@ type Filter struct {
 	Search    string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
 	// ErrorGroup is the name of the group that the last error of a dead letter must belong to.
 	ErrorGroup    string `protobuf:"bytes,36,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
+	Failing       bool   `protobuf:"varint,9,opt,name=failing,proto3" json:"failing,omitempty"`
+	Missed        bool   `protobuf:"varint,10,opt,name=missed,proto3" json:"missed,omitempty"`
+	Recurring     bool   `protobuf:"varint,11,opt,name=recurring,proto3" json:"recurring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1505,6 +1532,27 @@ func (x *Filter) GetErrorGroup() string {
 	return ""
 }
 
+func (x *Filter) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *Filter) GetMissed() bool {
+	if x != nil {
+		return x.Missed
+	}
+	return false
+}
+
+func (x *Filter) GetRecurring() bool {
+	if x != nil {
+		return x.Recurring
+	}
+	return false
+}
+
 var File_carillonlog_v1_directory_proto protoreflect.FileDescriptor
 
 const file_carillonlog_v1_directory_proto_rawDesc = "" +
@@ -1599,7 +1647,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x18\n" +
 	"\arevoked\x18\b \x01(\bR\arevoked\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\t \x01(\tR\trequestId\"\xa5\x03\n" +
+	"request_id\x18\t \x01(\tR\trequestId\"\x8a\x04\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdeleting\x18\x02 \x01(\bR\bdeleting\x12\x1d\n" +
@@ -1614,7 +1662,9 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\fretention_ms\x18\n" +
 	" \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_count\x18\v \x01(\x03R\x0eretentionCount\x12'\n" +
-	"\x0fretention_bytes\x18\f \x01(\x03R\x0eretentionBytes\"\xd5\x01\n" +
+	"\x0fretention_bytes\x18\f \x01(\x03R\x0eretentionBytes\x12'\n" +
+	"\fmax_attempts\x18\r \x01(\x03B\x04\x88\xb5\x18\x04R\vmaxAttempts\x12:\n" +
+	"\x06notify\x18\x0e \x01(\v2\x1c.carillonlog.v1.NoticeTargetB\x04\x88\xb5\x18\x04R\x06notify\"\xef\x01\n" +
 	"\x05Queue\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1622,7 +1672,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\x13per_key_concurrency\x18\x04 \x01(\x05R\x11perKeyConcurrency\x12 \n" +
 	"\fper_key_rate\x18\x05 \x01(\tR\n" +
 	"perKeyRate\x12&\n" +
-	"\x0fpaused_until_ms\x18\x06 \x01(\x03R\rpausedUntilMs\"P\n" +
+	"\x0fpaused_until_ms\x18\x06 \x01(\x03R\rpausedUntilMs\x12\x18\n" +
+	"\x04rate\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x04rate\"P\n" +
 	"\bCalendar\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1648,7 +1699,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x10 \x01(\tR\trequestId\x12\x1b\n" +
 	"\tin_flight\x18\x11 \x01(\x03R\binFlight\x12\x18\n" +
-	"\askipped\x18\x12 \x01(\x03R\askipped\"\xb8\x02\n" +
+	"\askipped\x18\x12 \x01(\x03R\askipped\"\x9a\x03\n" +
 	"\x06Filter\x12,\n" +
 	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
 	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +
@@ -1662,7 +1713,11 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"of_letters\x18\b \x01(\bR\tofLetters\x12\x1c\n" +
 	"\x06search\x18# \x01(\tB\x04\x88\xb5\x18\x04R\x06search\x12%\n" +
 	"\verror_group\x18$ \x01(\tB\x04\x88\xb5\x18\x04R\n" +
-	"errorGroupBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
+	"errorGroup\x12\x1e\n" +
+	"\afailing\x18\t \x01(\bB\x04\x88\xb5\x18\x04R\afailing\x12\x1c\n" +
+	"\x06missed\x18\n" +
+	" \x01(\bB\x04\x88\xb5\x18\x04R\x06missed\x12\"\n" +
+	"\trecurring\x18\v \x01(\bB\x04\x88\xb5\x18\x04R\trecurringBHZFgithub.com/carillon-timers/carillon/proto/carillonlog/v1;carillonlogv1b\x06proto3"
 
 var (
 	file_carillonlog_v1_directory_proto_rawDescOnce sync.Once
@@ -1692,7 +1747,8 @@ var file_carillonlog_v1_directory_proto_goTypes = []any{
 	(*Calendar)(nil),        // 11: carillonlog.v1.Calendar
 	(*Job)(nil),             // 12: carillonlog.v1.Job
 	(*Filter)(nil),          // 13: carillonlog.v1.Filter
-	(*Pair)(nil),            // 14: carillonlog.v1.Pair
+	(*NoticeTarget)(nil),    // 14: carillonlog.v1.NoticeTarget
+	(*Pair)(nil),            // 15: carillonlog.v1.Pair
 }
 var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	1,  // 0: carillonlog.v1.DirectoryEntry.create:type_name -> carillonlog.v1.CreateCluster
@@ -1711,13 +1767,14 @@ var file_carillonlog_v1_directory_proto_depIdxs = []int32{
 	10, // 13: carillonlog.v1.Tenancy.queues:type_name -> carillonlog.v1.Queue
 	11, // 14: carillonlog.v1.Tenancy.calendars:type_name -> carillonlog.v1.Calendar
 	12, // 15: carillonlog.v1.Tenancy.jobs:type_name -> carillonlog.v1.Job
-	13, // 16: carillonlog.v1.Job.filter:type_name -> carillonlog.v1.Filter
-	14, // 17: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	14, // 16: carillonlog.v1.Namespace.notify:type_name -> carillonlog.v1.NoticeTarget
+	13, // 17: carillonlog.v1.Job.filter:type_name -> carillonlog.v1.Filter
+	15, // 18: carillonlog.v1.Filter.labels:type_name -> carillonlog.v1.Pair
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_directory_proto_init() }

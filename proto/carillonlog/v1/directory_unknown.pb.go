@@ -149,6 +149,9 @@ func (m *Namespace) HasUnknown() bool {
 	if m == nil {
 		return false
 	}
+	if m.GetNotify().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 

@@ -197,6 +197,7 @@ type Command struct {
 	//	*Command_Undo
 	//	*Command_KeyUse
 	//	*Command_Merge
+	//	*Command_Miss
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Job names the one for which a copy of the timer is kept as it was before.
 	Job string `protobuf:"bytes,30,opt,name=job,proto3" json:"job,omitempty"`
@@ -398,6 +399,15 @@ func (x *Command) GetMerge() *Merge {
 	return nil
 }
 
+func (x *Command) GetMiss() *Miss {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Miss); ok {
+			return x.Miss
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetJob() string {
 	if x != nil {
 		return x.Job
@@ -491,6 +501,10 @@ type Command_Merge struct {
 	Merge *Merge `protobuf:"bytes,70,opt,name=merge,proto3,oneof"`
 }
 
+type Command_Miss struct {
+	Miss *Miss `protobuf:"bytes,23,opt,name=miss,proto3,oneof"`
+}
+
 func (*Command_Schedule) isCommand_Kind() {}
 
 func (*Command_Cancel) isCommand_Kind() {}
@@ -524,6 +538,8 @@ func (*Command_Undo) isCommand_Kind() {}
 func (*Command_KeyUse) isCommand_Kind() {}
 
 func (*Command_Merge) isCommand_Kind() {}
+
+func (*Command_Miss) isCommand_Kind() {}
 
 // KnownDue is the true due time of a touched or local-time timer. It counts only while the timer is at the revision.
 type KnownDue struct {
@@ -1587,6 +1603,7 @@ type Extra struct {
 	// Retention is that of its namespace when it was scheduled.
 	Retention *Retention `protobuf:"bytes,7,opt,name=retention,proto3" json:"retention,omitempty"`
 	Key       string     `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
+	Reporting *Reporting `protobuf:"bytes,9,opt,name=reporting,proto3" json:"reporting,omitempty"`
 	Paused    bool       `protobuf:"varint,10,opt,name=paused,proto3" json:"paused,omitempty"`
 	// LeftMs is the time that was left when the timer was frozen (frozen), else unused.
 	Frozen bool  `protobuf:"varint,11,opt,name=frozen,proto3" json:"frozen,omitempty"`
@@ -1611,6 +1628,10 @@ type Extra struct {
 	// LateLimitMs is set in a run of a recurring timer with overlap allow: the run expires if its first delivery has not
 	// started so long after its due time. 0 means no limit.
 	LateLimitMs int64 `protobuf:"varint,30,opt,name=late_limit_ms,json=lateLimitMs,proto3" json:"late_limit_ms,omitempty"`
+	// Health is kept of a timer that recurs or has a Reporting, once there is something to say.
+	Health *Health `protobuf:"bytes,31,opt,name=health,proto3" json:"health,omitempty"`
+	// RunOf is set in a run of a recurring timer that is a timer, or a dead letter, of its own.
+	RunOf *RunOf `protobuf:"bytes,32,opt,name=run_of,json=runOf,proto3" json:"run_of,omitempty"`
 	// KeyUsedMs is all that is set in the record of a KeyUse: its at_ms.
 	KeyUsedMs     int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1701,6 +1722,13 @@ func (x *Extra) GetKey() string {
 		return x.Key
 	}
 	return ""
+}
+
+func (x *Extra) GetReporting() *Reporting {
+	if x != nil {
+		return x.Reporting
+	}
+	return nil
 }
 
 func (x *Extra) GetPaused() bool {
@@ -1801,11 +1829,612 @@ func (x *Extra) GetLateLimitMs() int64 {
 	return 0
 }
 
+func (x *Extra) GetHealth() *Health {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *Extra) GetRunOf() *RunOf {
+	if x != nil {
+		return x.RunOf
+	}
+	return nil
+}
+
 func (x *Extra) GetKeyUsedMs() int64 {
 	if x != nil {
 		return x.KeyUsedMs
 	}
 	return 0
+}
+
+// Reporting is what a client wants to know of a timer's runs. See carillon.v1.Timer.
+type Reporting struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	KeepRuns        uint32                 `protobuf:"varint,1,opt,name=keep_runs,json=keepRuns,proto3" json:"keep_runs,omitempty"`
+	SucceedWithinMs int64                  `protobuf:"varint,2,opt,name=succeed_within_ms,json=succeedWithinMs,proto3" json:"succeed_within_ms,omitempty"`
+	// Notify is unset until the client or its namespace has chosen.
+	Notify        *NoticeTarget `protobuf:"bytes,3,opt,name=notify,proto3" json:"notify,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reporting) Reset() {
+	*x = Reporting{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reporting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reporting) ProtoMessage() {}
+
+func (x *Reporting) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reporting.ProtoReflect.Descriptor instead.
+func (*Reporting) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Reporting) GetKeepRuns() uint32 {
+	if x != nil {
+		return x.KeepRuns
+	}
+	return 0
+}
+
+func (x *Reporting) GetSucceedWithinMs() int64 {
+	if x != nil {
+		return x.SucceedWithinMs
+	}
+	return 0
+}
+
+func (x *Reporting) GetNotify() *NoticeTarget {
+	if x != nil {
+		return x.Notify
+	}
+	return nil
+}
+
+// NoticeTarget has the queue and the webhook of notices, as in Schedule and Extra. Without a queue there are no notices.
+type NoticeTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Webhook       string                 `protobuf:"bytes,2,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoticeTarget) Reset() {
+	*x = NoticeTarget{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoticeTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoticeTarget) ProtoMessage() {}
+
+func (x *NoticeTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoticeTarget.ProtoReflect.Descriptor instead.
+func (*NoticeTarget) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *NoticeTarget) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *NoticeTarget) GetWebhook() string {
+	if x != nil {
+		return x.Webhook
+	}
+	return ""
+}
+
+// Health is how the runs of a timer have gone. An instant is 0 if it has not happened.
+type Health struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	LastSuccessMs    int64                  `protobuf:"varint,1,opt,name=last_success_ms,json=lastSuccessMs,proto3" json:"last_success_ms,omitempty"`
+	LastFailureMs    int64                  `protobuf:"varint,2,opt,name=last_failure_ms,json=lastFailureMs,proto3" json:"last_failure_ms,omitempty"`
+	LastFailureError string                 `protobuf:"bytes,3,opt,name=last_failure_error,json=lastFailureError,proto3" json:"last_failure_error,omitempty"`
+	FailuresInARow   int64                  `protobuf:"varint,4,opt,name=failures_in_a_row,json=failuresInARow,proto3" json:"failures_in_a_row,omitempty"`
+	// AwaitedMs is the due time of the oldest run that a recurring timer has moved on from, and that no success has followed.
+	// It is kept only with succeed_within_ms, as resumed_ms.
+	AwaitedMs int64   `protobuf:"varint,5,opt,name=awaited_ms,json=awaitedMs,proto3" json:"awaited_ms,omitempty"`
+	ResumedMs int64   `protobuf:"varint,6,opt,name=resumed_ms,json=resumedMs,proto3" json:"resumed_ms,omitempty"`
+	Missed    *Missed `protobuf:"bytes,7,opt,name=missed,proto3" json:"missed,omitempty"`
+	// Runs have ended, in that order.
+	Runs []*Run `protobuf:"bytes,8,rep,name=runs,proto3" json:"runs,omitempty"`
+	// ExceptedUntilMs is the instant up to which runs has the due times that the rule's except has left out.
+	ExceptedUntilMs int64 `protobuf:"varint,9,opt,name=excepted_until_ms,json=exceptedUntilMs,proto3" json:"excepted_until_ms,omitempty"`
+	// Notices has the last of each kind.
+	Notices       []*Notice `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Health) Reset() {
+	*x = Health{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Health) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Health) ProtoMessage() {}
+
+func (x *Health) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Health.ProtoReflect.Descriptor instead.
+func (*Health) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Health) GetLastSuccessMs() int64 {
+	if x != nil {
+		return x.LastSuccessMs
+	}
+	return 0
+}
+
+func (x *Health) GetLastFailureMs() int64 {
+	if x != nil {
+		return x.LastFailureMs
+	}
+	return 0
+}
+
+func (x *Health) GetLastFailureError() string {
+	if x != nil {
+		return x.LastFailureError
+	}
+	return ""
+}
+
+func (x *Health) GetFailuresInARow() int64 {
+	if x != nil {
+		return x.FailuresInARow
+	}
+	return 0
+}
+
+func (x *Health) GetAwaitedMs() int64 {
+	if x != nil {
+		return x.AwaitedMs
+	}
+	return 0
+}
+
+func (x *Health) GetResumedMs() int64 {
+	if x != nil {
+		return x.ResumedMs
+	}
+	return 0
+}
+
+func (x *Health) GetMissed() *Missed {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *Health) GetRuns() []*Run {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *Health) GetExceptedUntilMs() int64 {
+	if x != nil {
+		return x.ExceptedUntilMs
+	}
+	return 0
+}
+
+func (x *Health) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+// Missed is carillon.v1.Missed.
+type Missed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DueMs         int64                  `protobuf:"varint,1,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Missed) Reset() {
+	*x = Missed{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Missed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Missed) ProtoMessage() {}
+
+func (x *Missed) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Missed.ProtoReflect.Descriptor instead.
+func (*Missed) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Missed) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Missed) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Missed) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// Run is a carillon.v1.Run that has ended.
+type Run struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	DueMs int64                  `protobuf:"varint,1,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// StartedMs is 0 if there was no attempt, or its start is not known.
+	StartedMs  int64  `protobuf:"varint,2,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	DurationMs int64  `protobuf:"varint,3,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Attempts   uint32 `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// Outcome as in carillon.v1.RunOutcome.
+	Outcome uint32 `protobuf:"varint,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Note    string `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`
+	// Skipped is how many due times were, and skip_reason why (raftfsm.SkipReason).
+	Skipped       int64  `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	SkipReason    uint32 `protobuf:"varint,8,opt,name=skip_reason,json=skipReason,proto3" json:"skip_reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Run) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Run) GetStartedMs() int64 {
+	if x != nil {
+		return x.StartedMs
+	}
+	return 0
+}
+
+func (x *Run) GetDurationMs() int64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *Run) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Run) GetOutcome() uint32 {
+	if x != nil {
+		return x.Outcome
+	}
+	return 0
+}
+
+func (x *Run) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
+func (x *Run) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *Run) GetSkipReason() uint32 {
+	if x != nil {
+		return x.SkipReason
+	}
+	return 0
+}
+
+// Notice remembers the last notice of a kind (raftfsm.NoticeKind) about a timer.
+type Notice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Number ends its ID.
+	Number int64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// Open says that what it has told is still so.
+	Open          bool `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Notice) Reset() {
+	*x = Notice{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Notice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Notice) ProtoMessage() {}
+
+func (x *Notice) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Notice.ProtoReflect.Descriptor instead.
+func (*Notice) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Notice) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *Notice) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Notice) GetOpen() bool {
+	if x != nil {
+		return x.Open
+	}
+	return false
+}
+
+// RunOf names a recurring timer. The time of its creation tells it from a later timer with its ID.
+type RunOf struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	CreatedMs     int64                  `protobuf:"varint,2,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunOf) Reset() {
+	*x = RunOf{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunOf) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunOf) ProtoMessage() {}
+
+func (x *RunOf) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunOf.ProtoReflect.Descriptor instead.
+func (*RunOf) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RunOf) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RunOf) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
+// Miss makes a timer missed, if its deadline still counts from since_ms and has passed.
+type Miss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Miss) Reset() {
+	*x = Miss{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Miss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Miss) ProtoMessage() {}
+
+func (x *Miss) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Miss.ProtoReflect.Descriptor instead.
+func (*Miss) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Miss) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Miss) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Miss) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Miss) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // Retention says for how long the receipt of a timer is kept, and how many of its namespace, of how many bytes, one shard keeps.
@@ -1820,7 +2449,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +2461,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +2474,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Retention) GetMs() int64 {
@@ -1884,7 +2513,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +2525,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2538,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Event) GetId() string {
@@ -1956,7 +2585,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2597,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2610,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -2035,7 +2664,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2047,7 +2676,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2060,7 +2689,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Dead) GetId() string {
@@ -2154,7 +2783,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2795,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2808,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -2394,7 +3023,7 @@ type Armed struct {
 
 func (x *Armed) Reset() {
 	*x = Armed{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +3035,7 @@ func (x *Armed) String() string {
 func (*Armed) ProtoMessage() {}
 
 func (x *Armed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +3048,7 @@ func (x *Armed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Armed.ProtoReflect.Descriptor instead.
 func (*Armed) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Armed) GetTickMs() int64 {
@@ -2460,7 +3089,7 @@ type Rearm struct {
 
 func (x *Rearm) Reset() {
 	*x = Rearm{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +3101,7 @@ func (x *Rearm) String() string {
 func (*Rearm) ProtoMessage() {}
 
 func (x *Rearm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +3114,7 @@ func (x *Rearm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rearm.ProtoReflect.Descriptor instead.
 func (*Rearm) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Rearm) GetRevision() uint64 {
@@ -2540,7 +3169,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +3181,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +3194,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -2614,14 +3243,16 @@ type Next struct {
 	// Skipped are those before it that are not fired.
 	Skipped *Skipped `protobuf:"bytes,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Rule is the hash of the Repeat that it was computed for, if the timer has a token revision.
-	Rule          uint64 `protobuf:"varint,6,opt,name=rule,proto3" json:"rule,omitempty"`
+	Rule uint64 `protobuf:"varint,6,opt,name=rule,proto3" json:"rule,omitempty"`
+	// SkippedRuns go into the history of a timer that keeps its runs.
+	SkippedRuns   []*Run `protobuf:"bytes,7,rep,name=skipped_runs,json=skippedRuns,proto3" json:"skipped_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +3264,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +3277,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Next) GetEnded() bool {
@@ -2691,6 +3322,13 @@ func (x *Next) GetRule() uint64 {
 	return 0
 }
 
+func (x *Next) GetSkippedRuns() []*Run {
+	if x != nil {
+		return x.SkippedRuns
+	}
+	return nil
+}
+
 type Cancel struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Namespace        string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -2708,7 +3346,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +3358,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +3371,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -2796,7 +3434,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +3446,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +3459,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -2902,14 +3540,16 @@ type Complete struct {
 	// Next is set by the leader if the timer repeats.
 	Next *Next `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
 	// Ahead: the timer was not handed out yet; it is at-most-once, and will be when this is applied.
-	Ahead         bool `protobuf:"varint,9,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	Ahead bool `protobuf:"varint,9,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// Note is the consumer's, for a timer that keeps its runs.
+	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3561,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3574,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -3000,6 +3640,13 @@ func (x *Complete) GetAhead() bool {
 	return false
 }
 
+func (x *Complete) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
 // Retry moves a timer to its next attempt, if the revision and the attempt are still those of the delivery.
 type Retry struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -3028,7 +3675,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3040,7 +3687,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3053,7 +3700,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -3177,7 +3824,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3836,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3849,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -3269,7 +3916,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3928,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3941,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -3361,7 +4008,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +4020,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +4033,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -3466,7 +4113,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3478,7 +4125,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3491,7 +4138,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -3543,7 +4190,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3555,7 +4202,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +4215,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -3621,7 +4268,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3633,7 +4280,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3646,7 +4293,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -3701,7 +4348,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +4360,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +4373,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -3755,7 +4402,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +4414,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +4427,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -3846,7 +4493,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3858,7 +4505,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3871,7 +4518,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -3950,7 +4597,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4609,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4622,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Merge) GetNamespace() string {
@@ -4042,7 +4689,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4701,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4714,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -4129,7 +4776,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4788,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4801,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -4231,14 +4878,15 @@ type Finished struct {
 	// Failures are those of the last due time, oldest first.
 	Failures []*Failure `protobuf:"bytes,15,rep,name=failures,proto3" json:"failures,omitempty"`
 	// DeadRuns counts those of fired that ended as dead letters.
-	DeadRuns      int64 `protobuf:"varint,16,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	DeadRuns      int64   `protobuf:"varint,16,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Health        *Health `protobuf:"bytes,17,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4898,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4911,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -4378,6 +5026,13 @@ func (x *Finished) GetDeadRuns() int64 {
 	return 0
 }
 
+func (x *Finished) GetHealth() *Health {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
 // EpochStart is an epoch and who led it; a snapshot keeps the last 64.
 type EpochStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4390,7 +5045,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +5057,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +5070,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -4457,7 +5112,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +5124,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +5137,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Request) GetKey() []byte {
@@ -4560,7 +5215,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4572,7 +5227,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4585,7 +5240,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -4699,7 +5354,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +5366,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +5379,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -4753,7 +5408,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +5420,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +5433,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -4822,7 +5477,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +5489,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +5502,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4920,7 +5575,7 @@ type PartialBackup struct {
 
 func (x *PartialBackup) Reset() {
 	*x = PartialBackup{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4932,7 +5587,7 @@ func (x *PartialBackup) String() string {
 func (*PartialBackup) ProtoMessage() {}
 
 func (x *PartialBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4945,7 +5600,7 @@ func (x *PartialBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
 func (*PartialBackup) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PartialBackup) GetLeftOut() []uint32 {
@@ -4979,7 +5634,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5646,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5659,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -5033,7 +5688,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5700,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5713,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -5119,7 +5774,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5786,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5799,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -5189,7 +5844,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\x87\b\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xb9\b\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -5210,7 +5865,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06import\x18\x11 \x01(\v2\x16.carillonlog.v1.ImportB\x04\x88\xb5\x18\x02H\x00R\x06import\x120\n" +
 	"\x04undo\x18\x12 \x01(\v2\x14.carillonlog.v1.UndoB\x04\x88\xb5\x18\x03H\x00R\x04undo\x127\n" +
 	"\akey_use\x18\x16 \x01(\v2\x16.carillonlog.v1.KeyUseB\x04\x88\xb5\x18\x04H\x00R\x06keyUse\x123\n" +
-	"\x05merge\x18F \x01(\v2\x15.carillonlog.v1.MergeB\x04\x88\xb5\x18\x04H\x00R\x05merge\x12\x16\n" +
+	"\x05merge\x18F \x01(\v2\x15.carillonlog.v1.MergeB\x04\x88\xb5\x18\x04H\x00R\x05merge\x120\n" +
+	"\x04miss\x18\x17 \x01(\v2\x14.carillonlog.v1.MissB\x04\x88\xb5\x18\x04H\x00R\x04miss\x12\x16\n" +
 	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
 	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMs\x12;\n" +
 	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDueB\x06\n" +
@@ -5305,7 +5961,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\x9a\a\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xc3\b\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -5315,7 +5971,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\twindow_ms\x18\x05 \x01(\x03R\bwindowMs\x12 \n" +
 	"\bpriority\x18\x06 \x01(\rB\x04\x88\xb5\x18\x01R\bpriority\x12=\n" +
 	"\tretention\x18\a \x01(\v2\x19.carillonlog.v1.RetentionB\x04\x88\xb5\x18\x02R\tretention\x12\x16\n" +
-	"\x03key\x18\b \x01(\tB\x04\x88\xb5\x18\x03R\x03key\x12\x16\n" +
+	"\x03key\x18\b \x01(\tB\x04\x88\xb5\x18\x03R\x03key\x12=\n" +
+	"\treporting\x18\t \x01(\v2\x19.carillonlog.v1.ReportingB\x04\x88\xb5\x18\x04R\treporting\x12\x16\n" +
 	"\x06paused\x18\n" +
 	" \x01(\bR\x06paused\x12\x16\n" +
 	"\x06frozen\x18\v \x01(\bR\x06frozen\x12\x17\n" +
@@ -5330,8 +5987,60 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\atouched\x18\x14 \x01(\v2\x17.carillonlog.v1.TouchedB\x04\x88\xb5\x18\x03R\atouched\x12+\n" +
 	"\x0etoken_revision\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\rtokenRevision\x124\n" +
 	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\x12(\n" +
-	"\rlate_limit_ms\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\vlateLimitMs\x12$\n" +
-	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"G\n" +
+	"\rlate_limit_ms\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\vlateLimitMs\x124\n" +
+	"\x06health\x18\x1f \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\x122\n" +
+	"\x06run_of\x18  \x01(\v2\x15.carillonlog.v1.RunOfB\x04\x88\xb5\x18\x04R\x05runOf\x12$\n" +
+	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"\x8a\x01\n" +
+	"\tReporting\x12\x1b\n" +
+	"\tkeep_runs\x18\x01 \x01(\rR\bkeepRuns\x12*\n" +
+	"\x11succeed_within_ms\x18\x02 \x01(\x03R\x0fsucceedWithinMs\x124\n" +
+	"\x06notify\x18\x03 \x01(\v2\x1c.carillonlog.v1.NoticeTargetR\x06notify\">\n" +
+	"\fNoticeTarget\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x18\n" +
+	"\awebhook\x18\x02 \x01(\tR\awebhook\"\xa6\x03\n" +
+	"\x06Health\x12&\n" +
+	"\x0flast_success_ms\x18\x01 \x01(\x03R\rlastSuccessMs\x12&\n" +
+	"\x0flast_failure_ms\x18\x02 \x01(\x03R\rlastFailureMs\x12,\n" +
+	"\x12last_failure_error\x18\x03 \x01(\tR\x10lastFailureError\x12)\n" +
+	"\x11failures_in_a_row\x18\x04 \x01(\x03R\x0efailuresInARow\x12\x1d\n" +
+	"\n" +
+	"awaited_ms\x18\x05 \x01(\x03R\tawaitedMs\x12\x1d\n" +
+	"\n" +
+	"resumed_ms\x18\x06 \x01(\x03R\tresumedMs\x12.\n" +
+	"\x06missed\x18\a \x01(\v2\x16.carillonlog.v1.MissedR\x06missed\x12'\n" +
+	"\x04runs\x18\b \x03(\v2\x13.carillonlog.v1.RunR\x04runs\x12*\n" +
+	"\x11excepted_until_ms\x18\t \x01(\x03R\x0fexceptedUntilMs\x120\n" +
+	"\anotices\x18\n" +
+	" \x03(\v2\x16.carillonlog.v1.NoticeR\anotices\"L\n" +
+	"\x06Missed\x12\x15\n" +
+	"\x06due_ms\x18\x01 \x01(\x03R\x05dueMs\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xe1\x01\n" +
+	"\x03Run\x12\x15\n" +
+	"\x06due_ms\x18\x01 \x01(\x03R\x05dueMs\x12\x1d\n" +
+	"\n" +
+	"started_ms\x18\x02 \x01(\x03R\tstartedMs\x12\x1f\n" +
+	"\vduration_ms\x18\x03 \x01(\x03R\n" +
+	"durationMs\x12\x1a\n" +
+	"\battempts\x18\x04 \x01(\rR\battempts\x12\x18\n" +
+	"\aoutcome\x18\x05 \x01(\rR\aoutcome\x12\x12\n" +
+	"\x04note\x18\x06 \x01(\tR\x04note\x12\x18\n" +
+	"\askipped\x18\a \x01(\x03R\askipped\x12\x1f\n" +
+	"\vskip_reason\x18\b \x01(\rR\n" +
+	"skipReason\"H\n" +
+	"\x06Notice\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x12\n" +
+	"\x04open\x18\x03 \x01(\bR\x04open\"6\n" +
+	"\x05RunOf\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"g\n" +
+	"\x04Miss\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"G\n" +
 	"\tRetention\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
@@ -5403,7 +6112,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\amisfire\x18\x02 \x01(\x03R\amisfire\x12\x16\n" +
 	"\x06merged\x18\x03 \x01(\x03R\x06merged\x12\x12\n" +
 	"\x04late\x18\x04 \x01(\x03R\x04late\x12\x17\n" +
-	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xbe\x01\n" +
+	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xfc\x01\n" +
 	"\x04Next\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\bR\x05ended\x12\x17\n" +
 	"\atick_ms\x18\x02 \x01(\x03R\x06tickMs\x12\x15\n" +
@@ -5411,7 +6120,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"backlog_ms\x18\x04 \x01(\x03R\tbacklogMs\x127\n" +
 	"\askipped\x18\x05 \x01(\v2\x17.carillonlog.v1.SkippedB\x04\x88\xb5\x18\x01R\askipped\x12\x18\n" +
-	"\x04rule\x18\x06 \x01(\x04B\x04\x88\xb5\x18\x03R\x04rule\"\xae\x01\n" +
+	"\x04rule\x18\x06 \x01(\x04B\x04\x88\xb5\x18\x03R\x04rule\x12<\n" +
+	"\fskipped_runs\x18\a \x03(\v2\x13.carillonlog.v1.RunB\x04\x88\xb5\x18\x04R\vskippedRuns\"\xae\x01\n" +
 	"\x06Cancel\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12+\n" +
@@ -5431,7 +6141,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\a \x01(\fR\trequestId\x12\x10\n" +
 	"\x03now\x18\b \x01(\bR\x03now\x12\x1c\n" +
-	"\x06firing\x18\t \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\"\x80\x02\n" +
+	"\x06firing\x18\t \x01(\bB\x04\x88\xb5\x18\x01R\x06firing\"\x9a\x02\n" +
 	"\bComplete\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -5442,7 +6152,9 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x04hold\x18\x06 \x01(\x04R\x04hold\x12\x1b\n" +
 	"\thanded_ms\x18\a \x01(\x03R\bhandedMs\x12(\n" +
 	"\x04next\x18\b \x01(\v2\x14.carillonlog.v1.NextR\x04next\x12\x14\n" +
-	"\x05ahead\x18\t \x01(\bR\x05ahead\"\x94\x03\n" +
+	"\x05ahead\x18\t \x01(\bR\x05ahead\x12\x18\n" +
+	"\x04note\x18\n" +
+	" \x01(\tB\x04\x88\xb5\x18\x04R\x04note\"\x94\x03\n" +
 	"\x05Retry\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -5552,7 +6264,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"\xc6\x03\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"\xfc\x03\n" +
 	"\bFinished\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -5572,7 +6284,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05fired\x18\x0e \x01(\x03R\x05fired\x123\n" +
 	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\x12!\n" +
-	"\tdead_runs\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\"Q\n" +
+	"\tdead_runs\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\x124\n" +
+	"\x06health\x18\x11 \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\"Q\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -5651,7 +6364,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -5669,114 +6382,132 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Before)(nil),                    // 13: carillonlog.v1.Before
 	(*KeyUse)(nil),                    // 14: carillonlog.v1.KeyUse
 	(*Extra)(nil),                     // 15: carillonlog.v1.Extra
-	(*Retention)(nil),                 // 16: carillonlog.v1.Retention
-	(*Event)(nil),                     // 17: carillonlog.v1.Event
-	(*Failure)(nil),                   // 18: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 19: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 20: carillonlog.v1.Repeat
-	(*Armed)(nil),                     // 21: carillonlog.v1.Armed
-	(*Rearm)(nil),                     // 22: carillonlog.v1.Rearm
-	(*Skipped)(nil),                   // 23: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 24: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 25: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 26: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 27: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 28: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 29: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 30: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 31: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 32: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 33: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 34: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 35: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 36: carillonlog.v1.Gate
-	(*Import)(nil),                    // 37: carillonlog.v1.Import
-	(*Merge)(nil),                     // 38: carillonlog.v1.Merge
-	(*Ownership)(nil),                 // 39: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 40: carillonlog.v1.Record
-	(*Finished)(nil),                  // 41: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 42: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 43: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 44: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 45: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 46: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 47: carillonlog.v1.BackupHeader
-	(*PartialBackup)(nil),             // 48: carillonlog.v1.PartialBackup
-	(*CommandList)(nil),               // 49: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 50: carillonlog.v1.Result
-	(*ResultList)(nil),                // 51: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 52: google.protobuf.FieldOptions
+	(*Reporting)(nil),                 // 16: carillonlog.v1.Reporting
+	(*NoticeTarget)(nil),              // 17: carillonlog.v1.NoticeTarget
+	(*Health)(nil),                    // 18: carillonlog.v1.Health
+	(*Missed)(nil),                    // 19: carillonlog.v1.Missed
+	(*Run)(nil),                       // 20: carillonlog.v1.Run
+	(*Notice)(nil),                    // 21: carillonlog.v1.Notice
+	(*RunOf)(nil),                     // 22: carillonlog.v1.RunOf
+	(*Miss)(nil),                      // 23: carillonlog.v1.Miss
+	(*Retention)(nil),                 // 24: carillonlog.v1.Retention
+	(*Event)(nil),                     // 25: carillonlog.v1.Event
+	(*Failure)(nil),                   // 26: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 27: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 28: carillonlog.v1.Repeat
+	(*Armed)(nil),                     // 29: carillonlog.v1.Armed
+	(*Rearm)(nil),                     // 30: carillonlog.v1.Rearm
+	(*Skipped)(nil),                   // 31: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 32: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 33: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 34: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 35: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 36: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 37: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 38: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 39: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 40: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 41: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 42: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 43: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 44: carillonlog.v1.Gate
+	(*Import)(nil),                    // 45: carillonlog.v1.Import
+	(*Merge)(nil),                     // 46: carillonlog.v1.Merge
+	(*Ownership)(nil),                 // 47: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 48: carillonlog.v1.Record
+	(*Finished)(nil),                  // 49: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 50: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 51: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 52: carillonlog.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),           // 53: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 54: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 55: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 56: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 57: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 58: carillonlog.v1.Result
+	(*ResultList)(nil),                // 59: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 60: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
 	6,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	25, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	26, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	27, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	28, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	29, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	30, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	31, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	32, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	33, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	34, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	35, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	36, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	37, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	33, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	34, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	35, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	36, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	37, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	38, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	39, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	40, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	41, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	42, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	43, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	44, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	45, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
 	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
 	14, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
-	38, // 18: carillonlog.v1.Command.merge:type_name -> carillonlog.v1.Merge
-	3,  // 19: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
-	4,  // 20: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	4,  // 21: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	5,  // 22: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	15, // 23: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	8,  // 24: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
-	10, // 25: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
-	7,  // 26: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
-	23, // 27: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
-	22, // 28: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
-	20, // 29: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	16, // 30: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	18, // 31: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	19, // 32: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	17, // 33: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	41, // 34: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	11, // 35: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
-	9,  // 36: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
-	13, // 37: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	23, // 38: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	21, // 39: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
-	20, // 40: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
-	23, // 41: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	24, // 42: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	24, // 43: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	24, // 44: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	24, // 45: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	22, // 46: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
-	2,  // 47: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	4,  // 48: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	40, // 49: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	41, // 50: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	43, // 51: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	40, // 52: carillonlog.v1.Merge.record:type_name -> carillonlog.v1.Record
-	6,  // 53: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	18, // 54: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	42, // 55: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	39, // 56: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	47, // 57: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	40, // 58: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	48, // 59: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
-	2,  // 60: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	50, // 61: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	50, // 62: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	52, // 63: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	63, // [63:64] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	46, // 18: carillonlog.v1.Command.merge:type_name -> carillonlog.v1.Merge
+	23, // 19: carillonlog.v1.Command.miss:type_name -> carillonlog.v1.Miss
+	3,  // 20: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
+	4,  // 21: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	4,  // 22: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	5,  // 23: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	15, // 24: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	8,  // 25: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	10, // 26: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	7,  // 27: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
+	31, // 28: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	30, // 29: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
+	28, // 30: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	24, // 31: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	16, // 32: carillonlog.v1.Extra.reporting:type_name -> carillonlog.v1.Reporting
+	26, // 33: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	27, // 34: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	25, // 35: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	49, // 36: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	11, // 37: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	9,  // 38: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	13, // 39: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	18, // 40: carillonlog.v1.Extra.health:type_name -> carillonlog.v1.Health
+	22, // 41: carillonlog.v1.Extra.run_of:type_name -> carillonlog.v1.RunOf
+	17, // 42: carillonlog.v1.Reporting.notify:type_name -> carillonlog.v1.NoticeTarget
+	19, // 43: carillonlog.v1.Health.missed:type_name -> carillonlog.v1.Missed
+	20, // 44: carillonlog.v1.Health.runs:type_name -> carillonlog.v1.Run
+	21, // 45: carillonlog.v1.Health.notices:type_name -> carillonlog.v1.Notice
+	31, // 46: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	29, // 47: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
+	28, // 48: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
+	31, // 49: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	20, // 50: carillonlog.v1.Next.skipped_runs:type_name -> carillonlog.v1.Run
+	32, // 51: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	32, // 52: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	32, // 53: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	32, // 54: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	30, // 55: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
+	2,  // 56: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	4,  // 57: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	48, // 58: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	49, // 59: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	51, // 60: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	48, // 61: carillonlog.v1.Merge.record:type_name -> carillonlog.v1.Record
+	6,  // 62: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	26, // 63: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	18, // 64: carillonlog.v1.Finished.health:type_name -> carillonlog.v1.Health
+	50, // 65: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	47, // 66: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	55, // 67: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	48, // 68: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	56, // 69: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	2,  // 70: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	58, // 71: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	58, // 72: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	60, // 73: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	73, // [73:74] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -5802,6 +6533,7 @@ func file_carillonlog_v1_log_proto_init() {
 		(*Command_Undo)(nil),
 		(*Command_KeyUse)(nil),
 		(*Command_Merge)(nil),
+		(*Command_Miss)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5809,7 +6541,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   52,
+			NumMessages:   60,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -82,6 +82,9 @@ func (m *Command) HasUnknown() bool {
 	if m.GetMerge().HasUnknown() {
 		return true
 	}
+	if m.GetMiss().HasUnknown() {
+		return true
+	}
 	if m.GetKnownDue().HasUnknown() {
 		return true
 	}
@@ -226,6 +229,9 @@ func (m *Extra) HasUnknown() bool {
 	if m.GetRetention().HasUnknown() {
 		return true
 	}
+	if m.GetReporting().HasUnknown() {
+		return true
+	}
 	for _, x := range m.Failures {
 		if x.HasUnknown() {
 			return true
@@ -248,6 +254,92 @@ func (m *Extra) HasUnknown() bool {
 	}
 	if m.GetBefore().HasUnknown() {
 		return true
+	}
+	if m.GetHealth().HasUnknown() {
+		return true
+	}
+	if m.GetRunOf().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Reporting) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetNotify().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *NoticeTarget) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Health) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetMissed().HasUnknown() {
+		return true
+	}
+	for _, x := range m.Runs {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	for _, x := range m.Notices {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Missed) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Run) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Notice) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *RunOf) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Miss) HasUnknown() bool {
+	if m == nil {
+		return false
 	}
 	return len(m.unknownFields) > 0
 }
@@ -332,6 +424,11 @@ func (m *Next) HasUnknown() bool {
 	}
 	if m.GetSkipped().HasUnknown() {
 		return true
+	}
+	for _, x := range m.SkippedRuns {
+		if x.HasUnknown() {
+			return true
+		}
 	}
 	return len(m.unknownFields) > 0
 }
@@ -519,6 +616,9 @@ func (m *Finished) HasUnknown() bool {
 		if x.HasUnknown() {
 			return true
 		}
+	}
+	if m.GetHealth().HasUnknown() {
+		return true
 	}
 	return len(m.unknownFields) > 0
 }

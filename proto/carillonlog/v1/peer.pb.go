@@ -2093,16 +2093,20 @@ func (x *QueueDepths) GetQueues() []*QueueDepth {
 }
 
 type QueueDepth struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Consumers     int32                  `protobuf:"varint,2,opt,name=consumers,proto3" json:"consumers,omitempty"`
-	Timers        int64                  `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
-	Dead          int64                  `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
-	Ready         int64                  `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
-	Out           int64                  `protobuf:"varint,6,opt,name=out,proto3" json:"out,omitempty"`
-	OverdueMs     int64                  `protobuf:"varint,7,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Consumers int32                  `protobuf:"varint,2,opt,name=consumers,proto3" json:"consumers,omitempty"`
+	Timers    int64                  `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	Dead      int64                  `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
+	Ready     int64                  `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	Out       int64                  `protobuf:"varint,6,opt,name=out,proto3" json:"out,omitempty"`
+	OverdueMs int64                  `protobuf:"varint,7,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`
+	// Failing_schedules are those of failing that recur.
+	Failing          int64 `protobuf:"varint,8,opt,name=failing,proto3" json:"failing,omitempty"`
+	FailingSchedules int64 `protobuf:"varint,9,opt,name=failing_schedules,json=failingSchedules,proto3" json:"failing_schedules,omitempty"`
+	Missed           int64 `protobuf:"varint,10,opt,name=missed,proto3" json:"missed,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *QueueDepth) Reset() {
@@ -2184,6 +2188,27 @@ func (x *QueueDepth) GetOverdueMs() int64 {
 	return 0
 }
 
+func (x *QueueDepth) GetFailing() int64 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetFailingSchedules() int64 {
+	if x != nil {
+		return x.FailingSchedules
+	}
+	return 0
+}
+
+func (x *QueueDepth) GetMissed() int64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
 // Claims are what a node asks of the limits of queues, or, in the same order, what another answers that it holds (executor.Claim).
 type Claims struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2230,12 +2255,17 @@ func (x *Claims) GetClaims() []*Claim {
 }
 
 type Claim struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	Permits       int64                  `protobuf:"varint,3,opt,name=permits,proto3" json:"permits,omitempty"`
-	Starved       bool                   `protobuf:"varint,4,opt,name=starved,proto3" json:"starved,omitempty"`
-	Keys          []uint64               `protobuf:"fixed64,5,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue     string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Permits   int64                  `protobuf:"varint,3,opt,name=permits,proto3" json:"permits,omitempty"`
+	Starved   bool                   `protobuf:"varint,4,opt,name=starved,proto3" json:"starved,omitempty"`
+	Keys      []uint64               `protobuf:"fixed64,5,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	// Rate_ticket is the node's place in the line for the queue's rate; 0 if it does not wait. Last_ticket is the highest that it has
+	// seen, and rate_taken_ns how much longer the rate is taken, as far as it knows.
+	RateTicket    uint64 `protobuf:"varint,6,opt,name=rate_ticket,json=rateTicket,proto3" json:"rate_ticket,omitempty"`
+	LastTicket    uint64 `protobuf:"varint,7,opt,name=last_ticket,json=lastTicket,proto3" json:"last_ticket,omitempty"`
+	RateTakenNs   int64  `protobuf:"varint,8,opt,name=rate_taken_ns,json=rateTakenNs,proto3" json:"rate_taken_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2303,6 +2333,27 @@ func (x *Claim) GetKeys() []uint64 {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *Claim) GetRateTicket() uint64 {
+	if x != nil {
+		return x.RateTicket
+	}
+	return 0
+}
+
+func (x *Claim) GetLastTicket() uint64 {
+	if x != nil {
+		return x.LastTicket
+	}
+	return 0
+}
+
+func (x *Claim) GetRateTakenNs() int64 {
+	if x != nil {
+		return x.RateTakenNs
+	}
+	return 0
 }
 
 // ReplicaReport is how one replica stands.
@@ -2971,7 +3022,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"deliveries\x18\x02 \x03(\tR\n" +
 	"deliveries\"A\n" +
 	"\vQueueDepths\x122\n" +
-	"\x06queues\x18\x01 \x03(\v2\x1a.carillonlog.v1.QueueDepthR\x06queues\"\xb1\x01\n" +
+	"\x06queues\x18\x01 \x03(\v2\x1a.carillonlog.v1.QueueDepthR\x06queues\"\x90\x02\n" +
 	"\n" +
 	"QueueDepth\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
@@ -2981,15 +3032,24 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05ready\x18\x05 \x01(\x03R\x05ready\x12\x10\n" +
 	"\x03out\x18\x06 \x01(\x03R\x03out\x12\x1d\n" +
 	"\n" +
-	"overdue_ms\x18\a \x01(\x03R\toverdueMs\"7\n" +
+	"overdue_ms\x18\a \x01(\x03R\toverdueMs\x12\x18\n" +
+	"\afailing\x18\b \x01(\x03R\afailing\x12+\n" +
+	"\x11failing_schedules\x18\t \x01(\x03R\x10failingSchedules\x12\x16\n" +
+	"\x06missed\x18\n" +
+	" \x01(\x03R\x06missed\"7\n" +
 	"\x06Claims\x12-\n" +
-	"\x06claims\x18\x01 \x03(\v2\x15.carillonlog.v1.ClaimR\x06claims\"\x83\x01\n" +
+	"\x06claims\x18\x01 \x03(\v2\x15.carillonlog.v1.ClaimR\x06claims\"\xe9\x01\n" +
 	"\x05Claim\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
 	"\apermits\x18\x03 \x01(\x03R\apermits\x12\x18\n" +
 	"\astarved\x18\x04 \x01(\bR\astarved\x12\x12\n" +
-	"\x04keys\x18\x05 \x03(\x06R\x04keys\"\xe0\x03\n" +
+	"\x04keys\x18\x05 \x03(\x06R\x04keys\x12\x1f\n" +
+	"\vrate_ticket\x18\x06 \x01(\x04R\n" +
+	"rateTicket\x12\x1f\n" +
+	"\vlast_ticket\x18\a \x01(\x04R\n" +
+	"lastTicket\x12\"\n" +
+	"\rrate_taken_ns\x18\b \x01(\x03R\vrateTakenNs\"\xe0\x03\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +

@@ -1976,6 +1976,21 @@ func (m *QueueDepth) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Missed != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Missed))
+		i--
+		dAtA[i] = 0x50
+	}
+	if m.FailingSchedules != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FailingSchedules))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Failing != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Failing))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.OverdueMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OverdueMs))
 		i--
@@ -2090,6 +2105,21 @@ func (m *Claim) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.RateTakenNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RateTakenNs))
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.LastTicket != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastTicket))
+		i--
+		dAtA[i] = 0x38
+	}
+	if m.RateTicket != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RateTicket))
+		i--
+		dAtA[i] = 0x30
 	}
 	if len(m.Keys) > 0 {
 		for iNdEx := len(m.Keys) - 1; iNdEx >= 0; iNdEx-- {
@@ -3355,6 +3385,15 @@ func (m *QueueDepth) SizeVT() (n int) {
 	if m.OverdueMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.OverdueMs))
 	}
+	if m.Failing != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Failing))
+	}
+	if m.FailingSchedules != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FailingSchedules))
+	}
+	if m.Missed != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Missed))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3397,6 +3436,15 @@ func (m *Claim) SizeVT() (n int) {
 	}
 	if len(m.Keys) > 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Keys)*8)) + len(m.Keys)*8
+	}
+	if m.RateTicket != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RateTicket))
+	}
+	if m.LastTicket != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastTicket))
+	}
+	if m.RateTakenNs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RateTakenNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8829,6 +8877,63 @@ func (m *QueueDepth) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Failing", wireType)
+			}
+			m.Failing = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Failing |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FailingSchedules", wireType)
+			}
+			m.FailingSchedules = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FailingSchedules |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Missed", wireType)
+			}
+			m.Missed = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Missed |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9119,6 +9224,63 @@ func (m *Claim) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Keys", wireType)
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RateTicket", wireType)
+			}
+			m.RateTicket = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RateTicket |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LastTicket", wireType)
+			}
+			m.LastTicket = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LastTicket |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RateTakenNs", wireType)
+			}
+			m.RateTakenNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RateTakenNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
 			}
 		default:
 			iNdEx = preIndex

@@ -76,6 +76,8 @@ func (s *Service) collect(ctx context.Context, namespace, from string) map[strin
 func addDepth(queue *carillonv1.Queue, depth *logv1.QueueDepth) {
 	queue.Timers += depth.Timers
 	queue.Dead += depth.Dead
+	queue.Failing += depth.Failing
+	queue.Missed += depth.Missed
 	queue.Ready += depth.Ready
 	queue.InFlight += depth.Out
 	queue.Consumers = max(queue.Consumers, depth.Consumers) // the same worker may be connected to several nodes

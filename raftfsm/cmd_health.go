@@ -1,0 +1,188 @@
+package raftfsm
+
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A recurring timer forgets its failed attempts with each run, so it could fail for ever and look fine. Its Health
+// outlasts the runs: the last success, the failures since, and what its Reporting asks for, which is a history of runs
+// (cmd_history.go), a deadline (cmd_miss.go) and notices (cmd_notice.go). All of that changes in the entry that settles
+// a delivery, so no failover can separate the two.
+//
+// A run that is a timer of its own counts for the health of its recurring timer, as long as that exists.
+//
+// All methods here are called with mu held.
+
+// ReportingLevel is the feature level of Reporting and Health.
+const ReportingLevel = 4
+
+// monitored is a timer whose health a command changes.
+type monitored struct {
+	*edit
+	target target
+	health *logv1.Health
+}
+
+// updateHealth changes the health for which the runs of an edited timer count, if any is kept. The caller writes its
+// own edit; a parent is written here.
+func (f *FSM) updateHealth(t *target, e *edit, change func(monitored)) {
+	if f.s.level < ReportingLevel || e.extra.RunOf != nil && f.updateParentHealth(t, e.extra.RunOf, change) {
+		return
+	}
+	if e.extra.Repeat != nil || e.extra.Reporting.GetKeepRuns() > 0 || e.hasDeadline() || e.notifies() {
+		change(e.monitored(t))
+	}
+}
+
+// updateParentHealth changes the health of the recurring timer that a run comes from. It returns false if that has ended
+// or was replaced.
+func (f *FSM) updateParentHealth(run *target, runOf *logv1.RunOf, change func(monitored)) bool {
+	parent := f.s.find(run.namespace, runOf.Id)
+	if !parent.pending || f.s.table.body(&parent.record).created != runOf.CreatedMs {
+		return false
+	}
+	e := f.s.edit(&parent)
+	change(e.monitored(&parent))
+	f.putHealth(&parent, e)
+	return true
+}
+
+func (e *edit) monitored(t *target) monitored {
+	if e.extra.Health == nil {
+		e.extra.Health = &logv1.Health{}
+	}
+	return monitored{edit: e, target: *t, health: e.extra.Health}
+}
+
+// putHealth writes a timer of which only the health has changed. Its delivery, and the undo of its pause, stay valid.
+func (f *FSM) putHealth(t *target, e *edit) {
+	if !e.extra.Paused {
+		f.putUnderToken(t, e)
+		return
+	}
+	f.put(t, e)
+	f.s.refreshPauseCopy(t)
+}
+
+// markRunOf makes the settings of a recurring timer those of one of its runs, which has no history beyond itself.
+func (s *state) markRunOf(settings *logv1.Extra, parent *target, e *edit) {
+	if s.level < ReportingLevel {
+		return
+	}
+	settings.RunOf = &logv1.RunOf{Id: parent.id, CreatedMs: e.body.created}
+	if settings.Reporting != nil {
+		settings.Reporting.KeepRuns = min(settings.Reporting.KeepRuns, 1)
+	}
+}
+
+// recordSuccess is called when the present run of a timer was acked.
+func (f *FSM) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
+	now := f.s.now()
+	f.updateHealth(t, e, func(m monitored) {
+		run := e.attemptedRun(runSucceeded, ack.HandedMs, now, ack.Note)
+		run.Attempts++
+		if ack.Ahead {
+			run.Outcome, run.StartedMs, run.DurationMs = runSent, now, 0
+		}
+		f.missIfLate(m)
+		m.addRun(run)
+		f.raiseRecovered(m, run)
+		m.health.LastSuccessMs = now
+		m.health.FailuresInARow = 0
+		m.health.AwaitedMs = 0
+		m.health.Missed = nil
+	})
+}
+
+// recordFailure is called when an attempt has failed and was counted, and its run may have another.
+func (f *FSM) recordFailure(t *target, e *edit) {
+	f.updateHealth(t, e, func(m monitored) {
+		f.raise(m, NoticeFailing, m.countFailure(e))
+	})
+}
+
+// recordLastFailure is recordFailure for a run that becomes a dead letter.
+func (f *FSM) recordLastFailure(t *target, e *edit) {
+	f.updateHealth(t, e, func(m monitored) {
+		run := m.countFailure(e)
+		m.addRun(run)
+		m.await(run.DueMs)
+		if m.extra.Repeat != nil { // a timer that fires once goes straight from healthy to dead
+			f.raise(m, NoticeFailing, run)
+		}
+		f.raise(m, NoticeDead, run)
+	})
+}
+
+// countFailure counts the last attempt of a timer, and returns its run.
+func (m monitored) countFailure(failed *edit) *logv1.Run {
+	run := failed.unsuccessfulRun(runFailed)
+	m.health.LastFailureMs = failed.lastFailure().AtMs
+	m.health.LastFailureError = run.Note
+	m.health.FailuresInARow++
+	return run
+}
+
+// FailureText is what a failed attempt said, or else how it failed.
+func FailureText(failure *logv1.Failure) string {
+	if failure.GetLapsed() {
+		return cmp.Or(failure.Error, "no answer before the lease ended")
+	}
+	return failure.GetError()
+}
+
+// recordExpiry is called before a timer ends by its expiry.
+func (f *FSM) recordExpiry(t *target, e *edit) {
+	run := e.unsuccessfulRun(runExpired)
+	tooLate := e.extra.LateLimitMs != 0 && (e.extra.ExpiryMs == 0 || f.s.now() < e.extra.ExpiryMs)
+	if tooLate {
+		run = &logv1.Run{DueMs: run.DueMs, Outcome: runSkipped, Skipped: 1, SkipReason: uint32(SkipLate)}
+	}
+	f.updateHealth(t, e, func(m monitored) {
+		m.addRun(run)
+		if m.edit == e {
+			f.missAtEnd(m, "the timer expired")
+		}
+	})
+}
+
+// recordCancel is called before a timer is cancelled.
+func (f *FSM) recordCancel(t *target, e *edit) {
+	if e.extra.Reporting.GetKeepRuns() == 0 || e.body.due > f.s.now() {
+		return
+	}
+	run := e.unsuccessfulRun(runCancelled)
+	f.updateHealth(t, e, func(m monitored) { m.addRun(run) })
+}
+
+// fitHealth brings the health of a timer in line with settings that have changed.
+func (e *edit) fitHealth() {
+	health := e.extra.Health
+	if health == nil {
+		return
+	}
+	e.trimRuns()
+	if !e.hasDeadline() {
+		health.AwaitedMs, health.ResumedMs, health.Missed = 0, 0, nil
+	}
+}
+
+// validReporting checks what a client wants to know of a timer.
+func validReporting(m *logv1.Schedule) *Result {
+	r := m.Extra.Reporting
+	switch {
+	case m.Extra.Health != nil || m.Extra.RunOf != nil:
+		return invalid("extra", "it has fields that a schedule cannot set")
+	case r.GetKeepRuns() > MaxKeepRuns:
+		return invalid("keep_runs", "%d; 0 to %d are allowed", r.KeepRuns, MaxKeepRuns)
+	case r.GetSucceedWithinMs() < 0 || r.GetSucceedWithinMs() > MaxAheadMillis:
+		return invalid("succeed_within", "%d ms; 0 to %d are allowed", r.SucceedWithinMs, int64(MaxAheadMillis))
+	case r.GetNotify().GetQueue() == "":
+		return nil
+	case !CanNotify(m):
+		return invalid("id", "it leaves no room for the IDs of its notices")
+	}
+	return validTarget(r.Notify.Queue, r.Notify.Webhook)
+}

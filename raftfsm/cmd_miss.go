@@ -1,0 +1,83 @@
+package raftfsm
+
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A timer with succeed_within is missed if no run succeeds that long after a due time. Nothing need happen to it
+// meanwhile: without workers it only waits. So the leader watches the deadlines (leader_miss.go), and proposes a Miss with
+// the reason that it sees. The timer stays missed, and has no deadline, until a run succeeds.
+//
+// All methods here are called with mu held.
+
+func (e *edit) hasDeadline() bool { return e.extra.Reporting.GetSucceedWithinMs() > 0 }
+
+// await keeps the deadline of a due time that a recurring timer moves on from without a success.
+func (m monitored) await(due int64) {
+	if m.hasDeadline() && m.extra.Repeat != nil && m.health.AwaitedMs == 0 {
+		m.health.AwaitedMs = due
+	}
+}
+
+// recordAdvance is called before a recurring timer moves on from due times that it has not delivered. Those that were
+// skipped, or become timers, still wait for a success. One on a holiday does not.
+func (f *FSM) recordAdvance(t *target, e *edit, m *logv1.Advance) {
+	if !e.hasDeadline() || m.Next.Skipped == nil && len(m.SpawnMs) == 0 {
+		return
+	}
+	timer := e.monitored(t)
+	timer.await(e.body.due)
+	if len(m.SpawnMs) == 0 && !e.lasts(m.Next) {
+		f.missAtEnd(timer, "its last run was skipped")
+	}
+}
+
+// recordResume lets the deadline of a timer count from now: what was due during a pause could not succeed.
+func (f *FSM) recordResume(t *target, e *edit) {
+	if e.hasDeadline() {
+		health := e.monitored(t).health
+		health.AwaitedMs, health.ResumedMs = 0, f.s.now()
+	}
+}
+
+// miss applies a Miss.
+func (f *FSM) miss(t *target, m *logv1.Miss) Result {
+	if !t.pending {
+		return *stale(t)
+	}
+	d, open := f.s.table.deadlineOf(&t.record)
+	if !open || d.since != m.SinceMs || f.s.now() < d.at {
+		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has no such deadline"}
+	}
+	e := f.s.edit(t)
+	f.markMissed(e.monitored(t), m.Reason)
+	f.putHealth(t, e)
+	return Result{Revision: e.record.revision}
+}
+
+// missIfLate is called before a success is recorded. It may come after the deadline and before any leader has proposed a
+// Miss, as after an outage of the cluster.
+func (f *FSM) missIfLate(m monitored) {
+	if d, open := f.s.table.deadlineOf(&m.target.record); open && f.s.now() > d.at {
+		f.markMissed(m, "the run succeeded too late")
+	}
+}
+
+// missAtEnd is called before a timer ends with a run that was due and has not succeeded. It does not wait for the
+// deadline, because nothing would be left to miss it.
+func (f *FSM) missAtEnd(m monitored, reason string) {
+	if d, open := f.s.table.deadlineOf(&m.target.record); open && d.since <= f.s.now() {
+		f.markMissed(m, reason)
+	}
+}
+
+func (f *FSM) markMissed(m monitored, reason string) {
+	due := cmp.Or(m.health.AwaitedMs, m.body.due)
+	m.health.Missed = &logv1.Missed{DueMs: due, AtMs: f.s.now(), Reason: cutError(reason, maxReasonBytes)}
+	f.raise(m, NoticeMissed, &logv1.Run{DueMs: due, Attempts: m.record.attempt})
+}
+
+// maxReasonBytes bounds the reason for which a timer is missed. It has room for a note and for what holds the timer.
+const maxReasonBytes = 512

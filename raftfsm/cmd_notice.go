@@ -1,0 +1,169 @@
+package raftfsm
+
+import (
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// A notice tells of a change in a timer's health. It is an ordinary timer, created on the same shard by the entry that
+// makes the change. So there is exactly one for each change, whatever leader dies.
+//
+// No quota can refuse a notice. A timer that fails and recovers in turn would fill the memory with them while nobody
+// takes any, so each takes the place of the last of its kind.
+//
+// All methods here are called with mu held.
+
+// NoticeKind is what a notice tells. The numbers are in the log.
+type NoticeKind uint32
+
+// The kinds. Each of the first three is raised once, until a success raises the last.
+const (
+	NoticeFailing NoticeKind = iota
+	NoticeDead
+	NoticeMissed
+	NoticeRecovered
+	noticeKinds
+)
+
+// String is the word in the ID, the label and the payload of a notice.
+func (k NoticeKind) String() string {
+	return [noticeKinds]string{"failing", "dead", "missed", "recovered"}[k]
+}
+
+// NoticeCounts counts, by their kind, the notices that shards have created while this process led them.
+type NoticeCounts [noticeKinds]atomic.Int64
+
+// NoticeLabel is the label that marks a notice. Its value is the kind.
+const NoticeLabel = "carillon.notice"
+
+// MaxNotifyingIDBytes bounds the ID of a timer with notices, since theirs begin with it.
+const MaxNotifyingIDBytes = MaxIDBytes - len("{}/recovered@") - len("99999999999999")
+
+// CanNotify says that the notices of a schedule's timer, and of its runs, can have IDs on its shard.
+func CanNotify(m *logv1.Schedule) bool {
+	id := m.Id
+	if m.Extra.GetRepeat().GetOverlap() == overlapAllow {
+		id, _ = childID(id, maxDueMillis) // empty if there is none
+	}
+	_, ok := noticeID(id, NoticeRecovered, 0)
+	return ok && id != "" && len(id) <= MaxNotifyingIDBytes
+}
+
+// noticeID is the ID of a notice about a timer. It is not ok if no such ID is on the timer's shard.
+func noticeID(timer string, kind NoticeKind, number int64) (id string, ok bool) {
+	id = timer
+	if hashTag(timer) == timer {
+		id = "{" + timer + "}"
+	}
+	id += "/" + kind.String() + "@" + strconv.FormatInt(number, 10)
+	return id, len(id) <= MaxIDBytes && hashTag(id) == hashTag(timer)
+}
+
+func (e *edit) notifies() bool { return e.extra.Reporting.GetNotify().GetQueue() != "" }
+
+// lastNotice finds what a timer remembers of its last notice of a kind; nil if it has had none.
+func lastNotice(health *logv1.Health, kind NoticeKind) *logv1.Notice {
+	for _, notice := range health.GetNotices() {
+		if notice.Kind == uint32(kind) {
+			return notice
+		}
+	}
+	return nil
+}
+
+// raise creates a notice about a run, unless the last of its kind is still open.
+func (f *FSM) raise(m monitored, kind NoticeKind, run *logv1.Run) {
+	last := lastNotice(m.health, kind)
+	if !m.notifies() || last.GetOpen() {
+		return
+	}
+	t, number, ok := f.s.placeForNotice(&m.target, kind, max(f.s.now(), last.GetNumber()+1))
+	if !ok {
+		return // only a redriven run that has outlived its recurring timer can have too long an ID
+	}
+	content := noticeContent{kind: kind, timer: m, run: run, at: f.s.now()}
+	if last == nil {
+		last = &logv1.Notice{Kind: uint32(kind)}
+		m.health.Notices = append(m.health.Notices, last)
+	} else {
+		content.replaces = f.withdrawNotice(&m.target, kind, last.Number)
+	}
+	last.Number, last.Open = number, kind != NoticeRecovered
+
+	notify := m.extra.Reporting.Notify
+	f.create(&t, &command{namespace: t.namespace, id: t.id}, &logv1.Schedule{
+		DueMs:       f.s.now(),
+		Queue:       notify.Queue,
+		Payload:     content.payload(),
+		ContentType: "application/json",
+		Labels:      []*logv1.Pair{{Key: NoticeLabel, Value: kind.String()}},
+		Extra:       &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention},
+	})
+	if f.o.Notices != nil && f.leads() {
+		f.o.Notices[kind].Add(1)
+	}
+}
+
+// placeForNotice finds the first ID, from a number on, that no timer has or is remembered to have had.
+func (s *state) placeForNotice(about *target, kind NoticeKind, from int64) (t target, number int64, ok bool) {
+	for number = from; ; number++ {
+		id, ok := noticeID(about.id, kind, number)
+		if !ok {
+			return target{}, 0, false
+		}
+		t = s.find(about.namespace, id)
+		if !t.pending && s.finishedItem(&t) == nil {
+			return t, number, true
+		}
+	}
+}
+
+// withdrawNotice removes an earlier notice that nobody has acked, or its dead letter. It returns its ID if there was one.
+func (f *FSM) withdrawNotice(about *target, kind NoticeKind, number int64) (id string) {
+	id, _ = noticeID(about.id, kind, number)
+	if t := f.s.find(about.namespace, id); t.pending {
+		const mayBeInFlight = true // only the leader could tell
+		f.end(&t, nil, Cancelled, mayBeInFlight, life{})
+		return id
+	}
+	if letter := f.s.newestLetter(about.namespace, id); letter != nil {
+		t := f.s.find(letter.Namespace, letter.ID)
+		f.s.remove(&t)
+		return id
+	}
+	return ""
+}
+
+// raiseRecovered closes the open notices of a timer whose run has succeeded, and says so if there were any.
+func (f *FSM) raiseRecovered(m monitored, run *logv1.Run) {
+	if !slices.ContainsFunc(m.health.Notices, (*logv1.Notice).GetOpen) {
+		return
+	}
+	for _, notice := range m.health.Notices {
+		notice.Open = false
+	}
+	f.raise(m, NoticeRecovered, run)
+}
+
+// reviveNotices is for the health of a dead letter that is redriven. The timer is failing until it succeeds, and may die
+// again.
+func reviveNotices(health *logv1.Health) {
+	dead := lastNotice(health, NoticeDead)
+	if !dead.GetOpen() {
+		return
+	}
+	dead.Open = false
+	if failing := lastNotice(health, NoticeFailing); failing != nil {
+		failing.Open = true
+		return
+	}
+	health.Notices = append(health.Notices, &logv1.Notice{Kind: uint32(NoticeFailing), Open: true})
+}
+
+// mayRaiseNotice says whether a failed attempt of a timer may create a notice.
+func (e *edit) mayRaiseNotice() bool {
+	return e.notifies() && !lastNotice(e.extra.Health, NoticeFailing).GetOpen()
+}

@@ -1,0 +1,110 @@
+package raftfsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// Only the leader evaluates rules, so it writes the skipped runs of a timer's history into the command that moves the
+// timer on. Due times in a row that were skipped for one reason become one item, so that an outage or a holiday does not
+// push all other runs out.
+//
+// All methods here are called with mu held.
+
+// skipCause is the kind of command that moves a timer past due times.
+type skipCause int
+
+const (
+	// afterDelivery: they came while a run was in flight.
+	afterDelivery skipCause = iota
+	// afterMisfire: nobody took the timer when it was due.
+	afterMisfire
+	afterPause
+)
+
+// withSkippedRuns completes where a recurring timer goes on, if it keeps its runs. n may be nil.
+func (f *FSM) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.Next {
+	if n == nil || f.s.table.reportingOf(&t.record).keepRuns == 0 {
+		return n
+	}
+	e := f.s.edit(t)
+	if excepted := f.exceptedRuns(e.extra, e.body.created, f.lead.now); excepted != nil {
+		n.SkippedRuns = append(n.SkippedRuns, excepted)
+	}
+	if n.Skipped == nil {
+		return n
+	}
+	add := func(reason SkipReason, first, count int64) {
+		if count > 0 {
+			n.SkippedRuns = append(n.SkippedRuns, skippedRuns(reason, first, count))
+		}
+	}
+	r, skipped := e.extra.Repeat, n.Skipped
+	first := r.TickMs
+	if cause == afterDelivery && !e.firedByHand() || f.excluded(r, first) {
+		first, _ = f.o.Repeats.Next(r, first) // there is one, since it was counted
+	}
+	if cause == afterPause {
+		add(SkipPaused, first, skipped.Misfire+skipped.Late+skipped.Merged)
+		return n
+	}
+	add(SkipOverlap, first, skipped.Overlap)
+	add(SkipMisfire, first, skipped.Misfire)
+	add(SkipLate, first, skipped.Late)
+	if skipped.Late > 0 && skipped.Merged > 0 {
+		first, _ = f.o.Repeats.Next(r, e.lateness(f.lead.now)-r.MaxLateMs-1)
+	}
+	add(SkipMerged, first, skipped.Merged)
+	return n
+}
+
+func skippedRuns(reason SkipReason, first, count int64) *logv1.Run {
+	return &logv1.Run{DueMs: first, Outcome: runSkipped, Skipped: count, SkipReason: uint32(reason)}
+}
+
+// exceptedRuns is the due times that the except of a rule has left out between the last run and now; nil if there are
+// none.
+func (f *FSM) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
+	r, health := x.GetRepeat(), x.GetHealth()
+	if r.GetExcept() == "" || f.o.Repeats == nil || !f.ready(r) {
+		return nil
+	}
+	everyDay := proto.CloneOf(r)
+	everyDay.Except = ""
+	after := max(created, health.GetExceptedUntilMs(), health.GetLastSuccessMs())
+	first, ok := f.o.Repeats.Next(everyDay, after)
+	if ok && first <= now && !f.excluded(r, first) { // that run was late, and may have a holiday behind it
+		first, ok = f.o.Repeats.Next(everyDay, first)
+	}
+	if !ok || first > now || !f.excluded(r, first) {
+		return nil
+	}
+	last := now
+	if next, ok := f.o.Repeats.Next(r, first); ok {
+		last = min(now, next-1)
+	}
+	return skippedRuns(SkipExcepted, first, f.o.Repeats.Count(everyDay, first, last))
+}
+
+// showExceptedRuns adds to a reader's copy of a timer the holidays that its history gets only with the next run.
+func (f *FSM) showExceptedRuns(r *Record) {
+	x := r.Extra
+	if x.GetReporting().GetKeepRuns() == 0 || x.Paused {
+		return
+	}
+	if excepted := f.exceptedRuns(x, r.Created, f.readerNow(r.Namespace)); excepted != nil {
+		e := edit{extra: x}
+		e.monitored(&target{}).addRun(excepted)
+	}
+}
+
+// prepareNote drops the note of an ack if nothing would keep it.
+func (f *FSM) prepareNote(t *target, ack *logv1.Complete) {
+	if ack.Note == "" {
+		return
+	}
+	if f.s.level < ReportingLevel || t.pending && f.s.table.reportingOf(&t.record).keepRuns == 0 {
+		ack.Note = ""
+	}
+}

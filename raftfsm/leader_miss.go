@@ -1,0 +1,143 @@
+package raftfsm
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// PassedDeadline is a timer none of whose runs has succeeded in time, and which is not missed yet.
+type PassedDeadline struct {
+	// Run is the timer that has to succeed: the timer itself, or the run that it has made a timer of its own.
+	Run Status
+
+	namespace, id string
+	deadline      deadline
+	// due is the due time that waits for a success, and health that of the timer.
+	due    int64
+	health *logv1.Health
+	// ledSince is when the present leader's epoch began.
+	ledSince int64
+}
+
+// PassedDeadlines returns up to so many timers whose deadline has passed. It returns none unless this replica leads.
+func (f *FSM) PassedDeadlines(most int) []PassedDeadline {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.leads() || f.s.owns.Closed {
+		return nil
+	}
+	var passed []PassedDeadline
+	for namespace, deadlines := range f.s.deadlines {
+		deadlines.eachUntil(f.readerNow(namespace), func(slot uint32) bool {
+			if r := f.s.table.at(slot); len(passed) < most && f.owns(&r) && f.calendarsAgree(&r) {
+				passed = append(passed, f.passedDeadline(slot, &r))
+			}
+			return len(passed) < most
+		})
+	}
+	return passed
+}
+
+// calendarsAgree says that the deadline of a timer does not come from a due time that a calendar has excluded since, or
+// may have. Called with mu held.
+func (f *FSM) calendarsAgree(r *record) bool {
+	c := f.s.table.body(r)
+	x := c.more()
+	repeat := x.Repeat
+	if repeat.GetExcept() == "" || f.o.Repeats == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
+		return true
+	}
+	if !f.ready(repeat) {
+		return false
+	}
+	if !f.excluded(repeat, repeat.TickMs) {
+		return true
+	}
+	// Without a consumer the timer stays at that due time, so the run after it must be judged from here.
+	next, ok := f.o.Repeats.Next(repeat, repeat.TickMs)
+	return ok && next+x.Reporting.SucceedWithinMs <= f.readerNow(f.s.table.namespace(r))
+}
+
+// passedDeadline is called with mu held.
+func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
+	d, _ := f.s.table.deadlineOf(r)
+	status := f.pending(slot, r)
+	timer := status.Record
+	p := PassedDeadline{
+		Run:       status,
+		namespace: timer.Namespace,
+		id:        timer.ID,
+		deadline:  d,
+		due:       cmp.Or(timer.Extra.Health.GetAwaitedMs(), timer.Due),
+		health:    timer.Extra.Health,
+	}
+	if f.o.TestClock == nil {
+		p.ledSince = f.s.epochClock
+	}
+	if timer.Extra.Repeat.GetOverlap() != overlapAllow {
+		return p
+	}
+	// A run's ID has its time by the rule, which lies before its place in the window.
+	tick, ok := p.due, true
+	if window := timer.Extra.WindowMs; window > 0 && f.o.Repeats != nil {
+		tick, ok = f.o.Repeats.Next(timer.Extra.Repeat, p.due-window-1)
+	}
+	if id, refused := childID(timer.ID, tick); ok && refused == nil {
+		if run := f.s.find(timer.Namespace, id); run.pending {
+			p.Run = f.pending(run.slot, &run.record)
+		}
+	}
+	return p
+}
+
+// Miss returns the command that makes the timer missed. waits says what keeps Run from its consumers; empty if nothing
+// does.
+func (p PassedDeadline) Miss(waits string) *Command {
+	return &Command{Kind: &logv1.Command_Miss{Miss: &logv1.Miss{
+		Namespace: p.namespace,
+		Id:        p.id,
+		SinceMs:   p.deadline.since,
+		Reason:    p.reason(waits),
+	}}}
+}
+
+// reason says all that is known of why no run has succeeded.
+func (p PassedDeadline) reason(waits string) string {
+	var causes []string
+	if p.ledSince > p.deadline.at {
+		causes = append(causes, "its shard had no leader when the deadline passed")
+	}
+	switch {
+	case waits != "":
+		causes = append(causes, waits)
+	case p.Run.State == Firing:
+		causes = append(causes, "a consumer has the run and has not answered yet")
+	case p.Run.State == Paused:
+		causes = append(causes, "the run is paused")
+	}
+	if p.health.GetLastFailureMs() >= p.due && p.health.GetFailuresInARow() > 0 {
+		causes = append(causes, failuresText(p.health))
+	}
+	switch {
+	case len(causes) > 0:
+		return strings.Join(causes, "; ")
+	case p.Run.Record.Extra.GetRepeat().GetSkipped().GetLastMs() >= p.due:
+		return "nobody took the run in time, and it was skipped"
+	}
+	return "no consumer has acked the run"
+}
+
+// failuresText says how many attempts have failed since the last success, and how.
+func failuresText(health *logv1.Health) string {
+	text := "1 attempt has failed"
+	if health.FailuresInARow > 1 {
+		text = fmt.Sprintf("%d attempts have failed", health.FailuresInARow)
+	}
+	if health.LastFailureError != "" {
+		text += ": " + health.LastFailureError
+	}
+	return text
+}
