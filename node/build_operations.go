@@ -53,7 +53,10 @@ func (n *Node) buildBackups() {
 }
 
 func (n *Node) buildRebalancer() {
-	n.rebalancer = rebalance.New(rebalance.Config{SettleTime: n.config.BalanceAfter}, rebalance.Deps{
+	n.rebalancer = rebalance.New(rebalance.Config{
+		SettleTime:       n.config.BalanceAfter,
+		ReplaceDeadAfter: n.config.ReplaceDeadAfter,
+	}, rebalance.Deps{
 		Peers:    n.peers,
 		Metadata: n.directory,
 		Reports:  n.reports,

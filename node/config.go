@@ -88,6 +88,10 @@ type Config struct {
 	// Copies is the replication factor with which the cluster is created: 1, 3 or 5. It applies once the cluster has as
 	// many nodes. With 0, the default, it is ReplicasPerShard.
 	Copies int
+	// ReplaceDeadAfter is how long a member may be down before the cluster replaces it: one at a time, and only while every
+	// Raft group has its majority and there is a spare node. All nodes should have the same. At least 10 s; with 0, the
+	// default, only an operator replaces a node.
+	ReplaceDeadAfter time.Duration
 	// HoldFeatureLevel keeps the cluster's feature level from rising above this one by itself, so that an upgrade can be
 	// rolled back. One node that holds it is enough. A node whose cluster is above it already ignores it. From
 	// MinHeldLevel to the newest level; with 0, the default, the level rises as soon as all nodes know a higher one.

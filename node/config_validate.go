@@ -50,6 +50,7 @@ func (c Config) Validate() error {
 	}
 	return cmp.Or(
 		validFailureDomain(c.FailureDomain),
+		validReplaceDeadAfter(c.ReplaceDeadAfter),
 		validLogStore(c.LogStore),
 		validTimeouts(c.Timeouts),
 		c.Webhooks.Validate(),
@@ -126,6 +127,16 @@ func validFailureDomain(name string) error {
 	if name != "" && !nodeIDs.MatchString(name) {
 		limit := fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], such as eu-west-1a", MaxNodeIDBytes)
 		return invalid("FailureDomain", strconv.Quote(name), limit)
+	}
+	return nil
+}
+
+// minReplaceDeadAfter keeps a node from being replaced for an ordinary restart.
+const minReplaceDeadAfter = 10 * time.Second
+
+func validReplaceDeadAfter(after time.Duration) error {
+	if after != 0 && after < minReplaceDeadAfter {
+		return invalid("ReplaceDeadAfter", after, fmt.Sprintf("%v or more, such as 30m, or 0 for never", minReplaceDeadAfter))
 	}
 	return nil
 }

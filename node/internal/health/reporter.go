@@ -62,6 +62,8 @@ type ReporterDeps struct {
 	Resources   Resources
 	Clock       MeasuredClock
 	CertProblem func() string
+	// AddDeadNodes adds to a report what this node does about dead members.
+	AddDeadNodes func(report *logv1.NodeReport)
 	// Problems returns the problems for which the report has no field. Empty texts are dropped.
 	Problems func() []string
 	// CheckReady is Readiness.Check.
@@ -105,6 +107,7 @@ func (r *Reporter) Report() *logv1.NodeReport {
 		Tls:         r.config.TLSStep,
 	}
 	r.deps.Replicas.FillReport(report)
+	r.deps.AddDeadNodes(report)
 	return report
 }
 

@@ -20,7 +20,7 @@
 //   - A replica is given up only after its successor votes, and no step leaves a group without a healthy majority.
 //   - No failure domain is given a majority of a group, if the running nodes allow another placement.
 //   - A step names the Raft configuration that it was decided on, so a former leader's step changes nothing.
-//   - A replica that is down is not replaced by itself; only an operator can tell that it will not come back.
+//   - A member that is down is replaced only if an operator asks for that, or has said after what time (deadnodes.go).
 //
-// Goroutines: Run starts three and waits for them: reconcile, return leaderships, split.
+// Goroutines: Run starts up to four and waits for them: reconcile, return leaderships, split, replace dead nodes.
 package rebalance

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
@@ -20,6 +21,8 @@ type Config struct {
 	// SettleTime is how long a preferred leader must have been up, and its shard led by another node, before it gets the
 	// leadership back. A new node waits twice as long for its first replicas.
 	SettleTime time.Duration
+	// ReplaceDeadAfter is how long a member may be down before it is replaced. With 0, only an operator replaces it.
+	ReplaceDeadAfter time.Duration
 }
 
 // Metadata is the cluster's metadata, a *directory.Store.
@@ -38,6 +41,8 @@ type Reports interface {
 
 // Liveness says which nodes run.
 type Liveness interface {
+	// Running reports whether a process runs under a node's ID.
+	Running(node string) bool
 	// Alive reports whether a node runs and is not stopping.
 	Alive(node string) bool
 	DownMembers(state *directory.State) []string
@@ -93,10 +98,12 @@ type Deps struct {
 	Logger    *slog.Logger
 }
 
-// Rebalancer is one node's part of the moves. It keeps no state beyond that of its goroutines.
+// Rebalancer is one node's part of the moves.
 type Rebalancer struct {
-	config Config
-	deps   Deps
+	config Config // set before sharing
+	deps   Deps   // set before sharing
+	// deadNodes is how it stands with the members that are down. It is nil unless this node replaces them.
+	deadNodes atomic.Pointer[[]*logv1.DeadNodeReport]
 }
 
 // New returns a Rebalancer.
@@ -108,6 +115,9 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 	running.Go(func() { r.deps.Metadata.RunAsLeader(ctx, r.reconcile) })
 	running.Go(func() { r.returnLeaderships(ctx) })
 	running.Go(func() { r.splitShards(ctx) })
+	if r.config.ReplaceDeadAfter > 0 {
+		running.Go(func() { r.deps.Metadata.RunAsLeader(ctx, r.replaceDeadNodes) })
+	}
 	running.Wait()
 	return nil
 }

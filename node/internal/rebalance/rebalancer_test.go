@@ -102,6 +102,8 @@ func (c *cluster) Alive(node string) (alive bool) {
 	return alive
 }
 
+func (c *cluster) Running(node string) bool { return c.Alive(node) }
+
 func (c *cluster) DownMembers(state *directory.State) []string {
 	return stringset.Filter(state.MemberIDs(), func(node string) bool { return !c.Alive(node) })
 }

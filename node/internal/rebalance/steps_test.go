@@ -21,6 +21,8 @@ type modelGroups struct {
 	servers []*logv1.Servers // the shards', then the directory's
 	leaders []string
 	down    []string
+	// copiesHang keeps new replicas from catching up.
+	copiesHang bool
 }
 
 func newModelGroups(t *testing.T, members []string) *modelGroups {
@@ -46,7 +48,7 @@ func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 		reports[node] = &logv1.NodeReport{MapFloor: m.state.Version}
 		for i, s := range m.servers {
 			r := &logv1.ReplicaReport{Shard: uint32(i), Leading: m.leaders[i] == node, Epoch: 1, Servers: s}
-			if !slices.Contains(slices.Concat(s.Voters, s.Nonvoters), node) {
+			if !slices.Contains(slices.Concat(s.Voters, s.Nonvoters), node) || m.copiesHang && slices.Contains(s.Nonvoters, node) {
 				r.Waits = nodereport.NotCopied
 			}
 			if i == len(m.servers)-1 {

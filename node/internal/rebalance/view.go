@@ -15,7 +15,10 @@ import (
 // maxLag is how many log entries a replica may be behind its leader and still count as caught up.
 const maxLag = 256
 
-const lacksMetadata = "has not received the latest metadata"
+const (
+	lacksMetadata = "has not received the latest metadata"
+	noAnswer      = "does not answer"
+)
 
 // groupView is a Raft group as it is meant to be, and as the nodes have reported it.
 type groupView struct {
@@ -77,7 +80,7 @@ func (v *groupView) read(members []string, reports nodereport.Reports) {
 	for _, node := range slices.Concat(members, v.servers.GetVoters()) {
 		switch r := v.replicaIn(reports[node]); {
 		case reports[node] == nil:
-			v.closed[node] = "does not answer"
+			v.closed[node] = noAnswer
 		case r.GetServers() == nil:
 			v.closed[node] = cmp.Or(r.GetFailed(), r.GetWaits(), nodereport.NotOpen)
 		case r.Waits != "":

@@ -126,6 +126,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "copies", Value: replicaSummary(status)},
 		{Name: "survives", Value: survivalSummary(status.Survives)},
 		{Name: "members alive", Value: fmt.Sprintf("%d of %d", status.MembersAlive, status.Members)},
+		{Name: "dead nodes", Value: replacementPolicy(status)},
 		{Name: "shards with a leader", Value: fmt.Sprintf("%d of %d", status.ShardsWithLeader, status.Shards)},
 		{Name: "timers pending", Value: leadersCount(status, status.Pending)},
 		{Name: "timers overdue", Value: leadersCount(status, status.Overdue)},
@@ -137,7 +138,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "map version", Value: fmt.Sprint(status.MapVersion)},
 		{Name: "clock", Value: render.Timestamp(status.Now)},
 	})
-	return errors.Join(err, PrintProblems(s.Out, s.Format, status.Troubles), printMoves(s, status.Moves))
+	return errors.Join(err, PrintProblems(s.Out, s.Format, status.Troubles), printDeadNodes(s, status.DeadNodes), printMoves(s, status.Moves))
 }
 
 // PrintMembers prints the nodes of a cluster, followed by their problems.

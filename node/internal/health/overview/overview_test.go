@@ -208,3 +208,19 @@ func TestAHeldRestoreIsNotReadyOnPurpose(t *testing.T) {
 		}
 	}
 }
+
+func TestTheMetadataLeaderSpeaksOfDeadNodes(t *testing.T) {
+	t.Parallel()
+	status := &carillonv1.StatusResponse{DirectoryLeader: "n2"}
+	addDeadNodes(status, nodereport.Reports{
+		"n1": {DeadNodes: []*logv1.DeadNodeReport{{Node: "n2"}}}, // a leader of the past
+		"n2": {ReplaceDeadAfterMs: 60_000, DeadNodes: []*logv1.DeadNodeReport{{Node: "n3", Blocked: true}}},
+	})
+	dead := status.DeadNodes
+	if status.ReplaceDeadAfter.AsDuration() != time.Minute || len(dead) != 1 || dead[0].Node != "n3" || !dead[0].Blocked {
+		t.Errorf("status: %v", status)
+	}
+	if got := status.Troubles; len(got) != 1 || got[0].Node != "n1" || !strings.Contains(got[0].Reason, "has --replace-dead-after 0s") {
+		t.Errorf("problems: %v", got)
+	}
+}

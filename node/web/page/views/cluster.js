@@ -39,6 +39,7 @@ export function health(status, vitals) {
   }
   const reasons = [
     ...[...shardsOf].map(([text, n]) => (n ? `${text} (${n} of ${status.shards} shards)` : text)),
+    ...(status.deadNodes ?? []).map((/** @type {Json} */ dead) => `${dead.node} ${dead.reason}`),
     ...vitals.filter((v) => v.notReady).map((v) => `${v.node} is not ready: ${v.notReady}`),
     ...(status.notReady ? [status.notReady] : []),
   ];
