@@ -22,6 +22,7 @@ var drills = map[string]drill{
 	"grow": grow, "replace": replace, "copies": changeReplicas, "wipe": wipe, "backup": backUp, "split": splitShards, "majority": loseMajority,
 	"besieged": besiege, "ailing": ail, "travel": travel,
 	"refound": refound, "deleted": deleteDirectories, "pair": cutAPair,
+	"domain": loseDomain, "autoreplace": replaceByItself,
 }
 
 // operator is one round of a drill. After its first error it does nothing.

@@ -124,6 +124,9 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	if r.Scenario == "rot" || drills[r.Scenario] != nil {
 		extra = []string{"--snapshot-entries", "100"} // so that there are some
 	}
+	if r.Scenario == "autoreplace" {
+		extra = append(extra, "--replace-dead-after", deadAfter.String())
+	}
 	if r.Scenario == "memory" {
 		extra = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
 	}
