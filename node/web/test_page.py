@@ -27,6 +27,7 @@ class Browser:
             options.add_argument(argument)
         self.driver = Chrome(service=Service(shutil.which("chromedriver") or "chromedriver"), options=options)
         self.wait = WebDriverWait(self.driver, 30, 0.05, [StaleElementReferenceException])
+        self.namespace = "default"
         self.look(1280, 900, "light")
         self.driver.get(URL)
         self.fill(token=os.environ["CARILLON_TOKEN"] + Keys.ENTER)
@@ -45,8 +46,13 @@ class Browser:
         return [e.text for e in self.driver.find_elements("css selector", selector)]
 
     def open(self, view: str) -> None:
-        self.driver.get(f"{URL}/?{uuid.uuid4()}#{view}")
+        name, _, query = view.partition("?")
+        self.driver.get(f"{URL}/?{uuid.uuid4()}#{name}?namespace={self.namespace}&{query}")
         self.find("main:has(h1):not(:has([aria-busy]))")
+
+    def lists(self, ids: list[str]) -> None:
+        script = "return [...document.querySelectorAll('td:first-child .name')].map((e) => e.textContent)"
+        self.wait.until(lambda d: d.execute_script(script) == ids, f"the list {ids}")
 
     def sees(self, text: str, selector: str = "body") -> None:
         self.wait.until(lambda _: text in " ".join(self.texts(selector)), f"{text!r} in {selector}")
@@ -55,8 +61,8 @@ class Browser:
         for name, value in values.items():
             self.find(f"[name={name}]").send_keys(Keys.CONTROL, "a", Keys.NULL, value)
 
-    def press(self, text: str) -> None:
-        self.wait.until(lambda d: d.find_element("xpath", f"//*[self::button or self::a][.='{text}']"), text).click()
+    def press(self, text: str, tag: str = "*[self::button or self::a]") -> None:
+        self.wait.until(lambda d: d.find_element("xpath", f"//{tag}[.='{text}']"), text).click()
 
 
 class PageTest(unittest.TestCase):
@@ -71,18 +77,26 @@ class PageTest(unittest.TestCase):
         self.c = Client(namespace=uuid.uuid4().hex)
         self.addCleanup(self.c.close)
         self.b.look(1280, 900, "light")
-        self.b.open("overview")
-        self.b.fill(namespace=self.c.namespace + Keys.ENTER)
+        self.b.namespace = self.c.namespace
 
     def tearDown(self) -> None:
         self.assertEqual([line for line in self.b.driver.get_log("browser") if line["source"] != "network"], [])
 
-    def bury(self, id: str) -> None:
-        self.c.schedule(id, after=0, queue="mail", payload=MARKUP)
-        [d] = self.c.call("deliveries/receive", namespace=self.c.namespace, queue="mail", wait=5)["deliveries"]
-        self.c.call("deliveries/nack", nacks=[{"token": d["token"], "dead": True, "error": MARKUP}])
+    def receive(self, most: int = 1) -> list[dict[str, Any]]:
+        return self.c.call("deliveries/receive", queue="mail", wait=5, max=most)["deliveries"]
+
+    def nack(self, error: str, **how: object) -> None:
+        self.c.call("deliveries/nack", nacks=[{"token": d["token"], "error": error, **how} for d in self.receive()])
+
+    def bury(self, id: str, error: str = MARKUP, payload: str = MARKUP) -> None:
+        self.c.schedule(id, after=0, queue="mail", payload=payload)
+        self.nack(error, dead=True)
+
+    def schedule_all(self, timers: list[dict[str, Any]]) -> None:
+        self.c.call("timers/scheduleBatch", items=[{"timer": {"queue": "mail", **timer}} for timer in timers])
 
     def test_the_first_timer_fires_by_keyboard(self) -> None:
+        self.b.open("overview")
         ActionChains(self.b.driver).send_keys("n").perform()
         self.b.sees(" in ", ".story")
         ActionChains(self.b.driver).send_keys(Keys.TAB, MARKUP, Keys.TAB, Keys.TAB, "1s", Keys.ENTER).perform()
@@ -154,7 +168,7 @@ class PageTest(unittest.TestCase):
         for name, value, want in [("prefix", "a", "a"), ("labels", "is=b", "b"), ("queue", "qc", "c"), ("from", "1d", "c")]:
             self.b.open("timers")
             self.b.fill(**{name: value + Keys.ENTER})
-            self.b.wait.until(lambda _: self.b.texts("td .name") == [want], name)
+            self.b.lists([want])
         for by, row in {"second": "qb 0 0 0 1", "minute": "qb 0 1 1 0", "hour": "qc 0 0 0 1", "day": "qc 0 1 1 0"}.items():
             self.b.open("due?by=" + by)
             self.b.sees(row)
@@ -162,26 +176,155 @@ class PageTest(unittest.TestCase):
         self.b.sees("qa no worker 1 1 0 0")
 
     def test_dead_letters(self) -> None:
-        for id, actions in {"back": ["Redrive"], "out": ["Purge all", "Purge them"]}.items():
+        for id, actions in {"back": ["Redrive"], "out": ["Purge all"]}.items():
             self.bury(id)
             self.b.open("dead")
-            self.assertEqual(self.b.texts(".error"), [MARKUP])
+            self.assertEqual(self.b.texts(".error"), [MARKUP] * 2)  # as a group, and as a letter
             for action in actions:
                 self.b.press(action)
                 if action == "Purge all":
                     self.b.sees("(1 now)", "dialog")
+                    self.b.press("Purge")
             self.b.sees("No dead letters")
             self.assertEqual([t.id for t in self.c.list()], [id] if id == "back" else [])
             self.c.cancel("back")
 
+    def test_dead_letters_are_grouped_searched_and_selected(self) -> None:
+        for number in 1, 2, 3:
+            self.bury(f"invoice/{number}", error=f"order {number} not found\n" + "at a line of the trace " * 40)
+        self.bury("mail/1", error="timeout")
+        self.b.open("dead")
+        self.b.lists(["mail/1", "invoice/3", "invoice/2", "invoice/1"])
+        self.b.sees("4", "nav .badge")
+        self.assertLess(self.b.find("tr:last-child .name").size["height"], 30, "a long error has wrapped the ID")
+        self.b.press("order * not found", "code")
+        self.b.sees("3 dead letters", ".total")
+        self.b.find("td input").click()
+        self.b.press("Redrive selected")
+        self.b.lists(["invoice/2", "invoice/1"])
+        self.b.sees("Select this page")  # the mark has not passed to the letter that took the row
+        self.b.press("Select this page", "span")
+        self.b.press("Purge selected")
+        self.b.sees("2 dead letters", "dialog")
+        self.b.press("Back")
+        self.b.fill(search="TIMEOUT" + Keys.ENTER)
+        self.b.lists(["mail/1"])
+        self.b.press("Purge all")
+        self.b.press("Purge")
+        self.b.sees("No dead letters match")
+        self.assertEqual(sorted(letter.id for letter in self.c.dead_letters()), ["invoice/1", "invoice/2"])
+
+    def test_a_dead_timer_has_its_payload_and_is_redriven(self) -> None:
+        self.bury("invoice/3", payload='{"id":12345678901234567890,"to":["a, {b}"],"cc":[]}')
+        self.bury("invoice/35")
+        self.b.open("timer?id=invoice/3")
+        want = '{\n  "id": 12345678901234567890,\n  "to": [\n    "a, {b}"\n  ],\n  "cc": []\n}'
+        self.assertEqual((self.b.texts(".payload"), self.b.texts(".error")), ([want], [MARKUP]))
+        self.b.press("Redrive")
+        self.b.sees("pending", "dl")
+        self.assertEqual([t.id for t in self.c.list()], ["invoice/3"])
+
+    def test_a_failing_schedule_shows_everywhere_and_one_click_tells_why(self) -> None:
+        """A schedule that failed every time was "pending"."""
+        self.schedule_all([{"id": MARKUP, "delay": 0, "repeat": {"every": "1d"}, "keepRuns": 5, "notify": "ops"}])
+        self.c.call("deliveries/ack", tokens=[self.receive()[0]["token"]], notes=["<b>17 rows</b>"])
+        self.c.fire(MARKUP)
+        self.nack(MARKUP, delay="1h")
+        for view, text in {"timers": "1 failure in a row", "queues": "mail 1 0 0 0 – 1", "schedules": "failed"}.items():
+            self.b.open(view)
+            self.b.sees(text, "tbody")
+        self.assertEqual(self.b.texts(".badges .badge"), ["failing", "retrying"])
+        self.assertEqual(self.b.find(".strip").get_attribute("aria-label"), "Recent runs: succeeded, retrying")
+        self.b.open("overview")
+        self.b.sees("Failing\n1", ".figure.bad")
+        self.b.find(".entries a").click()
+        self.b.sees(MARKUP, ".health pre")
+        self.assertEqual(self.b.texts(".note"), [MARKUP, "<b>17 rows</b>"])
+        self.b.sees("failing", ".entries")  # its notice
+
+    def test_a_schedule_is_created_with_its_settings_and_changed(self) -> None:
+        self.b.open("schedule")
+        Select(self.b.find("[name=kind]")).select_by_value("period")
+        self.b.fill(id="s", zone="UTC", start="2050-01-31 09:00", maxAttempts="3", priority="7", succeedWithin="90m")
+        self.b.press("Schedule")
+        for text in "at most 3 attempts", "Priority\n7", "Succeed within\n1h30m":
+            self.b.sees(text, "dl")
+        self.b.sees("2050-02-28", ".story")
+        self.b.press("Runs and notices")
+        self.b.fill(keepRuns="30", notify="ops" + Keys.ENTER)
+        self.b.sees("Runs kept\n30\nSucceed within\n1h30m\nNotify\nops", "dl")
+        self.b.press("Reschedule")
+        self.b.fill(when="soon" + Keys.ENTER)
+        self.b.sees("soon", "dialog .problem")
+        self.b.fill(when="3d" + Keys.ENTER)
+        self.b.sees("in 3 d", "dl")
+        self.b.sees("at most 3 attempts", "dl")
+
+    def test_thousands_of_timers_are_sorted_paged_and_searched(self) -> None:
+        ids = [f"{{order-{i}}}/expire" for i in range(2000)]
+        for first in 0, 1000:
+            self.schedule_all([{"id": ids[i], "due": 4e9 - i} for i in range(first, first + 1000)])
+        self.c.schedule("nightly", cron="0 2 * * *", start="2098-01-01T00:00Z", queue="q")
+        self.b.open("timers")
+        for action, total, first in ("Next page", "51 to 100", 1949), ("Previous page", "1 to 50", 1999):
+            self.b.press(action)
+            self.b.lists(ids[first:first - 50:-1])
+            self.b.sees(f"{total} of 2,001 timers", ".total")
+        self.b.fill(search="der-42}" + Keys.ENTER)
+        self.b.lists(["{order-42}/expire"])
+        self.b.open("schedules")
+        self.b.lists(["nightly"])
+
+    def test_a_link_keeps_its_namespace(self) -> None:
+        """A link opened the timer of that ID in whichever namespace the reader had chosen."""
+        with Client(namespace=uuid.uuid4().hex) as other:
+            other.schedule("tea", after="1h", queue="theirs")
+        self.c.schedule("tea", after="1h", queue="ours")
+        self.b.open("timers")
+        link = self.b.find("td a").get_attribute("href")
+        self.b.fill(namespace=other.namespace + Keys.ENTER)
+        self.b.sees("theirs", "td")
+        self.assertIn(other.namespace, self.b.driver.current_url)
+        self.b.driver.get(link)
+        self.b.sees("ours", "dl")
+
+    def test_a_namespace_gets_defaults_and_lists_finished_timers(self) -> None:
+        self.b.open("finished")
+        self.b.press("Set a retention")
+        self.b.fill(retention="7d", notify="ops", maxAttempts="1" + Keys.ENTER)
+        self.b.sees("Saved")
+        self.c.schedule("failed", after=0, queue="mail")
+        self.nack(MARKUP)
+        self.c.schedule("dropped", after="1h", queue="mail")
+        self.c.cancel("dropped")
+        self.b.open("finished?queue=mail&from=-1h")
+        self.b.lists(["dropped", "failed"])
+        Select(self.b.find("[name=outcome]")).select_by_value("dead")
+        self.b.press("Find")
+        self.b.lists(["failed"])
+        self.b.open("namespace")
+        self.assertEqual(self.b.find("[name=retention]").get_property("value"), "7d")
+        self.b.fill(notify=Keys.DELETE + Keys.ENTER)
+        self.b.sees("Saved")
+        [stored] = [n for n in self.c.call("admin/listNamespaces")["namespaces"] if n["name"] == self.c.namespace]
+        self.assertEqual(stored["settings"], {"maxAttempts": "1", "retention": "604800s"})
+
+    def test_workers_are_listed_and_graphs_open_filled(self) -> None:
+        with self.c.worker("mail", lambda _: None):
+            self.b.open("workers")
+            self.b.sees(f"/{os.getpid()}", "td")
+        self.b.open("overview")
+        self.assertIn("L", self.b.find(".line.s0").get_attribute("d"))
+
     def test_a_queue_is_limited_and_paused(self) -> None:
         self.b.open("queue?name=mail")
-        self.b.fill(concurrency="4", perKeyRate="5/s" + Keys.ENTER)
+        self.b.fill(concurrency="4", rate="100/m", perKeyRate="5/s" + Keys.ENTER)
         self.b.sees("Saved")
         self.b.press("Pause")
         self.b.sees("paused", ".badge")
         [queue] = self.c.call("queues/list", namespace=self.c.namespace)["queues"]
-        self.assertEqual((queue["paused"], queue["settings"]), (True, {"concurrency": 4, "perKeyRate": "5/s"}))
+        self.assertEqual(queue["settings"], {"concurrency": 4, "rate": "100/m", "perKeyRate": "5/s"})
+        self.assertTrue(queue["paused"])
         self.b.press("Resume")
         self.b.sees("delivering", ".badge")
 
@@ -299,6 +442,7 @@ class PageTest(unittest.TestCase):
         self.b.sees("No replicas are moving")
 
     def test_a_wrong_token_is_reported(self) -> None:
+        self.b.open("overview")
         self.b.press("Sign out")
         self.b.fill(token="wrong" + Keys.ENTER)
         self.b.sees("token", ".locked .problem")
@@ -306,6 +450,7 @@ class PageTest(unittest.TestCase):
         self.b.sees("Ready")
 
     def test_a_late_refusal_undoes_no_sign_in(self) -> None:
+        self.b.open("overview")
         locked = self.b.driver.execute_async_script("""
             import("./page/api.js").then(({ call, session }) => {
               const right = session.token;
@@ -320,9 +465,12 @@ class PageTest(unittest.TestCase):
     def test_each_view_fits_a_phone_and_a_desk(self) -> None:
         long = "x" * 250
         self.c.schedule(long, after="1m", queue=long, labels={"k": long}, payload=long)
-        self.bury("y" + long)
-        views = [a.get_attribute("hash")[1:] for a in self.b.driver.find_elements("css selector", "nav a")]
-        for view in [*views, "timer?id=" + long, "queue?name=" + long]:
+        self.bury("y" + long, error=long * 4)
+        self.schedule_all([{"id": "z" + long, "delay": 0, "repeat": {"every": "1h"}, "keepRuns": 5}])
+        self.nack(long * 4, delay="1h")
+        self.b.open("overview")
+        views = [a.get_attribute("hash")[1:].split("?")[0] for a in self.b.driver.find_elements("css selector", "nav a")]
+        for view in [*views, "finished", "namespace", "timer?id=y" + long, "timer?id=z" + long, "queue?name=" + long]:
             self.b.open(view)
             for width, colours in (360, "dark"), (1280, "light"):
                 self.b.look(width, 800, colours)

@@ -2,12 +2,21 @@
 
 /** @typedef {Record<string, any>} Json */
 
-/** Both last as long as the tab. */
+/**
+ * The address has the view, its parameters and the namespace, so a link shows the same to everybody.
+ * @returns {{view: string, params: Record<string, string>, namespace: string}}
+ */
+export function address() {
+  const [view, ...query] = location.hash.slice(1).split("?");
+  const { namespace, ...params } = Object.fromEntries(new URLSearchParams(query.join("?")));
+  return { view, params, namespace: namespace || "default" };
+}
+
+/** The token lasts as long as the tab. */
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
   set token(value) { sessionStorage.setItem("token", value); },
-  get namespace() { return sessionStorage.getItem("namespace") || "default"; },
-  set namespace(value) { sessionStorage.setItem("namespace", value); },
+  get namespace() { return address().namespace; },
 };
 
 const TIMEOUT_MS = 15000;
@@ -43,18 +52,31 @@ export async function call(name, request = {}, end = new AbortController()) {
 export const ask = (name, request = {}) => call(name, { namespace: session.namespace, ...request });
 
 /**
- * All queues of the namespace, page by page.
+ * All queues of the namespace, page by page. The menu takes its counts from each such list.
  * @returns {Promise<Json[]>}
  */
 export async function listQueues() {
+  const { namespace } = session;
   const pages = [];
   let cursor = "";
   do {
-    const page = await ask("queues/list", { cursor });
+    const page = await call("queues/list", { namespace, cursor });
     pages.push(page.queues ?? []);
     cursor = page.nextCursor;
   } while (cursor);
-  return pages.flat();
+  const queues = pages.flat();
+  if (namespace === session.namespace) dispatchEvent(new CustomEvent("counted", { detail: queues }));
+  return queues;
+}
+
+/** The feature level from which a cluster sorts lists by time. */
+const SORTING_LEVEL = 4;
+let level = 0;
+
+/** False while an upgrade is not finished. A level never falls, so it is not asked for again once it is high enough. */
+export async function sortsByTime() {
+  if (level < SORTING_LEVEL) level = (await call("cluster/status")).level ?? 0;
+  return level >= SORTING_LEVEL;
 }
 
 /**

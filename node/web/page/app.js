@@ -1,7 +1,8 @@
 // The frame of the web UI: which view is shown, the namespace, the token, the colours and the keys.
 
-import { call, session } from "./api.js";
+import { address, call, listQueues, session } from "./api.js";
 import { h, update } from "./dom.js";
+import { short, sum } from "./format.js";
 import { button, card, field, form, heading, notices, to } from "./parts.js";
 import bulk from "./views/bulk.js";
 import calendars from "./views/calendars.js";
@@ -10,49 +11,93 @@ import { clockBar } from "./views/clock.js";
 import cluster from "./views/cluster.js";
 import dead from "./views/dead.js";
 import due from "./views/due.js";
+import finished from "./views/finished.js";
+import namespace from "./views/namespace.js";
 import namespaces from "./views/namespaces.js";
 import overview from "./views/overview.js";
 import queue from "./views/queue.js";
 import queues from "./views/queues.js";
 import schedule from "./views/schedule.js";
+import schedules from "./views/schedules.js";
 import timer from "./views/timer.js";
 import timers from "./views/timers.js";
+import workers from "./views/workers.js";
 import { warnings } from "./warnings.js";
 
 /**
- * By their name in the address. Those with a key are in the menu.
- * @type {Record<string, {title: string, key?: string, show: (params: Record<string, string>) => import("./dom.js").Child}>}
+ * @typedef {object} View
+ * @property {string} title
+ * @property {(params: Record<string, string>) => import("./dom.js").Child} show
+ * @property {string} [key] A view with a key is in the menu.
+ * @property {string} [under] The entry of the menu that a view without a key belongs to.
+ * @property {[string, string]} [alarm] The field of a queue that the menu adds up, and the words for it.
+ */
+
+/**
+ * By their name in the address.
+ * @type {Record<string, View>}
  */
 const VIEWS = {
   overview: { title: "Overview", key: "o", show: overview },
-  timers: { title: "Timers", key: "t", show: timers },
-  timer: { title: "Timer", show: timer },
-  schedule: { title: "New timer", key: "n", show: schedule },
-  due: { title: "Forecast", key: "f", show: due },
+  schedules: { title: "Schedules", key: "s", show: schedules },
+  timers: { title: "Timers", key: "t", show: timers, alarm: ["failing", "failing timers"] },
+  finished: { title: "Finished timers", under: "timers", show: finished },
+  timer: { title: "Timer", under: "timers", show: timer },
+  dead: { title: "Dead letters", key: "d", show: dead, alarm: ["dead", "dead letters"] },
   queues: { title: "Queues", key: "q", show: queues },
-  queue: { title: "Queue", show: queue },
-  dead: { title: "Dead letters", key: "d", show: dead },
+  queue: { title: "Queue", under: "queues", show: queue },
+  workers: { title: "Workers", key: "w", show: workers },
+  due: { title: "Forecast", key: "f", show: due },
+  schedule: { title: "New timer", key: "n", show: schedule },
   bulk: { title: "Bulk jobs", key: "b", show: bulk },
   calendars: { title: "Calendars", key: "h", show: calendars },
   namespaces: { title: "Namespaces", key: "m", show: namespaces },
+  namespace: { title: "Namespace", under: "namespaces", show: namespace },
   cluster: { title: "Cluster", key: "c", show: cluster },
   api: { title: "API", key: "a", show: calls },
 };
+const COUNT_EVERY_MS = 10000;
 
 const [menu, main, known] = [h("nav", { "aria-label": "Views" }), h("main", { tabindex: -1 }), h("datalist", { id: "namespaces" })];
+const brand = h("a.brand", {}, h("img", { src: "page/icon.svg", alt: "" }), h("span", {}, "Carillon"));
+const chooser = field("Namespace", "namespace", { list: "namespaces", onfocus: suggestNamespaces, onchange: chooseNamespace });
 const signOut = button("Sign out", () => useToken(""), "plain");
+/** The queues that were last listed, and their namespace. */
+let listed = { namespace: "", queues: /** @type {import("./api.js").Json[]} */ ([]) };
+
+const viewName = () => (Object.hasOwn(VIEWS, address().view) ? address().view : "overview");
+const menuEntry = () => VIEWS[viewName()].under ?? viewName();
 
 function show() {
-  const [name, query] = location.hash.slice(1).split("?");
-  const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : VIEWS.overview;
-  document.title = `${view.title} · Carillon`;
+  const { params } = address();
+  const view = VIEWS[viewName()];
+  history.replaceState(null, "", to(viewName(), params)); // so that an address that is copied always has its namespace
+  document.title = `${view.title} · ${session.namespace} · Carillon`;
   document.querySelector("dialog")?.close(); // its question was about the view that is left
   signOut.hidden = !session.token;
-  update(menu, Object.entries(VIEWS).map(([name, v]) => v.key &&
-    h("a", { href: to(name), "aria-current": v === view && "page", "aria-keyshortcuts": v.key }, v.title, h("kbd", { "aria-hidden": true }, v.key))));
-  main.replaceChildren(h("div.stack", {}, clockBar(show), view.show(Object.fromEntries(new URLSearchParams(query)))));
+  brand.setAttribute("href", to("overview"));
+  chooser.lastElementChild?.setAttribute("placeholder", session.namespace);
+  showMenu();
+  main.replaceChildren(h("div.stack", {}, clockBar(show), view.show(params)));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
+  countAlarms();
+}
+
+function showMenu() {
+  update(menu, Object.entries(VIEWS).map(([name, { title, key, alarm }]) => key &&
+    h("a", { href: to(name), "aria-current": name === menuEntry() && "page", "aria-keyshortcuts": key },
+      h("span", {}, title), alarm && alarmBadge(...alarm), h("kbd", { "aria-hidden": true }, key))));
+}
+
+/** @param {string} field @param {string} words */
+function alarmBadge(field, words) {
+  const total = listed.namespace === session.namespace ? sum(listed.queues.map((q) => q[field])) : 0;
+  return total > 0 && h("b.badge.bad", { title: words, "aria-label": `${total} ${words}` }, short(total));
+}
+
+function countAlarms() {
+  if (!document.hidden) listQueues().catch(() => {}); // the view tells why the node does not answer
 }
 
 /** @param {string} token */
@@ -77,9 +122,8 @@ async function suggestNamespaces() {
 
 /** @param {{target: HTMLInputElement}} event */
 function chooseNamespace({ target }) {
-  session.namespace = target.value.trim();
-  [target.value, target.placeholder] = ["", session.namespace]; // a filled field would hide the other suggestions
-  show();
+  location.assign(to(menuEntry(), { namespace: target.value.trim() }));
+  target.value = ""; // a filled field would hide the other suggestions
 }
 
 function swapColours() {
@@ -97,10 +141,13 @@ function onKey(event) {
 }
 
 document.documentElement.dataset.theme = localStorage.theme ?? "";
-document.body.append(h("aside", {},
-  h("a.brand", { href: to("overview") }, h("img", { src: "page/icon.svg", alt: "" }), h("span", {}, "Carillon")),
-  field("Namespace", "namespace", { placeholder: session.namespace, list: "namespaces", onfocus: suggestNamespaces, onchange: chooseNamespace }), known,
-  menu, h("footer", {}, button("Theme", swapColours, "plain"), signOut)), main, warnings, notices);
+const footer = h("footer", {}, button("Theme", swapColours, "plain"), signOut);
+document.body.append(h("aside", {}, brand, chooser, known, menu, footer), main, warnings, notices);
+setInterval(countAlarms, COUNT_EVERY_MS);
+addEventListener("counted", (event) => {
+  listed = { namespace: session.namespace, queues: /** @type {CustomEvent} */ (event).detail };
+  showMenu();
+});
 addEventListener("hashchange", show);
 addEventListener("keydown", onKey);
 addEventListener("locked", (event) => askForToken(/** @type {CustomEvent} */ (event).detail));

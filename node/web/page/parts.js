@@ -1,18 +1,19 @@
 // What the views are built of.
 
-import { h } from "./dom.js";
-import { local, relative, word } from "./format.js";
+import { session } from "./api.js";
+import { h, update } from "./dom.js";
+import { local, relative } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {import("./api.js").Json} Json */
 
 /**
- * The address of a view.
+ * The address of a view, in the present namespace unless the parameters name another.
  * @param {string} view @param {Record<string, string | undefined>} params
  */
 export function to(view, params = {}) {
-  const query = String(new URLSearchParams(Object.entries(params).flatMap(([name, value]) => (value ? [[name, value]] : []))));
-  return `#${view}${query && "?"}${query}`;
+  const all = Object.entries({ namespace: session.namespace, ...params });
+  return `#${view}?${new URLSearchParams(all.flatMap(([name, value]) => (value ? [[name, value]] : [])))}`;
 }
 
 /** @param {string} title @param {string} about @param {...Child} tools */
@@ -21,20 +22,34 @@ export const heading = (title, about, ...tools) => h("header", {}, h("div", {}, 
 /** @param {string} title @param {...Child} content */
 export const card = (title, ...content) => h("section.card", {}, title && h("h2", {}, title), content);
 
-/** @param {string} name @param {string} value @param {string} note */
-export const figure = (name, value, note) => h("div.card.figure", {}, h("span", {}, name), h("strong", {}, value), h("small", {}, note));
+/**
+ * A card with something beside its title, such as a link or a figure.
+ * @param {string} title @param {Child} aside @param {...Child} content
+ */
+export const cardWith = (title, aside, ...content) => card("", h("div.title", {}, h("h2", {}, title), aside), content);
+
+/** @param {string} name @param {string} value @param {string} note @param {{href?: string, tone?: string}} options */
+export const figure = (name, value, note, { href, tone = "" } = {}) =>
+  h(`${href ? "a" : "div"}.card.figure.${tone}`, { href }, h("span", {}, name), h("strong", {}, value), h("small", {}, note));
+
+/** @param {Record<string, string>} links the addresses by their text @param {string} current */
+export const tabs = (links, current) =>
+  h("div.tabs", {}, Object.entries(links).map(([text, href]) => h("a", { href, "aria-current": text === current }, text)));
 
 /** @param {string} text @param {string} tone good, warn, bad, info or none */
 export const badge = (text, tone = "") => h(`span.badge.${tone}`, {}, text);
 
-/** @type {Record<string, string>} */
-const TONES = { pending: "info", firing: "warn", fired: "good", dead: "bad", expired: "bad" };
-
-/** @param {string} state */
-export const stateBadge = (state) => badge(word(state), TONES[word(state)]);
-
 /** @param {string} id */
 export const timerLink = (id) => h("a.name", { href: to("timer", { id }) }, id);
+
+/** @param {string} name */
+export const queueLink = (name) => h("a.name", { href: to("queue", { name }) }, name);
+
+/**
+ * The first two lines of an error, which take no width from the other columns of a table.
+ * @param {string} [text] @param {string} kind its class
+ */
+export const excerpt = (text, kind = "error") => text && h(`code.excerpt.${kind}`, { title: text }, text);
 
 /** @param {Record<string, string>} pairs */
 export const tags = (pairs = {}) => Object.entries(pairs).map(([key, value]) => h("code.tag", {}, `${key}=${value}`));
@@ -83,6 +98,16 @@ export function valuesOf(form) {
 /** @param {string} kind its class @param {(values: Record<string, string>) => unknown} submit @param {...Child} content */
 export const form = (kind, submit, ...content) => h(`form.${kind}`, { onsubmit: acting((target) => submit(valuesOf(target))) }, content);
 
+/**
+ * A form whose values become the parameters of a view.
+ * @param {string} view @param {() => unknown} refresh is called instead if they have not changed @param {...Child} fields
+ */
+export function searchForm(view, refresh, ...fields) {
+  /** @param {Record<string, string>} values */
+  const search = (values) => (location.hash === to(view, values) ? refresh() : location.assign(to(view, values)));
+  return card("", form("filters", search, fields, h("button.primary", {}, "Find")));
+}
+
 /** @param {string} text @param {() => unknown} click @param {string} kind */
 export const button = (text, click, kind = "") => h(`button.${kind}`, { type: "button", onclick: acting(click) }, text);
 
@@ -130,9 +155,18 @@ export function sure(question, yes) {
 }
 
 /**
- * Links to the first and the next page of a list.
- * @param {string} view @param {Record<string, string>} params @param {string} [next]
+ * Asks for values. The dialog stays open, with the reason, if they are refused.
+ * @param {string} title @param {string} yes @param {(values: Record<string, string>) => Promise<unknown>} submit
+ * @param {...Child} content
  */
-export const pager = (view, params, next) => (params.cursor || next) && h("div.row", {},
-  params.cursor && h("a.button", { href: to(view, { ...params, cursor: "" }) }, "First page"),
-  next && h("a.button", { href: to(view, { ...params, cursor: next }) }, "Next page"));
+export function formDialog(title, yes, submit, ...content) {
+  const problem = h("p.problem", { role: "alert" });
+  /** @param {Record<string, string>} values */
+  const attempt = (values) => submit(values).then(() => dialog.close(), (error) => update(problem, error.message));
+  const buttons = h("div.row", {}, button("Back", () => dialog.close()), h("button.primary", {}, yes));
+  const dialog = /** @type {HTMLDialogElement} */ (
+    h("dialog.card", { "aria-label": title }, h("h2", {}, title), form("stack", attempt, content, problem, buttons)));
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+}

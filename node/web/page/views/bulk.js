@@ -2,7 +2,7 @@
 
 import { ask } from "../api.js";
 import { h, live } from "../dom.js";
-import { count, relative } from "../format.js";
+import { count, counted, relative } from "../format.js";
 import { badge, button, card, choice, field, form, heading, sure, table, tell, time, valuesOf } from "../parts.js";
 import { filterFields, filterOf } from "./timers.js";
 
@@ -44,7 +44,7 @@ async function planAndRun(values) {
   const [{ action, prefix }, filter] = [values, filterOf(values)];
   const job = { action, prefix, filter, all: !prefix && !filter, by: action === "move" ? values.by : undefined };
   const plan = await ask("jobs/plan", job);
-  const what = `${job.all ? "all " : ""}${count(plan.count)} ${plan.count === "1" ? "timer" : "timers"}`;
+  const what = `${job.all ? "all " : ""}${counted(plan.count, "timer")}`;
   const first = plan.firstDue ? ` The first, ${plan.firstId}, is due ${relative(plan.firstDue)}.` : "";
   if (!plan.count) tell("No timers match.", "warn");
   else if (await sure(`This would ${action} ${what}.${first}`, "Run it")) await ask("jobs/start", job);

@@ -2,14 +2,14 @@
 
 import { ask } from "../api.js";
 import { h, live, update } from "../dom.js";
-import { count, local, testClock } from "../format.js";
+import { count, local, now } from "../format.js";
 import { badge, button, card, field, form, heading, sure, table, tell } from "../parts.js";
 
 /** @param {string} [text] */
 const listOf = (text) => text?.split(",").map((item) => item.trim()).filter(Boolean);
 
 export default function calendars() {
-  const today = local(testClock.now || Date.now()).slice(0, 10);
+  const today = local(now()).slice(0, 10);
   const file = field("iCalendar file", "file", { type: "file", accept: ".ics,text/calendar" });
   const events = h("div");
   const list = live(async () => card("", table((await ask("calendars/list")).calendars ?? [], {

@@ -2,7 +2,7 @@
 
 import { call } from "../api.js";
 import { h, live } from "../dom.js";
-import { count, gibibytes, span } from "../format.js";
+import { count, counted, gibibytes, span } from "../format.js";
 import { badge, card, heading, table } from "../parts.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -44,9 +44,11 @@ export function health(status, vitals) {
     ...(status.notReady ? [status.notReady] : []),
   ];
   const [tone, verdict] = !status.ready ? ["bad", "Not ready"] : reasons.length ? ["warn", "Ready, with problems"] : ["good", "Ready"];
+  const atLeast = status.shardsWithLeader < status.shards ? "at least " : "";
   return h(`section.health.${tone}`, {}, h("strong", { role: "status" }, verdict),
     h("span", {}, `${count(status.membersAlive)} of ${count(status.members)} nodes alive · ${count(status.shardsWithLeader)} of ${count(status.shards)} shards with a leader · `,
-      `${count(status.copiesWhole)} of ${count(status.copies)} replicas in sync`),
+      `${count(status.copiesWhole)} of ${count(status.copies)} replicas in sync`,
+      status.shardsWithLeader > 0 && ` · ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`),
     h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
 }
 

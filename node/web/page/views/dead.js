@@ -1,54 +1,140 @@
-// Dead letters, with redrive and purge.
+// Dead letters: grouped by error, searchable, and with redrive and purge for one, some or all.
 
-import { ask, listQueues, session } from "../api.js";
-import { h, live } from "../dom.js";
-import { count } from "../format.js";
-import { button, card, field, form, heading, pager, sure, table, tell, time, to } from "../parts.js";
+import { ask, listQueues, session, sortsByTime } from "../api.js";
+import { h, live, update } from "../dom.js";
+import { count, counted, relative, sum } from "../format.js";
+import { PAGE_ROWS, pager } from "../pager.js";
+import { button, card, cardWith, excerpt, heading, searchForm, sure, table, tell, time, timerLink, to } from "../parts.js";
+import { target } from "../status.js";
+import { filterField } from "./timers.js";
 
 /** @typedef {import("../api.js").Json} Json */
+/** @typedef {"redrive" | "purge"} Verb */
 
 /** @param {Record<string, string>} params */
 export default function dead(params) {
-  const { queue, cursor } = params;
-  const list = live(async () => {
-    const { letters = [], nextCursor } = await ask("deliveries/listDeadLetters", { queue, cursor, limit: 50 });
-    return [card("", table(letters, {
-      Timer: (l) => [h("b.name", {}, l.timer.id), l.text && h("small.block", {}, l.text.slice(0, 80))],
-      Target: (l) => l.timer.queue ?? l.timer.webhook,
-      "Last error": (l) => h("code.error", {}, l.lastError),
-      "#Attempts": (l) => count(l.attempts),
-      "Dead since": (l) => time(l.died),
-      Actions: (l) => h("div.row.tight", {}, button("Redrive", () => act("redrive", { keys: [l.key] })),
-        button("Purge", async () => await sure(`Delete ${l.timer.id} permanently?`, "Purge it") && act("purge", { keys: [l.key] }), "danger")),
-    }, "No dead letters.")), pager("dead", params, nextCursor)];
-  }, 0);
+  const { queue, search, group } = params;
+  const matching = { queue, search, errorGroup: group };
+  const list = live(() => find(params, change), 0);
+  list.onchange = (event) => followSelection(list, /** @type {HTMLInputElement} */ (event.target));
 
-  /** @param {"redrive" | "purge"} verb @param {Json} which @returns {Promise<void>} */
-  async function act(verb, which) {
-    const [past, { namespace }] = [verb === "purge" ? "purged" : "redriven", session];
-    let [done, answer] = [0, /** @type {Json} */ ({})];
-    do {
-      answer = await ask(`deliveries/${verb}`, { namespace, ...which });
-      done += Number(answer[past] ?? 0);
-    } while (answer.more && answer[past] && list.isConnected);
-    if (answer.failed) tell(`${count(done)} ${past}; ${answer.failed.length} failed: ${answer.failed[0].error.message}`, "bad");
-    else tell(`${count(done)} ${past}.`);
+  /** @param {Verb} verb @param {Json} which @returns {Promise<void>} */
+  async function change(verb, which) {
+    await changeLetters(verb, which, list);
+    boxesOf(list).forEach((box) => (box.checked = false)); // other letters move into their rows
     await list.refresh();
+    followSelection(list);
   }
 
-  /** What "all" means now, with its number. */
-  async function all() {
-    const queues = await listQueues();
-    const letters = queues.filter((q) => !queue || q.name === queue).reduce((sum, q) => sum + Number(q.dead ?? 0), 0);
-    return `all dead letters of the ${queue ? `queue ${queue}` : `namespace ${session.namespace}`} (${count(letters)} now)`;
+  /** @param {Verb} verb */
+  async function changeAll(verb) {
+    const scope = queue || search || group ? "that match" : `of the namespace ${session.namespace}`;
+    const what = `all dead letters ${scope} (${count(await countLetters(matching))} now)`;
+    if (list.isConnected && await confirmChange(verb, what)) await change(verb, matching);
   }
 
   return [
     heading("Dead letters", "Timers that ran out of attempts, or that a worker refused. Redrive retries them; purge deletes them.",
-      button("Redrive all", async () => await sure(`Deliver ${await all()} again?`, "Redrive them") && act("redrive", { queue })),
-      button("Purge all", async () => await sure(`Delete ${await all()} permanently?`, "Purge them") && act("purge", { queue }), "danger")),
-    form("filters", (values) => (values.queue === queue ? list.refresh() : location.assign(to("dead", values))),
-      field("Queue", "queue", { value: queue, placeholder: "any" }), h("button", {}, "Show")),
+      button("Redrive all", () => changeAll("redrive")), button("Purge all", () => changeAll("purge"), "danger")),
+    searchForm("dead", list.refresh,
+      filterField(params, "ID or error has", "search", "timeout"), filterField(params, "Queue", "queue", "any")),
     list,
   ];
+}
+
+/** @param {Json} matching */
+async function countLetters(matching) {
+  if (await sortsByTime()) return (await ask("deliveries/listDeadLetters", { ...matching, newestFirst: true, limit: 1 })).total;
+  return sum((await listQueues()).filter((q) => !matching.queue || q.name === matching.queue).map((q) => q.dead));
+}
+
+/** @param {Verb} verb @param {string} what */
+export const confirmChange = (verb, what) =>
+  (verb === "purge" ? sure(`Delete ${what} permanently?`, "Purge") : sure(`Deliver ${what} again?`, "Redrive"));
+
+/**
+ * Redrives or purges dead letters, and tells how that went. It stops when the view is left.
+ * @param {Verb} verb @param {Json} which keys, or what all of them must match @param {HTMLElement} view
+ */
+export async function changeLetters(verb, which, view) {
+  const past = verb === "purge" ? "purged" : "redriven";
+  let done = 0;
+  let answer;
+  do {
+    answer = await ask(`deliveries/${verb}`, which);
+    done += Number(answer[past] ?? 0);
+  } while (answer.more && answer[past] && view.isConnected);
+  if (answer.failed) tell(`${count(done)} ${past}; ${answer.failed.length} failed: ${answer.failed[0].error.message}`, "bad");
+  else tell(`${count(done)} ${past}.`);
+  listQueues().catch(() => {}); // only for the count in the menu
+}
+
+/** @param {Record<string, string>} params @param {(verb: Verb, which: Json) => Promise<void>} change */
+async function find(params, change) {
+  const { queue, search, group, cursor } = params;
+  const newestFirst = await sortsByTime();
+  const request = { queue, search, newestFirst, groupErrors: newestFirst };
+  const [page, unnarrowed] = await Promise.all([
+    ask("deliveries/listDeadLetters", { ...request, errorGroup: group, cursor, limit: PAGE_ROWS }),
+    group && ask("deliveries/listDeadLetters", { ...request, limit: 1 }), // the other groups stay on offer
+  ]);
+  const { letters = [], nextCursor } = page;
+  const { groups } = unnarrowed || page;
+  const total = newestFirst ? page.total ?? 0 : await countLetters({ queue });
+  const pages = () => pager("dead", params, { noun: "dead letter", rows: letters.length, total, nextCursor });
+  const allErrors = group && h("a", { href: to("dead", { queue, search }) }, "Show all errors");
+  return [
+    (groups || group) && cardWith("By error", allErrors, h("div.scroll.low", {}, errorGroups(groups ?? [], params))),
+    pages(),
+    card("", letters.length > 0 && selectionBar(change), table(letters, {
+      Timer: (l) => h("label", {}, h("input", { type: "checkbox", value: l.key, "aria-label": `Select ${l.timer.id}` }), timerLink(l.timer.id)),
+      "Last error": (l) => excerpt(l.lastError),
+      Target: (l) => target(l.timer),
+      "#Attempts": (l) => count(l.attempts),
+      "Dead since": (l) => time(l.died),
+      "#Actions": (l) => button("Redrive", () => change("redrive", { keys: [l.key] })),
+    }, queue || search || group ? "No dead letters match." : "No dead letters.")),
+    letters.length > 10 && pages(),
+  ];
+}
+
+/**
+ * Each group links to its letters.
+ * @param {Json[]} groups @param {Record<string, string>} params
+ */
+export const errorGroups = (groups, { queue, search, group }) => h("div.groups", {}, groups.map((g) =>
+  h("a", { href: to("dead", { queue, search, group: g.name }), "aria-current": g.name === group },
+    h("b", {}, count(g.count)), excerpt(g.name), h("small.whole", {}, relative(g.lastDied)))));
+
+/** @param {Element} view */
+const boxesOf = (view) => /** @type {HTMLInputElement[]} */ ([...view.querySelectorAll("td [type=checkbox]")]);
+
+/** @param {(verb: Verb, which: Json) => Promise<void>} change */
+function selectionBar(change) {
+  /** @param {Verb} verb */
+  async function changeSelected(verb) {
+    const keys = boxesOf(document.body).filter((box) => box.checked).map((box) => box.value);
+    if (!keys.length) return; // to the node, no keys mean all
+    if (verb === "redrive" || await confirmChange(verb, counted(keys.length, "dead letter"))) await change(verb, { keys });
+  }
+  const buttons = [button("Redrive selected", () => changeSelected("redrive")), button("Purge selected", () => changeSelected("purge"), "danger")];
+  buttons.forEach((b) => b.toggleAttribute("disabled"));
+  return h("div.row.spread.selection", {},
+    h("label.row", {}, h("input", { type: "checkbox", name: "page" }), h("span", {}, "Select this page")), h("div.row", {}, buttons));
+}
+
+/**
+ * Keeps the bar above the table in step with the boxes.
+ * @param {Element} view @param {HTMLInputElement} [changed]
+ */
+function followSelection(view, changed) {
+  const page = /** @type {HTMLInputElement | null} */ (view.querySelector(".selection input"));
+  if (!page) return;
+  const boxes = boxesOf(view);
+  if (changed === page) boxes.forEach((box) => (box.checked = page.checked));
+  const selected = boxes.filter((box) => box.checked).length;
+  page.checked = selected === boxes.length;
+  page.indeterminate = selected > 0 && !page.checked;
+  update(/** @type {Element} */ (page.nextElementSibling), selected ? `${selected} selected` : "Select this page");
+  view.querySelectorAll(".selection button").forEach((b) => b.toggleAttribute("disabled", !selected));
 }

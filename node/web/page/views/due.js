@@ -4,7 +4,7 @@ import { ask } from "../api.js";
 import { bars } from "../chart.js";
 import { h, live } from "../dom.js";
 import { count, local, sum } from "../format.js";
-import { card, heading, table, to } from "../parts.js";
+import { card, heading, table, tabs, to } from "../parts.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -23,8 +23,8 @@ const NAMED = 5;
 /** @param {Record<string, string>} params */
 export default function due(params) {
   const by = Object.hasOwn(SCALES, params.by) ? params.by : "minute";
-  const tabs = Object.keys(SCALES).map((name) => h("a", { href: to("due", { by: name }), "aria-current": name === by }, name));
-  return [heading("Forecast", "Exact counts of due timers, in your time zone. A recurring timer counts once, at its next run.", h("div.tabs", {}, tabs)), live(async () => {
+  const scales = Object.fromEntries(Object.keys(SCALES).map((name) => [name, to("due", { by: name })]));
+  return [heading("Forecast", "Exact counts of due timers, in your time zone. A recurring timer counts once, at its next run.", tabs(scales, by)), live(async () => {
     const coming = await forecast(by);
     return [card(SCALES[by].title, dueChart(coming)), card("", table(coming.series, {
       Queue: (s) => h("a.name", { href: to("timers", { queue: s.queue }) }, s.name),

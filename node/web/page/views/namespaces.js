@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { h, live } from "../dom.js";
 import { count } from "../format.js";
-import { badge, card, heading, table } from "../parts.js";
+import { badge, card, heading, table, to } from "../parts.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -11,7 +11,8 @@ const MOST_SHOWN = 500;
 
 export default function namespaces() {
   const about = "The quota of bytes counts payloads, and attributes such as headers, labels and keys.";
-  return [heading("Namespaces", about), live(async () => card("", await namespaceTable()))];
+  const settings = h("a.button", { href: to("namespace") }, "Settings of this namespace");
+  return [heading("Namespaces", about, settings), live(async () => card("", await namespaceTable()))];
 }
 
 /** The largest first. */
@@ -20,7 +21,7 @@ async function namespaceTable() {
   const all = (await call("admin/listNamespaces")).namespaces ?? [];
   all.sort((a, b) => (b.timers ?? 0) - (a.timers ?? 0));
   return [table(all.slice(0, MOST_SHOWN), {
-    Namespace: (n) => [h("b", {}, n.name), " ", warning(n)],
+    Namespace: (n) => [h("a.name", { href: to("namespace", { namespace: n.name }) }, n.name), " ", warning(n)],
     "#Timers": (n) => usage(n.timers, n.settings?.maxTimers),
     "#Quota bytes": (n) => usage(n.quotaBytes, n.settings?.maxBytes),
     "#Payload bytes": (n) => count(n.bytes),

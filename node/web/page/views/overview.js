@@ -1,47 +1,134 @@
-// Whether all is well, and what the cluster does right now.
+// Whether all is well, what fails and why, and what the cluster has done in the last minutes.
 
-import { call } from "../api.js";
+import { ask, call, listQueues, session, sortsByTime } from "../api.js";
 import { lines } from "../chart.js";
 import { h, live } from "../dom.js";
-import { count, short, span } from "../format.js";
-import { card, figure, heading, to } from "../parts.js";
-import { history, quantile, SECONDS } from "../rates.js";
+import { count, counted, local, short, span, sum } from "../format.js";
+import { card, cardWith, figure, heading, tabs, timerLink, to } from "../parts.js";
+import { cause, stateBadges } from "../status.js";
 import { health } from "./cluster.js";
+import { errorGroups } from "./dead.js";
 import { dueChart, forecast } from "./due.js";
-import { queueTable } from "./queues.js";
+import { lacksWorker, queueTable } from "./queues.js";
 
-export default function overview() {
+/** @typedef {import("../api.js").Json} Json */
+
+/**
+ * The step of each period of the graphs.
+ * @type {Record<string, string>}
+ */
+const PERIODS = { "5m": "5s", "1h": "60s" };
+const MOST_FAILING = 3;
+const MOST_GROUPS = 5;
+
+/** @param {Record<string, string>} params */
+export default function overview(params) {
+  const period = Object.hasOwn(PERIODS, params.period) ? params.period : "5m";
+  const periods = Object.fromEntries(Object.keys(PERIODS).map((period) => [period, to("overview", { period })]));
+  const failures = live(failureCards, 0);
+  let shown = { alarms: "", at: -Infinity };
+
+  /**
+   * A search for failures looks at all timers, so it is repeated slowly, and at once only if a kind of failure comes or goes.
+   * @param {Json[]} queues
+   */
+  function followFailures(queues) {
+    const alarms = String(["failing", "missed", "dead"].map((field) => total(queues, field) > 0));
+    if (alarms === shown.alarms && performance.now() - shown.at < 15000) return;
+    if (shown.alarms) failures.refresh();
+    shown = { alarms, at: performance.now() };
+  }
+
   return [
-    heading("Overview", "The whole cluster first, then the selected namespace.", h("a.button.primary", { href: to("schedule") }, "New timer")),
-    live(now, 1000),
+    heading("Overview", `The namespace ${session.namespace}. The health and the graphs are those of the whole cluster.`,
+      tabs(periods, period), h("a.button.primary", { href: to("schedule") }, "New timer")),
+    live(async () => {
+      const [status, { nodes }] = await Promise.all([call("cluster/status"), call("cluster/vitals")]);
+      return health(status, nodes);
+    }),
+    live(async () => {
+      const queues = await listQueues();
+      followFailures(queues);
+      return figures(queues);
+    }),
+    failures,
+    live(() => graphs(PERIODS[period]), 2500),
     live(async () => card("Due in the next hour", dueChart(await forecast("minute"))), 10000),
-    live(async () => card("Queues with the longest backlog", await queueTable(5))),
+    live(async () => card("Queues with the longest backlog", queueTable(await listQueues(), 5)), 5000),
   ];
 }
 
-async function now() {
-  const [status, { nodes }] = await Promise.all([call("cluster/status"), call("cluster/vitals")]);
-  const samples = history(nodes);
-  const [last, median, p99] = [samples.at(-1), quantile(samples, 0.5), quantile(samples, 0.99)];
-  /** @param {string} [n] of the shards that have a leader */
-  const counted = (n) => (!status.shardsWithLeader ? "unknown" : status.shardsWithLeader < status.shards ? `≥ ${count(n)}` : count(n));
-  const steps = samples.map((_, i) => (i === SECONDS - 1 ? "now" : `${SECONDS - i} s ago`));
+/** @param {Json[]} queues @param {string} field */
+const total = (queues, field) => sum(queues.map((q) => q[field]));
+
+/** @param {Json[]} queues */
+function figures(queues) {
+  const [ready, failing, missed, dead] = ["ready", "failing", "missed", "dead"].map((field) => total(queues, field));
+  const unattended = queues.filter(lacksWorker).length;
+  const longestWait = queues.reduce((most, q) => Math.max(most, parseFloat(q.overdue ?? "0")), 0);
+  const backlog = ready ? `the oldest for ${span(longestWait)}` : "due, but not yet delivered";
+  return h("div.figures", {},
+    figure("Overdue", count(ready), unattended ? `${counted(unattended, "queue")} without a worker` : backlog,
+      { href: to("queues"), tone: unattended ? "warn" : "" }),
+    figure("Failing", count(failing), `of ${counted(total(queues, "timers"), "timer")}`,
+      { href: to("timers", { state: "failing" }), tone: failing ? "bad" : "" }),
+    figure("Missed", count(missed), "did not succeed in time", { href: to("timers", { state: "missed" }), tone: missed ? "bad" : "" }),
+    figure("Dead letters", count(dead), "wait for a decision", { href: to("dead"), tone: dead ? "bad" : "" }));
+}
+
+async function failureCards() {
+  const [queues, sorted] = await Promise.all([listQueues(), sortsByTime()]);
+  if (!sorted) return false;
+  const [timers, letters] = await Promise.all([
+    failingTimers(queues),
+    total(queues, "dead") > 0 && ask("deliveries/listDeadLetters", { newestFirst: true, groupErrors: true, limit: 1 }),
+  ]);
+  const all = to("timers", { state: total(queues, "failing") ? "failing" : "missed" });
+  const cards = [
+    timers.length > 0 && cardWith("Failing and missed timers", h("a", { href: all }, "Show all"),
+      h("ul.entries", {}, timers.map((t) => h("li", {}, h("div.row.spread", {}, timerLink(t.timer.id), stateBadges(t)), cause(t))))),
+    letters && letters.groups && cardWith("Dead letters by error", h("a", { href: to("dead") }, "Show all"),
+      errorGroups(letters.groups.slice(0, MOST_GROUPS), {})),
+  ];
+  return cards.some(Boolean) && h("div.halves", {}, cards);
+}
+
+/**
+ * Schedules and missed timers come first: there are few of them, and they would hide among many retries.
+ * @param {Json[]} queues
+ */
+async function failingTimers(queues) {
+  const [failing, missed] = [total(queues, "failing") > 0, total(queues, "missed") > 0];
+  const filters = [failing && { failing, recurring: true }, missed && { missed }, failing && { failing }];
+  const pages = await Promise.all(filters.map((filter) => filter && ask("timers/list", { filter, sort: "due", limit: MOST_FAILING })));
+  /** @type {Json[][]} */
+  const [schedules, late, others] = pages.map((page) => (page && page.timers) || []);
+  const ranked = [...schedules.slice(0, MOST_FAILING - 1), ...late, ...schedules, ...others];
+  return [...new Map(ranked.map((t) => [t.timer.id, t])).values()].slice(0, MOST_FAILING);
+}
+
+/** @param {string} step */
+async function graphs(step) {
+  const history = await call("cluster/history", { step });
+  /** @type {Json[]} */
+  const activities = history.steps;
+  const steps = activities.map((_, i) => local(Date.parse(history.start) + (i + 1) * parseFloat(step) * 1000).slice(11, 19));
+  /** @param {string} name @param {string} field */
+  const rate = (name, field) => ({ name, values: activities.map((a) => (a.nodes ? a[field] ?? 0 : undefined)) });
+  /** @param {string} name @param {string} field */
+  const lateness = (name, field) => ({ name, values: activities.map((a) => a[field] && parseFloat(a[field])) });
+  const { latenessMedian, latenessP99 } = history.overall;
+  const deliveries = h("small", {}, h("b", {}, short(activities.at(-1)?.deliveriesPerSecond ?? 0)), " deliveries now");
+  const typical = h("small", {}, latenessMedian
+    ? ["median ", h("b", {}, span(latenessMedian)), ", 99 % within ", h("b", {}, span(latenessP99))] : "nothing was delivered");
   return [
-    health(status, nodes),
-    h("div.figures", {},
-      figure("Pending", counted(status.pending), "unfinished timers"),
-      figure("Overdue", counted(status.overdue), "due, but not yet delivered"),
-      figure("Deliveries", last ? short(last.fired) : "–", "per second"),
-      figure("Median lateness", median === undefined ? "–" : span(median), p99 === undefined ? "nothing was delivered" : `99 % within ${span(p99)}`)),
     h("div.halves", {},
-      card("Rates per second", lines({ steps, show: short, least: 2, series: [
-        { name: "deliveries", values: samples.map((s) => s?.fired) },
-        { name: "writes", values: samples.map((s) => s?.writes) },
-        { name: "retries", values: samples.map((s) => s?.redelivered) },
+      cardWith("Rates per second", deliveries, lines({ steps, show: short, least: 2, series: [
+        rate("deliveries", "deliveriesPerSecond"), rate("writes", "writesPerSecond"), rate("retries", "retriesPerSecond"),
       ] })),
-      card("Lateness, from due time to delivery", lines({ steps, show: span, least: 0.001, series: [
-        { name: "median", values: samples.map((s) => quantile([s], 0.5)) },
-        { name: "99 %", values: samples.map((s) => quantile([s], 0.99)) },
+      cardWith("Lateness", typical, lines({ steps, show: span, least: 0.001, series: [
+        lateness("median", "latenessMedian"), lateness("99 %", "latenessP99"),
       ] }))),
+    history.silent && h("small", {}, `The graphs lack the figures of ${history.silent.join(", ")}, which did not answer.`),
   ];
 }

@@ -1,11 +1,22 @@
-// One queue: its depth, its limits and its pause.
+// One queue: its depth, its failures, its workers, its limits and its pause.
 
 import { ask, listQueues, session } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, span } from "../format.js";
-import { badge, button, card, field, figure, form, heading, tell, time, to } from "../parts.js";
+import { badge, button, card, field, figure, form, heading, time, to } from "../parts.js";
+import { settingsForm } from "../settings.js";
+import { isWebhook, lacksWorker } from "./queues.js";
+import { workerTable } from "./workers.js";
 
 /** @typedef {import("../api.js").Json} Json */
+
+/** @type {Record<string, import("../settings.js").Setting>} */
+const LIMITS = {
+  concurrency: { label: "Most deliveries in flight", unset: "no limit", kind: "number" },
+  rate: { label: "Rate, such as 100/m", unset: "no limit", kind: "rate" },
+  perKeyConcurrency: { label: "Most in flight per key", unset: "no limit", kind: "number" },
+  perKeyRate: { label: "Rate per key, such as 5/s", unset: "no limit", kind: "rate" },
+};
 
 /** @param {Record<string, string>} params */
 export default function queue({ name }) {
@@ -15,23 +26,28 @@ export default function queue({ name }) {
   const change = (call, request = {}) => ask(call, { queue: name, ...request }).then(state.refresh);
   const state = live(async () => {
     const q = await read();
-    return [
-      h("div.figures", {},
-        figure("Timers", count(q.timers), `${count(q.dead)} dead letters`), figure("Ready", count(q.ready), q.ready ? `overdue by ${span(q.overdue)}` : "no backlog"),
-        figure("In flight", count(q.inFlight), "delivered, but not yet acked"), figure("Workers", count(q.consumers), "connected or polling")),
-      card("Pause", h("div.stack", {}, h("p", {}, q.paused ? badge("paused", "warn") : badge("delivering", "good"), q.pausedUntil && [" until ", time(q.pausedUntil)]),
-        q.paused ? button("Resume", () => change("queues/resume"), "primary")
-          : form("filters", (values) => change("queues/pause", values), field("Pause for", "for", { placeholder: "until resumed" }), h("button", {}, "Pause")))),
-    ];
+    const pause = form("filters.wide", (values) => change("queues/pause", values),
+      field("Pause for", "for", { placeholder: "until resumed" }), h("button", {}, "Pause"));
+    return [figures(name, q), card("Pause", h("div.stack", {},
+      h("p", {}, q.paused ? badge("paused", "warn") : badge("delivering", "good"), q.pausedUntil && [" until ", time(q.pausedUntil)]),
+      q.paused ? button("Resume", () => change("queues/resume"), "primary") : pause))];
   });
-  const limits = live(async () => {
-    const { settings = {} } = await read();
-    /** @param {string} label @param {string} setting @param {string} type */
-    const limit = (label, setting, type) => field(label, setting, { type, value: settings[setting], placeholder: "no limit" });
-    /** @param {Record<string, string>} values */
-    const save = (values) => change("queues/set", { settings: { concurrency: 0, perKeyConcurrency: 0, perKeyRate: "0", ...values } }).then(() => tell("Saved."));
-    return card("Limits", form("filters", save, limit("Most deliveries in flight", "concurrency", "number"), limit("Most in flight per key", "perKeyConcurrency", "number"),
-      limit("Rate per key, such as 5/s", "perKeyRate", "text"), h("button.primary", {}, "Save")));
-  }, 0);
-  return [heading(name, `A queue in the namespace ${session.namespace}.`, h("a.button", { href: to("timers", { queue: name }) }, "Show timers")), state, limits];
+  /** @param {Json} settings */
+  const save = (settings) => change("queues/set", { settings });
+  return [
+    heading(name, `A queue in the namespace ${session.namespace}.`, h("a.button", { href: to("timers", { queue: name }) }, "Show timers")),
+    state,
+    live(async () => card("", settingsForm({ Limits: LIMITS }, (await read()).settings ?? {}, save)), 0),
+    !isWebhook(name) && live(async () => card("Workers", await workerTable(name))),
+  ];
+}
+
+/** @param {string} queue @param {Json} q */
+function figures(queue, q) {
+  const failures = to("timers", { queue, state: q.missed && !q.failing ? "missed" : "failing" });
+  return h("div.figures", {},
+    figure("Timers", count(q.timers), `${count(q.inFlight)} in flight`, { href: to("timers", { queue }) }),
+    figure("Ready", count(q.ready), q.ready ? `overdue by ${span(q.overdue)}` : "no backlog", { tone: lacksWorker(q) ? "warn" : "" }),
+    figure("Failing", count(q.failing), `${count(q.missed)} missed`, { href: failures, tone: q.failing || q.missed ? "bad" : "" }),
+    figure("Dead letters", count(q.dead), "wait for a decision", { href: to("dead", { queue }), tone: q.dead ? "bad" : "" }));
 }

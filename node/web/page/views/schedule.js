@@ -2,8 +2,9 @@
 
 import { ask, call, instantOf, labelsOf, localZone, session } from "../api.js";
 import { h, live } from "../dom.js";
-import { relative } from "../format.js";
+import { exactSpan, relative } from "../format.js";
 import { card, choice, empty, field, form, heading, time, to, valuesOf } from "../parts.js";
+import { isWebhook } from "./queues.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -18,6 +19,24 @@ const DIALECTS = { "": "default", cron: "cron", spring: "Spring", quartz: "Quart
 const KINDS = { in: "once, after a delay", at: "once, at a time", every: "at a fixed interval", period: "at a calendar period", cron: "by a cron expression" };
 /** @type {Record<string, string>} */
 const EXAMPLES = { in: "5s", at: `${new Date().getFullYear() + 1}-01-31 08:00`, every: "1h30m", period: "1mo", cron: "0 9 * * 1-5" };
+
+/** The label and an example of each field of the retry policy. */
+const RETRY = {
+  maxAttempts: ["Most attempts", "5"],
+  lease: ["Lease", "30s"],
+  initialBackoff: ["First back-off", "1s"],
+  maxBackoff: ["Longest back-off", "5m"],
+};
+
+/**
+ * The fields that say what is kept of a timer's runs, and who hears of failures.
+ * @param {Json} timer
+ */
+export const monitoringFields = ({ keepRuns, succeedWithin, notify } = {}) => [
+  field("Runs to keep", "keepRuns", { type: "number", min: 0, max: 100, value: keepRuns, placeholder: "0 to 100" }),
+  field("Succeed within", "succeedWithin", { value: exactSpan(succeedWithin), placeholder: "1h" }),
+  field("Notify", "notify", { value: notify, placeholder: "queue or URL" }),
+];
 
 export default function schedule() {
   const kind = choice("When", "kind", KINDS);
@@ -37,6 +56,11 @@ export default function schedule() {
     field("Payload", "text", { rows: 3 }, "textarea"),
     h("div.pair", {}, field("Labels", "labels", { placeholder: "customer=7" }), field("Key, for per-key limits", "key")),
     taken, touching,
+    h("h2", {}, "Retries and priority"),
+    h("div.filters", {}, Object.entries(RETRY).map(([name, [label, placeholder]]) => field(label, name, { placeholder })),
+      field("Priority, 0 to 9", "priority", { type: "number", min: 0, max: 9, placeholder: "0" })),
+    h("h2", {}, "Runs and notices"),
+    h("div.filters", {}, monitoringFields()),
     h("button.primary", {}, "Schedule"));
   const times = live(() => preview(valuesOf(fields)));
   kind.onchange = () => {
@@ -79,9 +103,15 @@ async function preview(values) {
 
 /** @param {Record<string, string>} values */
 async function submit(values) {
-  const { id, target, text, key, ifExists } = values;
-  const timer = { namespace: session.namespace, id, text, key, labels: labelsOf(values.labels), [/^https?:\/\//.test(target) ? "webhook" : "queue"]: target };
+  const { id, target, text, key, ifExists, priority, keepRuns, succeedWithin, notify } = values;
+  const { namespace } = session;
+  const timer = {
+    namespace, id, text, key, priority, keepRuns, succeedWithin, notify,
+    labels: labelsOf(values.labels),
+    retry: Object.fromEntries(Object.keys(RETRY).map((name) => [name, values[name]])),
+    [isWebhook(target) ? "webhook" : "queue"]: target,
+  };
   const touch = ifExists === "touch" && { maxWait: values.maxWait, keepFirst: values.keep === "first" };
   await call("timers/schedule", { timer: { ...timer, ...timing(values) }, ifExists, ...touch });
-  location.assign(to("timer", { id }));
+  location.assign(to("timer", { namespace, id }));
 }

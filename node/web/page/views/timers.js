@@ -1,64 +1,105 @@
-// Finds timers by ID, label, queue, state and time.
+// Finds unfinished timers by ID, label, queue, state and time.
 
-import { ask, instantOf, labelsOf } from "../api.js";
+import { ask, instantOf, labelsOf, sortsByTime } from "../api.js";
 import { h, live } from "../dom.js";
-import { card, choice, field, form, heading, pager, stateBadge, table, tags, time, timerLink, to } from "../parts.js";
+import { PAGE_ROWS, pager } from "../pager.js";
+import { card, choice, field, heading, searchForm, table, tabs, tags, time, timerLink, to } from "../parts.js";
+import { cause, failureCount, inItsZone, stateBadges, target } from "../status.js";
 
-const PAGE = 50;
+/** @typedef {import("../api.js").Json} Json */
+
 const MOST_CALLS = 20;
+/** The contract has fields of their own for these, but a user looks for them among the states. */
+const CONDITIONS = ["failing", "missed"];
+const STATES = { "": "any", ...Object.fromEntries([...CONDITIONS, "pending", "firing", "paused"].map((state) => [state, state])) };
 
 /** @param {Record<string, string>} params */
 export default function timers(params) {
   const found = live(() => find(params), 0);
+  const { cursor: _cursor, skipped: _skipped, sort, ...selection } = params;
   return [
-    heading("Timers", "Unfinished timers, sorted by ID. Enter a complete ID to also find a timer that finished recently.",
-      h("a.button", { href: to("bulk", params) }, "Change all matches")),
-    card("", form("filters", (values) => (location.hash === to("timers", values) ? found.refresh() : location.assign(to("timers", values))),
-      filterFields(params), h("button.primary", {}, "Find"))),
+    heading("Timers", `Sorted by ${sort === "id" ? "ID" : "due time"}. A complete ID also finds a timer that finished recently.`,
+      timerTabs(params.state === "failing" ? "Failing" : "Unfinished"),
+      h("a.button", { href: to("timers", { ...selection, sort: sort === "id" ? "" : "id" }) }, `Sort by ${sort === "id" ? "due time" : "ID"}`),
+      h("a.button", { href: to("bulk", selection) }, "Change all matches")),
+    searchForm("timers", found.refresh, filterFields(params), h("input", { type: "hidden", name: "sort", value: sort })),
     found,
   ];
 }
 
+/** @param {string} current */
+export const timerTabs = (current) =>
+  tabs({ Unfinished: to("timers"), Failing: to("timers", { state: "failing" }), Finished: to("finished") }, current);
+
 /** @param {Record<string, string>} params */
-export function filterFields(params) {
-  /** @param {string} label @param {string} name @param {string} placeholder */
-  const filter = (label, name, placeholder) => field(label, name, { value: params[name], placeholder });
-  return [
-    filter("ID starts with", "prefix", "order-42"), filter("Labels", "labels", "customer=7"), filter("Queue", "queue", "any"),
-    choice("State", "state", { "": "any", pending: "pending", firing: "firing", paused: "paused" }, params.state),
-    filter("Due from", "from", "2030-01-31"), filter("Due before", "before", "2h"),
-  ];
-}
+export const stateChoice = (params) => choice("State", "state", STATES, params.state);
+
+/** @param {Record<string, string>} params @param {string} label @param {string} name @param {string} placeholder */
+export const filterField = (params, label, name, placeholder) => field(label, name, { value: params[name], placeholder });
+
+/** @param {Record<string, string>} params */
+export const filterFields = (params) => [
+  filterField(params, "ID contains", "search", "order-42"),
+  filterField(params, "ID starts with", "prefix", "invoice/"),
+  filterField(params, "Labels", "labels", "customer=7"),
+  filterField(params, "Queue", "queue", "any"),
+  stateChoice(params),
+  filterField(params, "Due from", "from", "2030-01-31"),
+  filterField(params, "Due before", "before", "2h"),
+];
 
 /**
  * What those fields say, but for the prefix; undefined if nothing.
- * @param {Record<string, string>} values
+ * @param {Record<string, string>} values @returns {Json | undefined}
  */
-export const filterOf = ({ queue, labels, state, from, before }) => (queue || labels || state || from || before) &&
-  { queue, labels: labelsOf(labels), states: state && [state], dueFrom: instantOf(from), dueBefore: instantOf(before) };
+export function filterOf({ search, queue, labels, state, from, before }) {
+  if (![search, queue, labels, state, from, before].some(Boolean)) return undefined;
+  const states = CONDITIONS.includes(state) ? { [state]: true } : state && { states: [state] };
+  return { search, queue, labels: labelsOf(labels), ...states, dueFrom: instantOf(from), dueBefore: instantOf(before) };
+}
 
-/** @param {import("../api.js").Json} status */
-const inItsZone = ({ timer, localDue }) => timer.local ?? (localDue && `${localDue.slice(0, 19).replace("T", " ")} ${timer.repeat?.zone ?? "UTC"}`);
+/**
+ * A call in the order of IDs looks at a bounded number of timers, so with a filter it takes several to fill a page.
+ * @param {Json} selection @param {string} [cursor] @returns {Promise<Json>}
+ */
+async function pageByID(selection, cursor) {
+  const timers = [];
+  for (let calls = 0; calls < MOST_CALLS && timers.length < PAGE_ROWS && (cursor || !calls); calls++) {
+    /** @type {Json} */
+    const page = await ask("timers/list", { ...selection, cursor, limit: PAGE_ROWS - timers.length });
+    timers.push(...(page.timers ?? []));
+    cursor = page.nextCursor;
+  }
+  return { timers, nextCursor: cursor, total: (await ask("timers/count", selection)).count };
+}
+
+/**
+ * The finished timer whose whole ID is all that was asked for, if there is one.
+ * @param {Record<string, string>} params @returns {Promise<Json[]>}
+ */
+async function finishedMatch({ search, prefix, sort: _sort, ...others }) {
+  if (Boolean(search) === Boolean(prefix) || Object.keys(others).length) return [];
+  const { timer } = await ask("timers/get", { id: search ?? prefix }).catch(() => ({ timer: undefined }));
+  return timer?.finished ? [timer] : [];
+}
 
 /** @param {Record<string, string>} params */
 async function find(params) {
-  const [{ prefix }, filter] = [params, filterOf(params)];
-  const rows = [];
-  let { cursor } = params;
-  for (let calls = 0; calls < MOST_CALLS && rows.length < PAGE && (cursor || !calls); calls++) { // with a filter a page may be short
-    /** @type {import("../api.js").Json} */
-    const page = await ask("timers/list", { prefix, filter, cursor, limit: PAGE - rows.length });
-    rows.push(...(page.timers ?? []));
-    cursor = page.nextCursor;
-  }
-  if (prefix && Object.keys(params).length === 1 && rows[0]?.timer.id !== prefix) {
-    rows.unshift(...await ask("timers/get", { id: prefix }).then((got) => [got.timer], () => []));
-  }
-  return [card("", table(rows, {
-    ID: (t) => timerLink(t.timer.id),
-    State: (t) => stateBadge(t.state),
+  const { prefix, cursor, sort, state } = params;
+  const selection = { prefix, filter: filterOf(params) };
+  const { timers = [], total = 0, nextCursor } = sort !== "id" && await sortsByTime()
+    ? await ask("timers/list", { ...selection, sort: "due", cursor, limit: PAGE_ROWS })
+    : await pageByID(selection, cursor);
+  const finished = await finishedMatch(params);
+  /** @type {Json[]} */
+  const rows = [...finished, ...timers];
+  const pages = () => pager("timers", params, { noun: "timer", rows: timers.length, total: Number(total) + finished.length, nextCursor });
+  const none = CONDITIONS.includes(state) ? `No ${state} timers match.` : "No timers match.";
+  return [pages(), card("", table(rows, {
+    ID: (t) => [timerLink(t.timer.id), h("div", {}, tags(t.timer.labels))],
+    State: (t) => [stateBadges(t), t.failing && h("small.block", {}, failureCount(t))],
     "Next due": (t) => [time(t.nextDue), h("small.block", {}, inItsZone(t))],
-    Target: (t) => t.timer.queue ?? t.timer.webhook,
-    Labels: (t) => tags(t.timer.labels),
-  }, cursor ? "No matches yet. The next page continues the search." : "No timers match.")), pager("timers", params, cursor)];
+    Target: (t) => target(t.timer),
+    ...(rows.some(cause) && { Cause: cause }),
+  }, nextCursor ? "No matches yet. The next page continues the search." : none)), rows.length > 10 && pages()];
 }
