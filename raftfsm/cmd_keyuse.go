@@ -12,6 +12,11 @@ import (
 // The last use of a key is a parked record among the receipts, with the key as its ID. It therefore expires as a
 // receipt does, and is part of snapshots and of the state hash. A key that is no hash tag has timers in both halves of
 // a split, so both shards keep all uses until they expire.
+//
+// The rate of a whole queue is recorded in the same way, as the use of a key that is the queue's name, in no queue.
+
+// WholeQueue stands for a key where a use counts for the rate of the queue.
+const WholeQueue = ""
 
 // keyUseLevel is the feature level of KeyUse.
 const keyUseLevel = 4
@@ -28,16 +33,20 @@ func (p *profile) isKeyUse() bool {
 	return strings.HasPrefix(job, "/")
 }
 
-// KeyUse makes the command that records a delivery of the timer's key at an instant, for a rate with the given gap
+// KeyUse makes the command that records a timer's delivery for a key at an instant, for a rate with the given gap
 // between deliveries; both are milliseconds. It returns nil while the shard's feature level has no such command.
-func (f *FSM) KeyUse(r *Record, at, gap int64) *Command {
+func (f *FSM) KeyUse(r *Record, key string, at, gap int64) *Command {
 	if f.Level() < keyUseLevel {
 		return nil
 	}
+	queue := r.Queue
+	if key == WholeQueue {
+		queue, key = "", keyOfQueue(queue)
+	}
 	return &Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{
 		Namespace: r.Namespace,
-		Queue:     r.Queue,
-		Key:       r.Extra.GetKey(),
+		Queue:     queue,
+		Key:       key,
 		AtMs:      at,
 		UntilMs:   at + gap + f.o.ClocksApart,
 	}}}
@@ -54,11 +63,25 @@ func (f *FSM) KeyUsedAt(slot uint32) int64 {
 		return 0
 	}
 	p, timerBody := &table.profiles[timer.profile], table.body(&timer)
-	use := f.s.find(keyUseNamespace(p.namespace, p.queue), timerBody.more().GetKey())
+	return f.s.keyUsedAt(p.namespace, p.queue, timerBody.more().GetKey())
+}
+
+// QueueUsedAt is KeyUsedAt for the rate of a whole queue.
+func (f *FSM) QueueUsedAt(namespace, queue string) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.keyUsedAt(namespace, "", keyOfQueue(queue))
+}
+
+// keyOfQueue is the name of a queue without the mark of a webhook, which no key may have.
+func keyOfQueue(queue string) string { return strings.TrimPrefix(queue, "\x00") }
+
+func (s *state) keyUsedAt(namespace, queue, key string) int64 {
+	use := s.find(keyUseNamespace(namespace, queue), key)
 	if !use.pending {
 		return 0
 	}
-	useBody := table.body(&use.record)
+	useBody := s.table.body(&use.record)
 	return useBody.more().GetKeyUsedMs()
 }
 

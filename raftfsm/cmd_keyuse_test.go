@@ -25,8 +25,8 @@ func testKeyUseInASplit(t *testing.T, idFormat string) {
 			parent.must(OK, scheduleOf(&logv1.Schedule{Id: id(key, queue), DueMs: 900, Queue: queue, Extra: extra}))
 		}
 		timer := parent.f.Record(parent.slot(id(key, "slow")))
-		parent.must(OK, parent.f.KeyUse(timer, 500, gap))
-		parent.must(OK, parent.f.KeyUse(timer, int64(900+key), gap))
+		parent.must(OK, parent.f.KeyUse(timer, timer.Extra.Key, 500, gap))
+		parent.must(OK, parent.f.KeyUse(timer, timer.Extra.Key, int64(900+key), gap))
 	}
 	if got := parent.f.Stats().Pending; got != 2*keys {
 		t.Errorf("%d timers are pending, want %d", got, 2*keys)
@@ -68,7 +68,7 @@ func TestNoKeyUseBelowItsLevel(t *testing.T) {
 	first := begin(1, 1000)
 	first.Level = keyUseLevel - 1
 	r.apply(first)
-	if cmd := r.f.KeyUse(&Record{Namespace: "default", Queue: "q", Extra: &logv1.Extra{Key: "k"}}, 1000, 1000); cmd != nil {
+	if cmd := r.f.KeyUse(&Record{Namespace: "default", Queue: "q"}, "k", 1000, 1000); cmd != nil {
 		t.Errorf("got %v", cmd)
 	}
 }

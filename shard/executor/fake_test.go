@@ -491,6 +491,6 @@ func (f *fakeTable) Key(slot uint32) raftfsm.Key {
 
 func (f *fakeTable) KeyUsedAt(slot uint32) int64 { return f.keyUses[f.Record(slot).Extra.GetKey()] }
 
-func (f *fakeTable) KeyUse(r *raftfsm.Record, at, _ int64) *raftfsm.Command {
-	return &raftfsm.Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{Key: r.Extra.GetKey(), AtMs: at}}}
+func (f *fakeTable) KeyUse(_ *raftfsm.Record, key string, at, _ int64) *raftfsm.Command {
+	return &raftfsm.Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{Key: key, AtMs: at}}}
 }

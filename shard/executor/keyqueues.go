@@ -56,7 +56,12 @@ func (e *Exec) throttleOf(q Queue) *Throttle {
 // admit decides about an entry that has left its list; if it does not pass it is put back, or into its key queue. The
 // throttle may have gone.
 func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now reading) passage {
-	a := applicant{list: execList{exec: e, queue: l.queue}, key: e.o.Table.Key(entry.slot)}
+	a := applicant{
+		list:     execList{exec: e, queue: l.queue},
+		key:      e.o.Table.Key(entry.slot),
+		tookOver: e.loop.clock.instant(e.tookOver),
+		backlog:  1 + l.len() - l.stale,
+	}
 	waiting := l.byKey[a.key]
 	if waiting != nil {
 		var first readyEntry
@@ -68,7 +73,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		}
 	}
 	if a.key != 0 {
-		a.earlierStart = e.earlierStart(entry.slot, throttle.keyGap(), now)
+		a.earlierStart = e.earlierStart(entry.slot, throttle.gaps().key, now)
 	}
 	e.release(entry.ref(), used) // of a completion that was lost
 	verdict, wait := throttle.admit(a, e.loop.clock.instant(now.since))

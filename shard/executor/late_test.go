@@ -56,7 +56,7 @@ func (l *leanTable) Dispatch(_ uint64, _ int64, refs []raftfsm.Ref, out []raftfs
 
 func (l *leanTable) KeyUsedAt(uint32) int64 { return 0 }
 
-func (l *leanTable) KeyUse(*raftfsm.Record, int64, int64) *raftfsm.Command { return nil }
+func (l *leanTable) KeyUse(*raftfsm.Record, string, int64, int64) *raftfsm.Command { return nil }
 
 func (l *leanTable) Record(uint32) *raftfsm.Record { return nil }
 

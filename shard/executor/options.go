@@ -57,8 +57,8 @@ type Table interface {
 	Key(slot uint32) raftfsm.Key
 	// KeyUsedAt is when the log says that a delivery of that key last began, Unix milliseconds; 0 if it does not.
 	KeyUsedAt(slot uint32) int64
-	// KeyUse makes the command that records such a delivery; nil if the log has none yet.
-	KeyUse(r *raftfsm.Record, at, gap int64) *raftfsm.Command
+	// KeyUse makes the command that records a delivery for a key, or for raftfsm.WholeQueue; nil if the log has none yet.
+	KeyUse(r *raftfsm.Record, key string, at, gap int64) *raftfsm.Command
 	// Locate appends a ref for each token: the slot of its timer, with revision 0 if the delivery is settled.
 	Locate(tokens []raftfsm.Token, out []raftfsm.Ref) []raftfsm.Ref
 }

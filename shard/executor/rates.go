@@ -8,7 +8,8 @@ import (
 
 // A Throttle knows only the deliveries of its own node, so a new leader has to learn when each key was last delivered.
 // For a slow rate the log says so (raftfsm/cmd_keyuse.go). For a fast one that would double the writes, so the new
-// leader assumes the worst, a delivery of every key just before it took over, and waits for one gap.
+// leader assumes the worst, a delivery of every key just before it took over, and waits for one gap. The same
+// holds for the rate of a whole queue (queuerate.go).
 //
 // The caller of all that is here holds the Exec's mu.
 
@@ -32,12 +33,17 @@ func (e *Exec) earlierStart(slot uint32, gap time.Duration, now reading) time.Ti
 	return e.loop.clock.instant(min(e.tookOver, now.sinceAt(usedAt+1)))
 }
 
-// logKeyUse has a delivery of a key written into the log, if the rate is slow.
-func (e *Exec) logKeyUse(r *raftfsm.Record, gap time.Duration, now reading) {
-	if gap < loggedGap || r.Extra.GetKey() == "" {
-		return
+// logUse has a delivery written into the log for the rate of its key, and for that of its queue, if they are slow.
+func (e *Exec) logUse(r *raftfsm.Record, gaps rateGaps, now reading) {
+	log := func(key string, gap time.Duration) {
+		if cmd := e.o.Table.KeyUse(r, key, now.millis, gap.Milliseconds()+1); cmd != nil {
+			e.taken.asked = append(e.taken.asked, asked{cmd: cmd})
+		}
 	}
-	if cmd := e.o.Table.KeyUse(r, now.millis, gap.Milliseconds()+1); cmd != nil {
-		e.taken.asked = append(e.taken.asked, asked{cmd: cmd})
+	if key := r.Extra.GetKey(); key != "" && gaps.key >= loggedGap {
+		log(key, gaps.key)
+	}
+	if gaps.queue >= loggedGap {
+		log(raftfsm.WholeQueue, gaps.queue)
 	}
 }

@@ -109,7 +109,7 @@ func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
 	}
 	t, throttle := &e.taken, e.throttleOf(q)
 	e.countEarly(q.Stream(), throttle)
-	gap := throttle.keyGap()
+	gaps := throttle.gaps()
 	e.wakeKeyQueues(l, now)
 	for r.count < max && r.stop == notStopped && len(t.asked) < dispatchSlice {
 		r.stop = e.pick(l, min(max-r.count, dispatchSlice), throttle, now)
@@ -123,11 +123,11 @@ func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
 				e.refuse(t.refs[i], t.entries[i])
 				e.release(t.refs[i], unused)
 			case raftfsm.Deliver:
-				e.logKeyUse(h.Record, gap, now)
+				e.logUse(h.Record, gaps, now)
 				r.deliveries = append(r.deliveries, e.dispatch(t.entries[i], h.Record, now))
 				r.count++
 			case raftfsm.Ahead:
-				e.logKeyUse(h.Record, gap, now)
+				e.logUse(h.Record, gaps, now)
 				e.ask(h, t.entries[i], now)
 				r.count++
 			default:

@@ -14,8 +14,8 @@ import (
 type Limits struct {
 	// Concurrency is of the whole cluster.
 	Concurrency, PerKeyConcurrency int
-	// PerKeyGap is the time from one delivery of a key to the next.
-	PerKeyGap time.Duration
+	// PerKeyGap is the time from one delivery of a key to the next, and Gap that for the queue in the whole cluster.
+	PerKeyGap, Gap time.Duration
 	// Paused says for how much longer the queue is; may be nil.
 	Paused func() time.Duration
 }
@@ -57,11 +57,18 @@ type Throttle struct {
 	used    bool
 	starved map[*Exec]bool
 	keys    map[raftfsm.Key]*keyUse
+	rate    queueRate
 }
 
 // NewThrottle makes one without limits, on the monotonic clock of the loops.
 func NewThrottle(now func() time.Time, wants func()) *Throttle {
-	return &Throttle{now: now, wants: wants, starved: map[*Exec]bool{}, keys: map[raftfsm.Key]*keyUse{}}
+	return &Throttle{
+		now:     now,
+		wants:   wants,
+		starved: map[*Exec]bool{},
+		keys:    map[raftfsm.Key]*keyUse{},
+		rate:    queueRate{waiting: map[*Exec]bool{}},
+	}
 }
 
 // Set changes the limits.
@@ -70,6 +77,9 @@ func (t *Throttle) Set(l Limits) {
 	defer t.mu.Unlock()
 	if l.Concurrency != t.limits.Concurrency {
 		t.share, t.asking = 0, 0
+	}
+	if l.Gap != t.limits.Gap {
+		t.rate.forgetWindows()
 	}
 	t.limits = l
 	t.wakeStarved()
@@ -99,6 +109,9 @@ type applicant struct {
 	hasMore bool
 	// earlierStart is when an earlier leader may have begun a delivery of the key; zero if that does not matter.
 	earlierStart time.Time
+	// tookOver is when its shard's leader did; backlog is how many timers its list has, with this one.
+	tookOver time.Time
+	backlog  int
 }
 
 // admit gives a permit to a delivery that bears an instant, or says when to ask again at the latest. A nil Throttle
@@ -132,9 +145,14 @@ func (t *Throttle) admit(a applicant, now time.Time) (passage, time.Duration) {
 		t.starved[a.list.exec] = true
 		t.wants()
 		return queueBlocks, lookAgain
-	case k != nil && !k.takeTurn(a, now):
+	}
+	if wait := t.rateWait(a, now); wait > 0 {
+		return queueBlocks, wait
+	}
+	if k != nil && !k.takeTurn(a, now) {
 		return keyBlocks, lookAgain
 	}
+	t.useSlot(now)
 	t.take(a.key, now)
 	return passes, 0
 }
@@ -169,14 +187,17 @@ func (t *Throttle) useOf(key raftfsm.Key) *keyUse {
 	return k
 }
 
-// keyGap is Limits.PerKeyGap; 0 of a nil Throttle.
-func (t *Throttle) keyGap() time.Duration {
+// rateGaps are Limits.PerKeyGap and Limits.Gap.
+type rateGaps struct{ key, queue time.Duration }
+
+// gaps are 0 of a nil Throttle.
+func (t *Throttle) gaps() rateGaps {
 	if t == nil {
-		return 0
+		return rateGaps{}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.limits.PerKeyGap
+	return rateGaps{key: t.limits.PerKeyGap, queue: t.limits.Gap}
 }
 
 // Paused says whether the queue is. The Throttle may be nil.
@@ -256,6 +277,9 @@ func (t *Throttle) release(key raftfsm.Key, how permitEnd) {
 		}
 		t.offer(key, k)
 	}
+	if how == unused {
+		t.refundSlot()
+	}
 	t.inFlight--
 	if how == transferred { // its part of the share goes with it
 		t.share = max(0, t.share-1)
@@ -286,6 +310,8 @@ func (t *Throttle) Holds(key raftfsm.Key) string {
 		return HoldKeyRate
 	case len(t.starved) > 0 && t.limits.Concurrency > 0:
 		return HoldConcurrency
+	case t.limits.Gap > 0 && t.now().Sub(t.rate.refused) < lookAgain+askSlack:
+		return HoldRate
 	}
 	return ""
 }
@@ -294,16 +320,18 @@ func (t *Throttle) Holds(key raftfsm.Key) string {
 const (
 	HoldPause          = "pause"
 	HoldConcurrency    = "concurrency"
+	HoldRate           = "rate"
 	HoldKeyConcurrency = "per-key concurrency"
 	HoldKeyRate        = "per-key rate"
 )
 
 // Claim begins to claim a share, or to renew it, as one of so many nodes; nil if there is nothing to ask the others.
-// With sweep it forgets the keys that are idle, and names those whose rates it wants to share. Claimed ends it.
+// With sweep it forgets the keys that are idle, and names those whose rates it wants to share. Claimed and
+// ClaimedRate end it.
 func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := &logv1.Claim{Starved: len(t.starved) > 0 && t.paused() <= 0}
+	c := &logv1.Claim{Starved: len(t.starved) > 0 && t.paused() <= 0, RateTicket: t.rate.ticket}
 	if sweep {
 		c.Keys = t.sweep(t.now())
 	}
@@ -314,7 +342,7 @@ func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
 		t.asking, t.used = t.share, false
 	}
 	c.Permits = int64(t.asking)
-	if c.Permits == 0 && len(c.Keys) == 0 {
+	if c.Permits == 0 && len(c.Keys) == 0 && c.RateTicket == 0 {
 		return nil
 	}
 	return c

@@ -74,15 +74,38 @@ func (l *Limiter) claimRound(ctx context.Context, sweep bool) (starved bool) {
 	late := len(errs) > 0 && ctx.Err() != nil
 	unheard := l.permitsOfSilentNodes(late)
 	for i, claim := range request.Claims {
-		heldByOthers := unheard
-		for _, answer := range answers {
+		throttle, heldByOthers := throttles[queueOf(claim)], unheard
+		ofQueue := map[string]*logv1.Claim{}
+		for node, answer := range answers {
+			ofQueue[node] = answer.Claims[i]
 			heldByOthers += answer.Claims[i].Permits
 		}
-		if throttles[queueOf(claim)].Claimed(began, heldByOthers) {
+		if throttle.Claimed(began, heldByOthers) {
 			starved = true
+		}
+		if claim.RateTicket != 0 {
+			l.recallRate(throttle, claim)
+			if unheard > 0 || throttle.ClaimedRate(l.deps.Peers.Self(), claim, ofQueue) {
+				starved = true
+			}
 		}
 	}
 	return starved
+}
+
+// recallRate tells a throttle of the last delivery under a slow rate that any replica on this node has recorded. The node
+// that made it may have died or restarted since.
+func (l *Limiter) recallRate(throttle *executor.Throttle, claim *logv1.Claim) {
+	if !throttle.SlowRate() {
+		return
+	}
+	for _, replica := range l.deps.Shards.All() {
+		usedAt := replica.QueueUsedAt(claim.Namespace, claim.Queue)
+		ago := l.deps.Now().Sub(time.UnixMilli(usedAt + 1))
+		if usedAt != 0 && ago > -executor.ClaimLasts { // a use that is further ahead was written by a wrong clock
+			throttle.Recall(max(0, ago))
+		}
+	}
 }
 
 // permitsOfSilentNodes is how many permits the nodes that did not answer a round are assumed to hold. That is none, or
@@ -97,15 +120,21 @@ func (l *Limiter) permitsOfSilentNodes(late bool) int64 {
 	return 0
 }
 
-// onClaim answers each claim of another node with the permits that this node keeps.
+// onClaim answers each claim of another node with the permits that this node keeps, and its part of the rate.
 func (l *Limiter) onClaim(_ context.Context, from peerrpc.Caller, request *logv1.Claims) (*logv1.Claims, error) {
 	throttles := l.countedThrottles()
 	nodes := max(1, len(l.deps.Liveness.RunningMembers()))
 	answer := &logv1.Claims{Claims: make([]*logv1.Claim, len(request.Claims))}
 	for i, claim := range request.Claims {
 		answer.Claims[i] = &logv1.Claim{}
-		if throttle := throttles[queueOf(claim)]; throttle != nil {
-			answer.Claims[i].Permits = throttle.Yield(from.Node, claim, nodes)
+		throttle := throttles[queueOf(claim)]
+		if throttle == nil {
+			continue
+		}
+		answer.Claims[i].Permits = throttle.Yield(from.Node, claim, nodes)
+		if claim.RateTicket != 0 {
+			l.recallRate(throttle, claim)
+			throttle.AnswerRate(claim, answer.Claims[i])
 		}
 	}
 	return answer, nil

@@ -9,8 +9,8 @@
 //     would refuse early. The cost is two round trips every 0.2 s, and for each call when little is left.
 //   - Schedules and deliveries per second of a namespace (rates.go). The nodes tell each other which rates they are
 //     using, and each user takes an equal share.
-//   - Concurrency, per-key limits and pauses of a queue (throttles.go, claims.go). An executor.Throttle enforces them
-//     on one node, with the share of the concurrency that it has claimed from the others.
+//   - Concurrency, rate, per-key limits and pauses of a queue (throttles.go, claims.go). An executor.Throttle enforces
+//     them on one node, with the share of the concurrency and the windows of the rate that it has claimed from the others.
 //
 // A schedule is judged by the node that takes the call, before it reaches a shard, so a refusal costs other tenants
 // nothing.

@@ -31,6 +31,8 @@ func (l *Limiter) QueueWaitReason(record *raftfsm.Record) string {
 		return fmt.Sprintf("queue %q is %s", queue, pauseText(settings))
 	case executor.HoldConcurrency:
 		return fmt.Sprintf("queue %q is at its %s of %d", queue, limit, settings.GetConcurrency())
+	case executor.HoldRate:
+		return fmt.Sprintf("queue %q is at its %s of %s", queue, limit, settings.GetRate())
 	case executor.HoldKeyConcurrency:
 		return fmt.Sprintf("key %q is at the %s of queue %q, %d", key, limit, queue, settings.GetPerKeyConcurrency())
 	case executor.HoldKeyRate:
@@ -57,6 +59,9 @@ func (l *Limiter) DescribeQueue(namespace, queue string) string {
 	var parts []string
 	if n := settings.GetConcurrency(); n != 0 {
 		parts = append(parts, fmt.Sprintf("%s %d", executor.HoldConcurrency, n))
+	}
+	if rate := settings.GetRate(); rate != "" {
+		parts = append(parts, fmt.Sprintf("%s %s", executor.HoldRate, rate))
 	}
 	if n := settings.GetPerKeyConcurrency(); n != 0 {
 		parts = append(parts, fmt.Sprintf("%s %d", executor.HoldKeyConcurrency, n))

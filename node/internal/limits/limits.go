@@ -57,6 +57,7 @@ type Router interface {
 type Shard interface {
 	Usage(namespace string) *logv1.ShardUsage
 	UsageOf(namespace, id string) raftfsm.Usage
+	QueueUsedAt(namespace, queue string) int64
 }
 
 // LocalShards are the replicas that are open on this node.

@@ -151,6 +151,8 @@ func (s *fakeShard) Usage(string) *logv1.ShardUsage {
 	return &logv1.ShardUsage{Namespaces: []*logv1.NamespaceUsage{used}}
 }
 
+func (*fakeShard) QueueUsedAt(string, string) int64 { return 0 }
+
 func (s *fakeShard) UsageOf(_, id string) raftfsm.Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -106,11 +106,13 @@ func (t *throttles) current() throttlesByQueue {
 }
 
 func (t *throttles) limitsOf(queue *logv1.Queue) executor.Limits {
-	gap, _ := input.Rate(queue.PerKeyRate) // it was checked when it was set; an empty rate gives 0
+	keyGap, _ := input.Rate(queue.PerKeyRate) // they were checked when they were set; an empty rate gives 0
+	gap, _ := input.Rate(queue.Rate)
 	limits := executor.Limits{
 		Concurrency:       int(queue.Concurrency),
 		PerKeyConcurrency: int(queue.PerKeyConcurrency),
-		PerKeyGap:         gap,
+		PerKeyGap:         keyGap,
+		Gap:               gap,
 	}
 	if queue.PausedUntilMs != 0 {
 		limits.Paused = func() time.Duration {

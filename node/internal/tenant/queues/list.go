@@ -101,6 +101,9 @@ func (s *Service) publicQueue(stored *logv1.Queue) *carillonv1.Queue {
 	if stored.PerKeyRate != "" {
 		queue.Settings.PerKeyRate = new(stored.PerKeyRate)
 	}
+	if stored.Rate != "" {
+		queue.Settings.Rate = new(stored.Rate)
+	}
 	queue.Paused = stored.PausedUntilMs > s.deps.TimeOf(stored.Namespace)
 	if queue.Paused && stored.PausedUntilMs != limits.PausedForever {
 		queue.PausedUntil = convert.Timestamp(stored.PausedUntilMs)

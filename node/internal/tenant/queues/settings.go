@@ -21,10 +21,10 @@ const (
 	maxConcurrency = 1_000_000
 	// maxRateBytes bounds the text of a rate, which is stored as it was given.
 	maxRateBytes = 32
-	// minKeyGap and maxKeyGap bound the time between two deliveries that a per-key rate asks for.
-	minKeyGap = time.Millisecond
-	maxKeyGap = 24 * time.Hour
-	maxPause  = raftfsm.MaxAheadMillis * time.Millisecond
+	// minGap and maxGap bound the time between two deliveries that a rate asks for.
+	minGap   = time.Millisecond
+	maxGap   = 24 * time.Hour
+	maxPause = raftfsm.MaxAheadMillis * time.Millisecond
 )
 
 // Set changes the limits that the request sets, and leaves the others. A zero removes a limit.
@@ -39,7 +39,11 @@ func (s *Service) Set(ctx context.Context, r *carillonv1.SetQueueRequest) (*cari
 	if err := checkConcurrency("per_key_concurrency", given.GetPerKeyConcurrency()); err != nil {
 		return nil, err
 	}
-	rate, err := storedRate(given.GetPerKeyRate())
+	perKeyRate, err := storedRate("per_key_rate", given.GetPerKeyRate())
+	if err != nil {
+		return nil, err
+	}
+	rate, err := storedRate("rate", given.GetRate())
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +55,10 @@ func (s *Service) Set(ctx context.Context, r *carillonv1.SetQueueRequest) (*cari
 			queue.PerKeyConcurrency = *given.PerKeyConcurrency
 		}
 		if given.PerKeyRate != nil {
-			queue.PerKeyRate = rate
+			queue.PerKeyRate = perKeyRate
+		}
+		if given.Rate != nil {
+			queue.Rate = rate
 		}
 	})
 }
@@ -63,17 +70,17 @@ func checkConcurrency(field string, n int32) error {
 	return nil
 }
 
-// storedRate checks a per-key rate, and returns it with a unit; empty for no limit.
-func storedRate(rate string) (string, error) {
+// storedRate checks a rate, and returns it with a unit; empty for no limit.
+func storedRate(field, rate string) (string, error) {
 	if rate == "" {
 		return "", nil
 	}
 	gap, err := input.Rate(rate)
-	outOfRange := gap != 0 && (gap < minKeyGap || gap > maxKeyGap)
+	outOfRange := gap != 0 && (gap < minGap || gap > maxGap)
 	switch {
 	case err != nil || len(rate) > maxRateBytes || outOfRange:
 		const expected = "1/d to 1000/s, such as 5/s, 100/m or 1/10m, or 0 for none"
-		return "", apierr.Invalid("per_key_rate", apierr.Quote(rate), expected)
+		return "", apierr.Invalid(field, apierr.Quote(rate), expected)
 	case gap == 0:
 		return "", nil
 	case !strings.Contains(rate, "/"):
@@ -156,6 +163,6 @@ func (s *Service) storedName(publicName string) (string, error) {
 }
 
 func hasSettings(queue *logv1.Queue, nowMillis int64) bool {
-	hasLimit := queue.Concurrency != 0 || queue.PerKeyConcurrency != 0 || queue.PerKeyRate != ""
+	hasLimit := queue.Concurrency != 0 || queue.PerKeyConcurrency != 0 || queue.PerKeyRate != "" || queue.Rate != ""
 	return hasLimit || queue.PausedUntilMs > nowMillis
 }
