@@ -65,7 +65,9 @@ func (s *Shard) Depths(namespace string, of func(executor.Queue) *logv1.QueueDep
 }
 
 // QueueUsedAt is that of raftfsm.FSM.
-func (s *Shard) QueueUsedAt(namespace, queue string) int64 { return s.fsm.QueueUsedAt(namespace, queue) }
+func (s *Shard) QueueUsedAt(namespace, queue string) int64 {
+	return s.fsm.QueueUsedAt(namespace, queue)
+}
 
 // PassedDeadlines is that of raftfsm.FSM.
 func (s *Shard) PassedDeadlines(most int) []raftfsm.PassedDeadline {
