@@ -25,7 +25,7 @@ var layers = [][]string{
 }
 
 // belowNode are the trees that node and its components may import.
-var belowNode = []string{"transport", "shard", "raftfsm", "wheel", "proto", "node/web"}
+var belowNode = []string{"transport", "shard", "raftfsm", "wheel", "proto", "node/archive", "node/web"}
 
 // layerOf finds the layer of a package of node/internal. A package inside a component has that component's layer.
 func layerOf(name string) (component string, layer int) {

@@ -38,6 +38,7 @@ var mayImport = map[string][]string{
 	// local times are read by the time-zone rules of recurring timers
 	cli + "instant":  {"client", cli + "exit", cli + "render", "proto/input", "shard/recur"},
 	cli + "settings": {cli + "cliflag", cli + "exit", cli + "render", "proto/input"},
+	cli + "roots":    {},
 	cli + "tune":     {cli + "exit"},
 	cli + "conn": {
 		"client", cli + "cliflag", cli + "exit", cli + "instant", cli + "render", cli + "settings", "proto/input",
@@ -59,7 +60,8 @@ var mayImport = map[string][]string{
 		"proto/input",
 	},
 	cli + "backupcmd": {
-		"client", cli + "cliflag", cli + "clusterview", cli + "conn", cli + "exit", cli + "render", "node",
+		"client", cli + "cliflag", cli + "clusterview", cli + "conn", cli + "exit", cli + "render", cli + "roots",
+		"node", "node/archive",
 	},
 	cli + "clustercmd": {
 		"client", cli + "cliflag", cli + "clusterview", cli + "conn", cli + "exit", cli + "render", "node",
@@ -72,7 +74,7 @@ var mayImport = map[string][]string{
 		"cmd/carillon/bench", cli + "cliflag", cli + "conn", cli + "exit", cli + "render",
 	},
 	cli + "servercmd": {
-		cli + "cliflag", cli + "exit", cli + "instant", cli + "render", cli + "tune", "node", "proto/input",
+		cli + "cliflag", cli + "exit", cli + "instant", cli + "render", cli + "roots", cli + "tune", "node", "proto/input",
 	},
 	"cmd/carillon/bench": {"client"},
 	"cmd/carillon": {
@@ -138,6 +140,7 @@ var mayImport = map[string][]string{
 	},
 	"transport/auth":    {"proto/carillon/v1", "proto/input"},
 	"transport/certs":   {"proto/carillon/v1", "proto/input"},
+	"node/archive":      {"proto/input"},
 	"node/web":          {},
 	"transport/tracing": {"raftfsm", "shard/executor", "proto/carillonlog/v1"},
 	"transport/peer":    {"wheel/backoff"},
