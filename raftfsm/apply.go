@@ -101,6 +101,8 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 		*result = f.applyFence(m)
 	case *logv1.Import:
 		*result = f.applyImport(m)
+	case *logv1.Merge:
+		*result = f.merge(c, m)
 	case *logv1.Atomic:
 		*result = f.atomic(epoch, c)
 	default:

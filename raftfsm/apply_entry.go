@@ -103,6 +103,8 @@ func (c *command) of(m *logv1.Command) {
 		c.message = k.Gate
 	case *logv1.Command_Import:
 		c.message = k.Import
+	case *logv1.Command_Merge:
+		c.message = k.Merge
 	case *logv1.Command_KeyUse:
 		c.message = k.KeyUse
 	case *logv1.Command_Miss:

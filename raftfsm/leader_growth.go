@@ -44,7 +44,7 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 		return NoGrowth
 	case cmd.Job != "":
 		return Byproducts
-	case cmd.GetImport().GetRestored():
+	case cmd.GetImport().GetRestored(), cmd.GetMerge() != nil:
 		return RestoredTimers
 	case cmd.GetSchedule() != nil && f.enlarges(cmd.GetSchedule()):
 		return NewTimers

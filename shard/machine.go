@@ -65,7 +65,7 @@ func (s *Shard) hasTimerOf(m *logv1.Schedule) bool {
 // addedBy is how many timers a command may add to those that are kept.
 func addedBy(cmd *raftfsm.Command) int {
 	switch k := cmd.GetKind().(type) {
-	case *logv1.Command_Schedule:
+	case *logv1.Command_Schedule, *logv1.Command_Merge:
 		return 1
 	case *logv1.Command_Import:
 		if k.Import.GetRestored() {

@@ -99,6 +99,8 @@ func shardOf(command *raftfsm.Command, layout directory.Layout) (int, error) {
 		timer = kind.Resume
 	case *logv1.Command_Undo:
 		timer = kind.Undo
+	case *logv1.Command_Merge:
+		timer = kind.Merge
 	case *logv1.Command_Atomic:
 		if len(kind.Atomic.Commands) == 0 {
 			return 0, errors.New("route command: the atomic batch is empty")

@@ -13,6 +13,7 @@ import (
 // routedKinds says for each kind of command whether Apply finds its shard. The others name no timer, or are proposed
 // only by a shard's own leader. Callers bring them to a shard with ApplyShard.
 var routedKinds = map[protoreflect.Name]bool{
+	"merge":      true,
 	"schedule":   true,
 	"cancel":     true,
 	"reschedule": true,
