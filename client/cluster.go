@@ -31,6 +31,8 @@ type ClusterStatus struct {
 	LevelHeldBackBy []string
 	// LevelHeld is true while the operator holds the level, so that the upgrade can be rolled back. See Finalize.
 	LevelHeld bool
+	// Backups is nil if the responding node has no backup schedule.
+	Backups *BackupStatus
 	// Copies is how many replicas each shard should have, and CopiesWhole how many of them are in sync. RestoringLeft
 	// estimates how long nodes that have lost their disk need to get their replicas back. It is 0 if that is unknown,
 	// or if there are no such nodes.
@@ -173,6 +175,7 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		Now:              timeOf(pb.GetNow()),
 		Troubles:         problemsOf(pb.GetTroubles()),
 		Level:            int(pb.GetLevel()),
+		Backups:          backupStatusOf(pb.GetBackups()),
 		LevelHeld:        pb.GetLevelHeld(),
 		LevelHeldBackBy:  pb.GetLevelHeldBackBy(),
 		Copies:           int(pb.GetCopies()),

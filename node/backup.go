@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,19 @@ type BackupInfo struct {
 	Taken     time.Time
 	// Timers counts pending and paused timers, and dead letters.
 	Timers int64
+	// Tokens counts the access tokens.
+	Tokens int
+	// Partial is nil if the backup is complete.
+	Partial *PartialBackup
+}
+
+// PartialBackup says what a backup lacks.
+type PartialBackup struct {
+	// LeftOut are the shards that had no leader, and Shards is how many the cluster had.
+	LeftOut []int
+	Shards  int
+	// StaleSettings says that the metadata group had no leader, so the settings are those that one node knew.
+	StaleSettings bool
 }
 
 // ErrNewerBackup says that a backup is intact, but needs a higher feature level than this version knows.
@@ -31,5 +45,18 @@ func CheckBackup(from io.Reader) (BackupInfo, error) {
 		err = fmt.Errorf("%w: it needs feature level %d, this version knows up to %d; use a newer carillon",
 			ErrNewerBackup, header.Level, raftfsm.NewestLevel)
 	}
-	return BackupInfo{ClusterID: header.ClusterId, Taken: time.UnixMilli(header.TakenMs), Timers: int64(header.Timers)}, err
+	tenancy, tenancyErr := backup.TenancyOf(header)
+	info := BackupInfo{
+		ClusterID: header.ClusterId,
+		Taken:     time.UnixMilli(header.TakenMs),
+		Timers:    int64(header.Timers),
+		Tokens:    len(tenancy.Tokens),
+	}
+	if partial := header.Partial; partial != nil {
+		info.Partial = &PartialBackup{Shards: int(partial.Shards), StaleSettings: partial.StaleSettings}
+		for _, id := range partial.LeftOut {
+			info.Partial.LeftOut = append(info.Partial.LeftOut, int(id))
+		}
+	}
+	return info, cmp.Or(err, tenancyErr)
 }

@@ -124,7 +124,7 @@ func TestDeletionSurvivesRestore(t *testing.T) {
 		return nil
 	}))
 	var file bytes.Buffer
-	must(0, n.backups.Backup(ctx, func(c *carillonv1.BackupChunk) error {
+	must(0, n.backups.Backup(ctx, nil, func(c *carillonv1.BackupChunk) error {
 		_, err := file.Write(c.Data)
 		return err
 	}))

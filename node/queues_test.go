@@ -124,7 +124,7 @@ func TestBackupHasSettings(t *testing.T) {
 	must(to.client().CreateNamespace(ctx, "both", client.NamespaceSettings{MaxTimers: new(int64(9))}))
 	var file bytes.Buffer
 	n := from.nodes["n1"].Node
-	must(0, n.backups.Backup(ctx, func(c *carillonv1.BackupChunk) error { _, err := file.Write(c.Data); return err }))
+	must(0, n.backups.Backup(ctx, nil, func(c *carillonv1.BackupChunk) error { _, err := file.Write(c.Data); return err }))
 	n = to.nodes["n1"].Node
 	must(n.backups.Restore(ctx, &file, false))
 	if got := fmt.Sprint(must(to.client().Calendars(ctx))[0].Days, must(to.client().Queues(ctx))[0].Paused); got != "[2030-05-01] true" {

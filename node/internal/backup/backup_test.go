@@ -20,6 +20,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport"
 )
 
 // fakeShard is a real state machine without Raft.
@@ -27,7 +28,8 @@ type fakeShard struct {
 	fsm   *raftfsm.FSM
 	index uint64
 	// holdFails is how many more holds run out before they are resumed.
-	holdFails int
+	holdFails       int
+	leaderlessUntil time.Time
 }
 
 func (f *fakeShard) Hold(time.Duration) (*raftfsm.Snapshot, func(context.Context) error, error) {
@@ -46,11 +48,17 @@ type cluster struct {
 	*Service
 	store  *directory.Store
 	shards []*fakeShard
+	// unavailable is how many more commands of Apply fail.
+	unavailable int
 }
 
-func newCluster(t *testing.T, shards int) *cluster {
+func newCluster(t *testing.T, shards int) *cluster { return newNamedCluster(t, "test-cluster", shards) }
+
+func newNamedCluster(t *testing.T, id string, shards int) *cluster {
+	state := directorytest.State(shards, "n1")
+	state.ClusterID = id
 	peers := new(peerrpctest.Network).Node("n1")
-	c := &cluster{store: directorytest.Start(t, peers, directorytest.State(shards, "n1"))}
+	c := &cluster{store: directorytest.Start(t, peers, state)}
 	for id := range shards {
 		c.shards = append(c.shards, &fakeShard{fsm: raftfsm.New(raftfsm.Options{Shard: uint32(id)})})
 	}
@@ -68,8 +76,9 @@ func newCluster(t *testing.T, shards int) *cluster {
 
 func (c *cluster) Gather(context.Context, *directory.State) nodereport.Reports {
 	report := &logv1.NodeReport{}
-	for id := range c.shards {
-		report.Replicas = append(report.Replicas, &logv1.ReplicaReport{Shard: uint32(id), Leading: true})
+	for id, s := range c.shards {
+		leading := !time.Now().Before(s.leaderlessUntil)
+		report.Replicas = append(report.Replicas, &logv1.ReplicaReport{Shard: uint32(id), Leading: leading})
 	}
 	return nodereport.Reports{"n1": report}
 }
@@ -90,6 +99,20 @@ func (c *cluster) ApplyIdempotent(_ context.Context, id int, command *raftfsm.Co
 	return applied.Results[0], shard.ErrOf(applied.Results[0])
 }
 
+func (c *cluster) Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome {
+	outcomes := make([]transport.Outcome, len(commands))
+	for i, command := range commands {
+		if c.unavailable > 0 {
+			c.unavailable--
+			outcomes[i].Err = shard.ErrUnavailable
+			continue
+		}
+		m := command.GetMerge()
+		outcomes[i].Result, outcomes[i].Err = c.ApplyIdempotent(ctx, carillonv1.ShardOf(m.Namespace, m.Id, len(c.shards)), command)
+	}
+	return outcomes
+}
+
 func (c *cluster) schedule(t *testing.T, namespace, id string, in time.Duration, extra *logv1.Extra) {
 	t.Helper()
 	timer := &logv1.Schedule{Namespace: namespace, Id: id, Queue: "q", DueMs: time.Now().Add(in).UnixMilli(), Extra: extra}
@@ -101,8 +124,13 @@ func (c *cluster) schedule(t *testing.T, namespace, id string, in time.Duration,
 
 func (c *cluster) backup(t *testing.T) []byte {
 	t.Helper()
+	return c.backupWith(t, nil)
+}
+
+func (c *cluster) backupWith(t *testing.T, request *carillonv1.BackupRequest) []byte {
+	t.Helper()
 	var file []byte
-	err := c.Backup(t.Context(), func(chunk *carillonv1.BackupChunk) error {
+	err := c.Backup(t.Context(), request, func(chunk *carillonv1.BackupChunk) error {
 		file = append(file, chunk.Data...)
 		return nil
 	})

@@ -56,6 +56,15 @@ func Verify(from io.Reader) (*logv1.BackupHeader, error) {
 	return file.header, file.eachRecord(func(*logv1.Record) error { return nil })
 }
 
+// ReadHeader reads a backup up to the end of its header, and no further.
+func ReadHeader(from io.Reader) (*logv1.BackupHeader, error) {
+	file, err := open(from)
+	if err != nil {
+		return nil, err
+	}
+	return file.header, nil
+}
+
 // reader reads a backup file.
 type reader struct {
 	from     io.Reader

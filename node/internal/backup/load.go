@@ -37,20 +37,14 @@ func (r *restore) load(ctx context.Context, state *directory.State) error {
 	if err != nil {
 		return err
 	}
-	// The clock of the old cluster's leader and this node's clock may each be off.
-	firedUpTo := r.deps.Now().Add(2 * r.config.ClockGuard).UnixMilli()
+	firedUpTo := r.firedUpTo()
 	if err := r.file.eachRecord(func(record *logv1.Record) error { return r.add(ctx, record, firedUpTo) }); err != nil {
 		return err
 	}
 	if err := r.flush(ctx); err != nil {
 		return err
 	}
-	if len(r.file.header.Owned) == 0 {
-		return nil
-	}
-	_, err = r.deps.Metadata.UpdateTenancy(ctx, func(cluster *logv1.Tenancy) error {
-		return directory.AddFromBackup(cluster, r.tenancy)
-	})
+	r.tokens, err = r.addSettings(ctx, r.tenancy)
 	return err
 }
 

@@ -17,31 +17,22 @@ import (
 // restore is one attempt to restore a backup, at the node that was asked for it.
 type restore struct {
 	*Service
-	file    *reader
-	tenancy *logv1.Tenancy // the backup's namespaces and their records
-	// deleted are the namespaces that were being deleted when the backup was taken. Their timers are left out.
-	deleted []string
+	*contents
 
 	// attempt is directory.Restore.Attempt, and firstTerm the term from which the restored timers fire.
 	attempt, firstTerm uint64
 	shards             []shardLoad
 	paused, leftOut    int64
+	tokens             int32
 }
 
 // Restore loads a backup into a cluster that has no timers. With hold, nothing fires until EndRestore releases it.
 func (s *Service) Restore(ctx context.Context, from io.Reader, hold bool) (*carillonv1.RestoreResponse, error) {
-	file, err := open(from)
+	backup, err := s.openContents(from)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.deps.Metadata.RequireLevel(file.header.Level); err != nil {
-		return nil, err
-	}
-	r := &restore{Service: s, file: file, tenancy: &logv1.Tenancy{}}
-	if err := r.tenancy.UnmarshalVT(file.header.Owned); err != nil {
-		return nil, err
-	}
-	r.deleted = directory.FinishAllDeletions(r.tenancy)
+	r := &restore{Service: s, contents: backup}
 	state, err := s.deps.Metadata.Update(ctx, func(next *directory.State) error { return r.begin(ctx, next) })
 	if err != nil {
 		return nil, err
@@ -62,10 +53,10 @@ func (s *Service) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 	if err != nil {
 		return nil, err
 	}
-	timers := int64(file.header.Timers) - r.leftOut
-	s.deps.Logger.Info("backup restored", "source_cluster", file.header.ClusterId, "timers", timers, "paused", r.paused,
+	timers := int64(r.file.header.Timers) - r.leftOut
+	s.deps.Logger.Info("backup restored", "source_cluster", r.file.header.ClusterId, "timers", timers, "paused", r.paused,
 		"held", hold, "of_deleted_namespaces", r.leftOut)
-	return &carillonv1.RestoreResponse{MapVersion: int64(state.Version), Timers: timers, Paused: r.paused}, nil
+	return &carillonv1.RestoreResponse{MapVersion: int64(state.Version), Timers: timers, Paused: r.paused, Tokens: r.tokens}, nil
 }
 
 // begin records that a restore is loading. It takes the place of one that was cut off, or is being undone.
@@ -82,12 +73,8 @@ func (r *restore) begin(ctx context.Context, next *directory.State) error {
 			}
 		}
 	}
-	highest := r.file.header.Epoch
-	for _, term := range next.FirstTerms {
-		highest = max(highest, term)
-	}
 	r.attempt = next.Version
-	r.firstTerm = directory.TermAbove(highest, r.deps.Now()) + r.attempt // no other restore has the same
+	r.firstTerm = directory.TermAbove(highestTerm(r.file.header, next), r.deps.Now()) + r.attempt // no other restore has the same
 	next.Restore = directory.Restore{Attempt: r.attempt, Phase: directory.RestoreLoading}
 	return nil
 }
@@ -111,7 +98,7 @@ func (r *restore) decide(next *directory.State, phase directory.RestorePhase) er
 
 func errNotEmpty(state *directory.State) error {
 	return apierr.InvalidBecause("cluster", apierr.Quote(state.ClusterID),
-		"it has timers or dead letters; a backup can only be restored into an empty cluster")
+		"it has timers or dead letters; restore into an empty cluster, or add --merge")
 }
 
 // EndRestore releases a held restore, or aborts one that is loading or held.

@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
+	"github.com/carillon-timers/carillon/transport"
 )
 
 // Config has the time-outs that a backup and a restore depend on.
@@ -24,6 +25,7 @@ type Config struct {
 
 // Metadata is the cluster's metadata, a *directory.Store.
 type Metadata interface {
+	State() *directory.State
 	Latest(ctx context.Context) (*directory.State, error)
 	RequireLevel(level uint32) error
 	Update(ctx context.Context, change func(*directory.State) error) (*directory.State, error)
@@ -35,8 +37,9 @@ type Reports interface {
 	Gather(ctx context.Context, state *directory.State) nodereport.Reports
 }
 
-// Router brings a command to the leader of a shard, and repeats it until it is answered.
+// Router brings commands to the leaders of the shards, a *router.Router.
 type Router interface {
+	Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome
 	ApplyIdempotent(ctx context.Context, shard int, command *raftfsm.Command) (raftfsm.Result, error)
 }
 

@@ -18,21 +18,35 @@ import (
 
 // attempt is one try to take a backup, at the node that was asked for it.
 type attempt struct {
-	deps Deps
-	id   string
+	deps          Deps
+	id            string
+	includeTokens bool
+	// allowPartial lets this attempt go on without a leader of a shard or of the metadata group.
+	allowPartial bool
+	// missing is what the backup lacks for that reason.
+	missing logv1.PartialBackup
 	// shardsByLeader has the nodes that take part, each with the shards that it leads.
 	shardsByLeader map[string][]uint32
 	header         *logv1.BackupHeader
 }
 
-// Backup sends a backup in chunks.
-func (s *Service) Backup(ctx context.Context, send func(*carillonv1.BackupChunk) error) error {
+// Backup sends a backup in chunks. The request may be nil.
+//
+// Even if it may be partial, it first tries for as long as an election takes. Otherwise any failover would cost a shard.
+func (s *Service) Backup(ctx context.Context, request *carillonv1.BackupRequest, send func(*carillonv1.BackupChunk) error) error {
 	if err := s.deps.Metadata.RequireLevel(directory.UpdatesLevel); err != nil {
 		return err
 	}
+	election, cancel := context.WithTimeout(ctx, s.deps.Peers.CommitTimeout())
+	defer cancel()
 	var a *attempt
 	err := s.deps.Peers.Retry(ctx, func() error {
-		a = &attempt{deps: s.deps, id: datadir.NewUUID()}
+		a = &attempt{
+			deps:          s.deps,
+			id:            datadir.NewUUID(),
+			includeTokens: request.GetIncludeTokens(),
+			allowPartial:  request.GetAllowPartial() && election.Err() != nil,
+		}
 		err := a.snapshot(ctx)
 		if err != nil {
 			a.end(ctx)
@@ -48,7 +62,7 @@ func (s *Service) Backup(ctx context.Context, send func(*carillonv1.BackupChunk)
 
 // snapshot has all leaders take snapshots of one instant, and fills in the header.
 func (a *attempt) snapshot(ctx context.Context) error {
-	before, err := a.deps.Metadata.Latest(ctx)
+	before, err := a.readMetadata(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,21 +82,49 @@ func (a *attempt) snapshot(ctx context.Context) error {
 	}
 	if before.Level >= directory.RecordsLevel {
 		a.header.Level = before.Level
-		a.header.Owned, _ = before.Tenancy.ForBackup().MarshalVT() // it never fails
+		saved := before.Tenancy.ForBackup()
+		if a.includeTokens {
+			saved.Tokens = before.Tenancy.TokensForBackup()
+		}
+		a.header.Owned, _ = saved.MarshalVT() // it never fails
 	}
 	if _, err := a.step(ctx, a.leaders(), stepResume); err != nil {
 		return err
 	}
-	return a.checkUndisturbed(ctx, before)
+	if err := a.checkUndisturbed(ctx, before); err != nil {
+		return err
+	}
+	if len(a.missing.LeftOut) > 0 || a.missing.StaleSettings {
+		a.missing.Shards = uint32(len(before.Placement))
+		a.header.Partial = &a.missing
+	}
+	return nil
+}
+
+// readMetadata returns the latest state. A partial backup makes do with this node's, if there is no leader to ask.
+func (a *attempt) readMetadata(ctx context.Context) (*directory.State, error) {
+	state, err := a.deps.Metadata.Latest(ctx)
+	if err != nil && a.allowPartial {
+		a.missing.StaleSettings = true
+		return a.deps.Metadata.State(), nil
+	}
+	return state, err
 }
 
 func (a *attempt) findLeaders(ctx context.Context, state *directory.State) error {
 	byLeader := map[string][]uint32{}
 	for id, leader := range nodereport.Leaders(len(state.Placement), a.deps.Reports.Gather(ctx, state)) {
-		if leader.Node == "" {
+		switch {
+		case leader.Node != "":
+			byLeader[leader.Node] = append(byLeader[leader.Node], uint32(id))
+		case a.allowPartial:
+			a.missing.LeftOut = append(a.missing.LeftOut, uint32(id))
+		default:
 			return fmt.Errorf("%w: shard %d %s", shard.ErrUnavailable, id, nodereport.NoLeader)
 		}
-		byLeader[leader.Node] = append(byLeader[leader.Node], uint32(id))
+	}
+	if len(byLeader) == 0 {
+		return fmt.Errorf("%w: no shard has a leader", shard.ErrUnavailable)
 	}
 	a.shardsByLeader = byLeader
 	return nil
@@ -93,7 +135,7 @@ func (a *attempt) leaders() []string { return stringset.Keys(a.shardsByLeader) }
 // checkUndisturbed fails if a split, a restore or the deletion of a namespace began or ended around the snapshots. They
 // would then not fit the metadata in the header.
 func (a *attempt) checkUndisturbed(ctx context.Context, before *directory.State) error {
-	after, err := a.deps.Metadata.Latest(ctx)
+	after, err := a.readMetadata(ctx)
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,9 @@ type Rebalancer interface {
 
 // Backups is what a Service needs of *backup.Service.
 type Backups interface {
-	Backup(ctx context.Context, send func(*carillonv1.BackupChunk) error) error
+	Backup(ctx context.Context, request *carillonv1.BackupRequest, send func(*carillonv1.BackupChunk) error) error
 	Restore(ctx context.Context, from io.Reader, hold bool) (*carillonv1.RestoreResponse, error)
+	Merge(ctx context.Context, from io.Reader, options *carillonv1.MergeOptions) (*carillonv1.RestoreResponse, error)
 	EndRestore(context.Context, *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error)
 }
 
@@ -130,18 +131,26 @@ func (s *Service) Finalize(ctx context.Context, r *carillonv1.FinalizeRequest) (
 }
 
 // Backup streams a backup to the client.
-func (s *Service) Backup(_ *carillonv1.BackupRequest, stream carillonv1.Cluster_BackupServer) error {
-	return s.deps.Backups.Backup(stream.Context(), stream.Send)
+func (s *Service) Backup(r *carillonv1.BackupRequest, stream carillonv1.Cluster_BackupServer) error {
+	return s.deps.Backups.Backup(stream.Context(), r, stream.Send)
 }
 
-// Restore loads the backup that the client streams. The first message says whether to hold it.
+// Restore loads the backup that the client streams. The first message says whether to hold or to merge it.
 func (s *Service) Restore(stream carillonv1.Cluster_RestoreServer) error {
 	first, err := stream.Recv()
 	if err != nil && !errors.Is(err, io.EOF) { // an empty stream is an empty file, which Restore refuses
 		return err
 	}
 	file := &restoreReader{stream: stream, unread: first.GetData()}
-	response, err := s.deps.Backups.Restore(stream.Context(), file, first.GetHold())
+	var response *carillonv1.RestoreResponse
+	switch {
+	case first.GetMerge() == nil:
+		response, err = s.deps.Backups.Restore(stream.Context(), file, first.GetHold())
+	case first.GetHold():
+		err = apierr.InvalidBecause("hold", "true", "a merge cannot be held")
+	default:
+		response, err = s.deps.Backups.Merge(stream.Context(), file, first.GetMerge())
+	}
 	if err != nil {
 		return err
 	}

@@ -66,6 +66,7 @@ type anyKind interface {
 	governsTimers() bool
 	count(t *logv1.Tenancy) int
 	deleteAllOf(t *logv1.Tenancy, namespace string)
+	keepOnly(t *logv1.Tenancy, namespace string)
 	copyAll(to, from *logv1.Tenancy)
 	addMissing(to, from *logv1.Tenancy) error
 }
@@ -137,6 +138,8 @@ func (k Kind[T]) deleteAllOf(t *logv1.Tenancy, namespace string) {
 	k.DeleteFunc(t, func(r T) bool { return r.GetNamespace() == namespace })
 }
 
+func (k Kind[T]) keepOnly(t *logv1.Tenancy, namespace string) { *k.list(t) = k.Of(t, namespace) }
+
 func (k Kind[T]) copyAll(to, from *logv1.Tenancy) { *k.list(to) = slices.Clone(k.All(from)) }
 
 func (k Kind[T]) addMissing(to, from *logv1.Tenancy) error {
@@ -164,8 +167,34 @@ func (t Tenancy) ForBackup() *logv1.Tenancy {
 	return saved
 }
 
-// AddFromBackup adds the namespaces and records of a backup. Where both have one of the same name, the cluster's stays.
+// TokensForBackup returns the tokens that are not revoked.
+func (t Tenancy) TokensForBackup() []*logv1.Token {
+	return slices.DeleteFunc(slices.Clone(t.Stored.GetTokens()), (*logv1.Token).GetRevoked)
+}
+
+// KeepOnlyNamespace removes from a backup's Tenancy all that does not belong to one namespace alone.
+func KeepOnlyNamespace(backup *logv1.Tenancy, name string) {
+	backup.Namespaces = slices.DeleteFunc(backup.Namespaces, func(ns *logv1.Namespace) bool { return ns.Name != name })
+	backup.Tokens = slices.DeleteFunc(backup.Tokens, func(token *logv1.Token) bool {
+		return !slices.Equal(token.Namespaces, []string{name})
+	})
+	for _, kind := range kinds {
+		kind.keepOnly(backup, name)
+	}
+}
+
+// AddFromBackup adds the tokens, namespaces and records of a backup. Where both have one of the same name, the
+// cluster's stays.
 func AddFromBackup(cluster, backup *logv1.Tenancy) error {
+	for _, token := range backup.Tokens {
+		if ByName(cluster.Tokens, token.Name) == nil {
+			cluster.Tokens = append(cluster.Tokens, token)
+		}
+	}
+	if len(cluster.Tokens) > MaxTokens {
+		expected := fmt.Sprintf("at most %d in the cluster and the backup together", MaxTokens)
+		return apierr.Invalid("tokens", fmt.Sprint(len(cluster.Tokens)), expected)
+	}
 	for _, ns := range backup.Namespaces {
 		if ByName(cluster.Namespaces, ns.Name) == nil {
 			cluster.Namespaces = append(cluster.Namespaces, ns)

@@ -7,8 +7,11 @@ import (
 	"github.com/carillon-timers/carillon/transport/auth"
 )
 
-// MaxNamespaces bounds the namespaces that are created, because each update carries them all.
-const MaxNamespaces = 1000
+// MaxNamespaces bounds the namespaces that are created, and MaxTokens the tokens, because each update carries them all.
+const (
+	MaxNamespaces = 1000
+	MaxTokens     = 1000
+)
 
 // Tenancy is the tokens, the namespaces and their records, indexed for the calls that look them up. Like the State that
 // holds it, it never changes. The zero value has none of them.

@@ -23,7 +23,7 @@ import (
 
 // Tokens are limited because each change of the metadata writes them all.
 const (
-	maxTokens          = 1000
+	maxTokens          = directory.MaxTokens
 	maxTokenNamespaces = 16
 )
 
