@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -118,4 +119,47 @@ func TestBackupAndRestore(t *testing.T) {
 		}
 	}
 	to.schedule("after", 5)
+}
+
+// A scheduled backup of a lost cluster is merged into one that is in use, while that is written to. Its timers fire
+// under higher tokens, and a timer that both have stays the new cluster's.
+func TestScheduledBackupIsMerged(t *testing.T) {
+	t.Parallel()
+	ctx, from, to := t.Context(), newTestCluster(t, 2), newTestCluster(t, 3)
+	config := from.config("n1", 1)
+	config.Backups = BackupConfig{To: t.TempDir(), Every: time.Second}
+	from.start(config)
+	to.startAll(3)
+	from.waitReady()
+	for _, id := range []string{"due/both", "due/lost-1", "due/lost-2"} {
+		must(from.client().Schedule(ctx, client.Timer{ID: id, Queue: "q", Payload: []byte("old")}))
+	}
+	written := time.Now()
+	var file []byte
+	eventually(t, func() error {
+		status, err := from.client().Status(ctx)
+		if err != nil || !status.Backups.Last.After(written) {
+			return fmt.Errorf("no backup yet: %+v, %w", status.Backups, err)
+		}
+		file, err = os.ReadFile(status.Backups.LastLocation)
+		return err
+	})
+	from.stopAll()
+
+	cl := to.client()
+	must(cl.Schedule(ctx, client.Timer{ID: "due/both", After: time.Hour, Queue: "q", Payload: []byte("new")}))
+	_, stop := chain(t, cl)
+	worker := work(t, cl, "q")
+	merged, err := cl.Merge(ctx, bytes.NewReader(file), client.MergeOptions{})
+	if err != nil || merged.Timers+merged.Existing+merged.Finished != 3 || merged.Existing == 0 {
+		t.Fatalf("%+v, %v", merged, err)
+	}
+	for _, d := range worker.wait(t, "due/", 2) {
+		if d.ID == "due/both" || d.Epoch < directory.TermLeap || d.Revision < directory.TermLeap {
+			t.Errorf("%s came under epoch %d and revision %d", d.ID, d.Epoch, d.Revision)
+		}
+	}
+	if acked, found := stop(), links(t, cl); found != acked {
+		t.Errorf("%d timers were accepted, %d are there", acked, found)
+	}
 }

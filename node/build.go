@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/carillon-timers/carillon/node/internal/backup"
+	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
 	"github.com/carillon-timers/carillon/node/internal/clocksync"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/deadlines"
@@ -76,14 +77,15 @@ type components struct {
 	notices        raftfsm.NoticeCounts
 
 	// What tenants and operators ask for.
-	auth       *tenant.Authenticator
-	admin      *tenant.Admin
-	deleter    *tenant.Deleter
-	queues     *queues.Service
-	calendars  *calendars.Service
-	jobs       *jobs.Manager
-	backups    *backup.Service
-	rebalancer *rebalance.Rebalancer
+	auth           *tenant.Authenticator
+	admin          *tenant.Admin
+	deleter        *tenant.Deleter
+	queues         *queues.Service
+	calendars      *calendars.Service
+	jobs           *jobs.Manager
+	backups        *backup.Service
+	backupSchedule *schedule.Scheduler // nil without one
+	rebalancer     *rebalance.Rebalancer
 
 	// How the node is doing, and its ports for clients.
 	health   *health.Readiness
@@ -126,6 +128,9 @@ func (n *Node) open() error {
 	}
 	n.buildJobs()
 	n.buildBackups()
+	if err := n.buildBackupSchedule(); err != nil {
+		return err
+	}
 	n.buildRebalancer()
 
 	n.buildHealth()

@@ -49,6 +49,7 @@ func (n *Node) buildHealth() {
 		Rebalancer: n.rebalancer,
 		CheckReady: n.health.Check,
 		Recovering: func() bool { return n.dataDir.Record().Recovery != nil },
+		Backups:    n.backupSchedule.Status,
 		Now:        n.now,
 	})
 }
@@ -101,6 +102,7 @@ func (n *Node) problems() []string {
 		n.fence.SecondCluster(),
 		n.fence.DataDirProblem(),
 		n.membership.DuplicateProblem(),
+		n.backupSchedule.Problem(),
 		n.ports.DescriptorProblem(),
 		health.CapacityProblem(n.shardStatuses, cmp.Or(n.config.MaxPending, shard.DefaultConfig().MaxPending)),
 	}

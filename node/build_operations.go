@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/carillon-timers/carillon/node/internal/backup"
+	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
 	"github.com/carillon-timers/carillon/node/internal/rebalance"
 	"github.com/carillon-timers/carillon/node/internal/resources"
 )
@@ -50,6 +51,27 @@ func (n *Node) buildBackups() {
 		Now:    n.now,
 		Logger: n.log,
 	})
+}
+
+func (n *Node) buildBackupSchedule() error {
+	if n.config.Backups.To == "" {
+		return nil
+	}
+	config, err := n.config.Backups.config()
+	if err != nil {
+		return err
+	}
+	n.backupSchedule = schedule.New(config, schedule.Deps{
+		Peers:        n.peers,
+		RunningPeers: n.liveness.RunningPeers,
+		ClusterID:    n.dataDir.ClusterID,
+		Ready:        func() bool { return n.health.Check() == nil },
+		Backup:       n.backups.Backup,
+		Now:          n.now,
+		Monotonic:    n.mono,
+		Logger:       n.log,
+	})
+	return nil
 }
 
 func (n *Node) buildRebalancer() {

@@ -136,6 +136,7 @@ type Config struct {
 	// the default, means 20,000,000.
 	MaxPending int
 	Webhooks   WebhookConfig
+	Backups    BackupConfig
 	// ZoneInfo has time-zone rules that are newer than those of this version: a directory of compiled files, such as
 	// /usr/share/zoneinfo, or a zip archive of one. It is read once. All nodes should have the same release. Default: the
 	// embedded rules.

@@ -54,6 +54,7 @@ func (c Config) Validate() error {
 		validLogStore(c.LogStore),
 		validTimeouts(c.Timeouts),
 		c.Webhooks.Validate(),
+		c.Backups.validate(c.Dir),
 		c.TLS.validate(),
 		c.Auth.validate(),
 		validTraces(c.Traces),

@@ -54,6 +54,7 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 		QueueDepths:        n.queues.LocalDepths(""),
 		Clients:            n.server.Stats(),
 		Peers:              n.mux.Stats(),
+		Backups:            n.backupSchedule.Stats(),
 		Webhooks:           n.webhooks.Stats(),
 	}
 	for _, timerLoop := range n.loops {

@@ -56,6 +56,9 @@ func (n *Node) startTasks() tasks {
 	for i, timerLoop := range n.loops {
 		t.timerLoops = append(t.timerLoops, n.start(fmt.Sprintf("timer loop %d", i), timerLoop.Run))
 	}
+	if n.backupSchedule != nil {
+		t.background = append(t.background, n.start("scheduled backups", n.backupSchedule.Run))
+	}
 	if n.tracer != nil {
 		t.last = append(t.last, n.start("traces", n.tracer.Run))
 	}

@@ -16,6 +16,7 @@ func nodeTable(s *Snapshot) table {
 		clusterTable(&s.Cluster),
 		timerTable(s),
 		resourceTable(s),
+		backupTable(s),
 		logTable(s),
 		clientTable(&s.Clients),
 		peerTable(&s.Peers),
@@ -143,6 +144,17 @@ func resourceTable(s *Snapshot) table {
 			"letters of recurring timers then wait too.")
 	t.add("shortage_refused_total", s.ShortageRefused,
 		"Commands refused on the shards that this node leads because a node is short of memory or disk space.")
+	return t
+}
+
+func backupTable(s *Snapshot) table {
+	var t table
+	t.add("backup_interval_seconds", s.Backups.Every, "Time between two scheduled backups, or 0 without --backup-to.")
+	t.add("backup_age_seconds", s.Backups.AgeSeconds,
+		"Age of the newest complete scheduled backup of this cluster that a running node finds. +Inf if there is none, "+
+			"and 0 without --backup-to.")
+	t.add("backup_failures_total", s.Backups.Failures,
+		"Attempts of this node to take a scheduled backup, or to delete old ones, that failed.")
 	return t
 }
 

@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/limits"
 	"github.com/carillon-timers/carillon/node/internal/memory"
@@ -62,6 +63,7 @@ type Snapshot struct {
 	Clients  transport.Stats
 	Peers    peer.Stats
 	Webhooks webhook.Stats
+	Backups  schedule.Stats
 }
 
 // Cluster is what a node knows about its cluster.

@@ -2,6 +2,7 @@ package peerrpc
 
 import (
 	"encoding/json"
+	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -55,6 +56,8 @@ var (
 	Directory = define(21, message[logv1.DirectoryState](), message[logv1.DirectoryState]())
 	// Backup has a node take one step of a backup for the shards that it leads.
 	Backup = define(22, message[logv1.BackupStep](), message[logv1.BackupFrame]())
+	// ScheduledBackups asks what a node finds in the destination of its backups. A node without one does not serve it.
+	ScheduledBackups = define(80, none, asJSON[BackupState]())
 	// Recovery reads the record that carillon recover has written into a node's node.json.
 	Recovery = define(23, none, asJSON[json.RawMessage]())
 	// Vitals reads a node's key figures. If the request names a log level, the node sets that first.
@@ -114,4 +117,15 @@ type NodeCondition struct {
 		Peer   string `json:"peer"`
 		Gossip string `json:"gossip"`
 	} `json:"caller"`
+}
+
+// BackupState is the response of ScheduledBackups. A time is zero if there is no such backup.
+type BackupState struct {
+	// Newest is when the newest backup was taken, even if it is partial.
+	Newest time.Time `json:"newest"`
+	// Complete is when the newest complete backup was taken, and Location where it is.
+	Complete time.Time `json:"complete"`
+	Location string    `json:"location"`
+	// Taking says that the node is taking a backup.
+	Taking bool `json:"taking"`
 }

@@ -83,6 +83,7 @@ func (c *fakeCluster) viewer() *Viewer {
 		Gossip:     c,
 		Fence:      c,
 		Rebalancer: c,
+		Backups:    func() *carillonv1.BackupStatus { return nil },
 		Recovering: func() bool { return c.recovering },
 		CheckReady: func() error { return errors.New("not joined") },
 		Now:        time.Now,

@@ -31,6 +31,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		MapVersion:  int64(state.Version),
 		Now:         timestamppb.New(v.deps.Now()),
 		Level:       int32(state.Level),
+		Backups:     v.deps.Backups(),
 	}
 	if !state.Formed() {
 		status.NotReady = v.notFormed().Error()

@@ -79,7 +79,9 @@ type Deps struct {
 	CheckReady func() error
 	// Recovering reports whether this node takes part in a recovery from a lost majority that has not finished.
 	Recovering func() bool
-	Now        func() time.Time
+	// Backups describes the scheduled backups. It returns nil if there are none.
+	Backups func() *carillonv1.BackupStatus
+	Now     func() time.Time
 }
 
 // Viewer builds the views of the cluster.
