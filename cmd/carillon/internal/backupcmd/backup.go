@@ -1,13 +1,11 @@
 package backupcmd
 
 import (
+	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,116 +15,114 @@ import (
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 	"github.com/carillon-timers/carillon/node"
+	"github.com/carillon-timers/carillon/node/archive"
 )
+
+const backupHelp = `Write a backup of all timers and dead letters, as they are at one moment. An existing FILE is
+replaced only when the new backup is complete. FILE may be - for standard output, or a URL such as
+s3://bucket/timers.backup.
+
+To have the cluster take backups by itself, see carillon server --backup-to, and
+docs/operations/backup.md.`
 
 // streamAttempts is how often a backup or a restore is started if nodes fail during it.
 const streamAttempts = 3
 
-// retryFromStart rewinds the file and calls transfer, and repeats that if the cluster fails midway.
-func retryFromStart(ctx context.Context, s *conn.Session, file *os.File, transfer func() error) error {
+// retryFromStart calls transfer, and repeats that if the cluster fails midway.
+func retryFromStart(ctx context.Context, s *conn.Session, transfer func() error) error {
 	for attempt := 1; ; attempt++ {
-		if _, err := file.Seek(0, io.SeekStart); err != nil {
-			return err
-		}
 		err := transfer()
-		_, timedOut := errors.AsType[*conn.TimeoutError](err)
-		retriable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknown)
-		if attempt == streamAttempts || ctx.Err() != nil || timedOut || !retriable {
+		if attempt == streamAttempts || ctx.Err() != nil || !clusterFailed(err) {
 			return err
 		}
 		s.Notef("starting over after: %s", render.OneLine(err.Error()))
 	}
 }
 
-// backupFile is the printed summary of a backup.
-type backupFile struct {
-	node.BackupInfo
-	File   string
-	Paused int64
+func clusterFailed(err error) bool {
+	_, timedOut := errors.AsType[*conn.TimeoutError](err)
+	return !timedOut && (errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknown))
 }
 
-// JSONFields lists what -o json prints.
-func (backupFile) JSONFields() string {
-	return `file timers taken cluster_id paused?`
-}
-
-func (b backupFile) rows() []render.Row {
-	rows := []render.Row{
-		{Name: "file", Value: render.Safe(b.File)},
-		{Name: "timers", Value: fmt.Sprint(b.Timers)},
-		{Name: "taken", Value: render.Timestamp(b.Taken)},
-		{Name: "of cluster", Value: render.Safe(b.ClusterID)},
-	}
-	if b.Paused > 0 {
-		rows = append(rows, render.Row{
-			Name:  "paused",
-			Value: fmt.Sprint(b.Paused, " at-most-once timers may have fired since the backup; resume or cancel them"),
-		})
-	}
-	return rows
+type backupOptions struct {
+	connection conn.Flags
+	request    client.BackupOptions
+	encryptTo  []string
+	recipients archive.Recipients
 }
 
 // NewBackupCommand returns the backup command.
 func NewBackupCommand() *cobra.Command {
+	var o backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Write a consistent backup of all timers and dead letters to a file",
-		Long: `Write a backup of all timers and dead letters, as they are at one moment. An existing FILE is
-replaced only when the new backup is complete. FILE may be - for standard output. See
-docs/operations/backup.md.`,
+		Long:  backupHelp,
 		Example: `  carillon backup timers.backup
+  carillon backup timers.backup --tokens
   carillon backup - > timers.backup`,
 		Args: cliflag.Args("FILE"),
 	}
-	var connection conn.Flags
-	connection.Register(cmd.Flags())
-	return connection.LongCommand(cmd, func(ctx context.Context, s *conn.Session, args []string) error {
-		if args[0] == "-" {
-			return backUp(ctx, s, connection.Timeout, s.Out)
+	f := cmd.Flags()
+	f.BoolVar(&o.request.IncludeTokens, "tokens", false, "include the access tokens")
+	f.StringSliceVar(&o.encryptTo, "encrypt-to", nil, "encrypt the backup to these public `keys` of age-keygen, separated by commas")
+	f.BoolVar(&o.request.AllowPartial, "allow-partial", false,
+		"leave out the shards that have no leader, where the backup would otherwise fail")
+	o.connection.Register(f)
+	return o.connection.LongCommand(cmd, func(ctx context.Context, s *conn.Session, args []string) (err error) {
+		if cmd.Flags().Changed("encrypt-to") && len(o.encryptTo) == 0 { // an unset shell variable must not turn it off
+			return exit.Invalid("--encrypt-to", "", "a public key of age-keygen")
 		}
-		return backUpToFile(ctx, s, connection.Timeout, args[0])
-	})
-}
-
-// backUpToFile writes to a temporary file, and renames it once it has been synced and checked.
-func backUpToFile(ctx context.Context, s *conn.Session, timeout time.Duration, name string) error {
-	if existing, err := os.Lstat(name); err == nil && !existing.Mode().IsRegular() {
-		return exit.Invalid("FILE", name, "a regular file, or - for standard output")
-	}
-	partial, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(partial.Name())
-
-	err = retryFromStart(ctx, s, partial, func() error {
-		if err := partial.Truncate(0); err != nil {
+		o.recipients, err = archive.ParseRecipients(o.encryptTo)
+		if err != nil {
+			return exit.Usagef("invalid --encrypt-to: %w", err)
+		}
+		if args[0] == "-" {
+			_, err := o.take(ctx, s, func(content archive.Content) error { return content.Copy(s.Out) })
 			return err
 		}
-		return backUp(ctx, s, timeout, partial)
+		return o.backUpToFile(ctx, s, args[0])
 	})
-	err = errors.Join(err, partial.Sync(), partial.Close())
-	if err != nil {
-		return err
-	}
-
-	checked, err := openBackup(ctx, partial.Name(), nil)
-	if err != nil {
-		return err
-	}
-	checked.close()
-	if err := renameSync(partial.Name(), name); err != nil {
-		return err
-	}
-	checked.summary.File = name
-	return s.Print(checked.summary, checked.summary.rows())
 }
 
-// renameSync renames a file and makes the new name durable.
-func renameSync(from, to string) error {
-	dir, err := os.Open(filepath.Dir(to))
+func (o *backupOptions) backUpToFile(ctx context.Context, s *conn.Session, location string) error {
+	if existing, err := os.Lstat(location); err == nil && !existing.Mode().IsRegular() {
+		return exit.Invalid("FILE", location, "a regular file, or - for standard output")
+	}
+	parent, name, err := splitLocation(location)
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(from, to), dir.Sync(), dir.Close())
+	summary := backupFile{File: location, Encrypted: len(o.recipients) > 0}
+	err = retryFromStart(ctx, s, func() (err error) {
+		summary.BackupInfo, err = o.take(ctx, s, func(content archive.Content) error {
+			_, err := parent.Save(ctx, name, content)
+			return err
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.Print(summary.withPartial(), summary.rows())
+}
+
+// take streams one backup from the cluster to store, and warns if it is partial.
+func (o *backupOptions) take(ctx context.Context, s *conn.Session, store func(archive.Content) error) (node.BackupInfo, error) {
+	stream := archive.Pipe(ctx, func(ctx context.Context, to io.Writer) error {
+		return backUp(ctx, s, o.connection.Timeout, o.request, to)
+	})
+	var info node.BackupInfo
+	verify := func(content io.Reader) (err error) {
+		info, err = node.CheckBackup(bufio.NewReader(content))
+		if errors.Is(err, node.ErrNewerBackup) { // the cluster may be newer than this command
+			return nil
+		}
+		return err
+	}
+	err := errors.Join(store(archive.Content{From: stream, Verify: verify, Recipients: o.recipients}), stream.Close())
+	if err == nil {
+		warnIfPartial(s.Errs, info)
+	}
+	return info, err
 }

@@ -1,7 +1,6 @@
 package backupcmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -9,13 +8,17 @@ import (
 	"os"
 	"sync"
 
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/node"
+	"github.com/carillon-timers/carillon/node/archive"
 )
 
 // checkedBackup is an open backup file that has been read to its end and found intact.
 type checkedBackup struct {
-	file    *os.File
-	summary backupFile
+	file       *os.File
+	identities archive.Identities
+	summary    backupFile
 	// tooNew says why this version could not restore the backup; nil if it could. The cluster may be newer than this
 	// command, so only restore --check fails for it.
 	tooNew error
@@ -23,33 +26,43 @@ type checkedBackup struct {
 	leftover string
 }
 
-// openBackup opens a backup and checks it. The name "-" stands for stdin.
+// openBackup opens a backup and checks it. The location "-" stands for stdin. identityFile may be empty.
 //
 // A restore reads the backup again after the check, and once more if a node dies. A pipe can be read only once, so it is
-// copied to a temporary file. The copy is made by the check, which stops at the first damaged frame: an endless pipe that
-// is no backup cannot fill the disk.
-func openBackup(ctx context.Context, name string, stdin io.Reader) (*checkedBackup, error) {
-	if name == "-" {
-		return copyBackup(ctx, name, stdin)
+// copied to a temporary file, and so is a download. The copy is made by the check, which stops at the first damaged
+// frame: an endless pipe that is no backup cannot fill the disk. An encrypted backup is copied as it is.
+func openBackup(ctx context.Context, location string, stdin io.Reader, identityFile string) (*checkedBackup, error) {
+	b := &checkedBackup{}
+	if identityFile != "" {
+		var err error
+		b.identities, err = archive.ReadIdentities(identityFile)
+		if err != nil {
+			return nil, exit.Usagef("invalid --identity: %w", err)
+		}
 	}
-	file, err := os.Open(name)
+	if location == "-" {
+		return b.copy(ctx, location, stdin)
+	}
+	source, name, err := openLocation(ctx, location)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		defer file.Close()
-		return copyBackup(ctx, name, file)
+	if file, isFile := source.(*os.File); isFile {
+		if _, err := file.Seek(0, io.SeekStart); err == nil {
+			b.file = file
+			return b.check(ctx, name, file)
+		}
 	}
-	b := &checkedBackup{file: file}
-	return b.check(ctx, name, file)
+	defer source.Close()
+	return b.copy(ctx, name, source)
 }
 
-func copyBackup(ctx context.Context, name string, pipe io.Reader) (*checkedBackup, error) {
+func (b *checkedBackup) copy(ctx context.Context, name string, pipe io.Reader) (*checkedBackup, error) {
 	file, err := os.CreateTemp("", "carillon-*.backup")
 	if err != nil {
 		return nil, fmt.Errorf("copy %s to a temporary file (see TMPDIR): %w", name, err)
 	}
-	b := &checkedBackup{file: file}
+	b.file = file
 	// Where an open file can be removed, nothing is left even if the process is killed.
 	if os.Remove(file.Name()) != nil {
 		b.leftover = file.Name()
@@ -59,34 +72,55 @@ func copyBackup(ctx context.Context, name string, pipe io.Reader) (*checkedBacku
 
 // check reads the content to its end. It returns b, or closes b and returns the error.
 func (b *checkedBackup) check(ctx context.Context, name string, content io.Reader) (*checkedBackup, error) {
-	info, err := checkUntilDone(ctx, content)
+	summary, err := checkUntilDone(ctx, content, b.identities)
 	switch {
 	case errors.Is(err, node.ErrNewerBackup):
 		b.tooNew = fmt.Errorf("%s: %w", name, err)
+	case errors.Is(err, archive.ErrEncrypted):
+		b.close()
+		return nil, exit.Usagef("%s: %w: give the file with its secret key as --identity", name, err)
 	case err != nil:
 		b.close()
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	b.summary = backupFile{BackupInfo: info, File: name}
+	b.summary = summary.withPartial()
+	b.summary.File = name
 	return b, nil
 }
 
 // checkUntilDone is node.CheckBackup that gives up with the context. A read from a terminal cannot be interrupted, so in
 // that case the goroutine is left to the end of the process.
-func checkUntilDone(ctx context.Context, content io.Reader) (node.BackupInfo, error) {
-	var info node.BackupInfo
+func checkUntilDone(ctx context.Context, content io.Reader, identities archive.Identities) (backupFile, error) {
+	var summary backupFile
 	checked := make(chan error, 1)
 	new(sync.WaitGroup).Go(func() {
-		var err error
-		info, err = node.CheckBackup(bufio.NewReader(content))
+		plain, encrypted, err := archive.Decrypt(content, identities)
+		if err == nil {
+			summary.Encrypted = encrypted
+			summary.BackupInfo, err = node.CheckBackup(plain)
+		}
 		checked <- err
 	})
 	select {
 	case err := <-checked:
-		return info, err
+		return summary, err
 	case <-ctx.Done():
-		return node.BackupInfo{}, context.Cause(ctx)
+		return backupFile{}, context.Cause(ctx)
 	}
+}
+
+// send has upload read the backup from its start, and again if the cluster fails midway.
+func (b *checkedBackup) send(ctx context.Context, s *conn.Session, upload func(content io.Reader) error) error {
+	return retryFromStart(ctx, s, func() error {
+		if _, err := b.file.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		plain, _, err := archive.Decrypt(b.file, b.identities)
+		if err != nil {
+			return err
+		}
+		return upload(io.TeeReader(plain, &sentBytes{report: s.Progress()}))
+	})
 }
 
 // close ignores errors: the file is only read, or is a temporary copy.
@@ -95,4 +129,16 @@ func (b *checkedBackup) close() {
 	if b.leftover != "" {
 		_ = os.Remove(b.leftover)
 	}
+}
+
+// sentBytes is a writer that reports how much has been written to it.
+type sentBytes struct {
+	total  int64
+	report func(format string, args ...any)
+}
+
+func (s *sentBytes) Write(b []byte) (int, error) {
+	s.total += int64(len(b))
+	s.report("%d MiB sent", s.total>>20)
+	return len(b), nil
 }

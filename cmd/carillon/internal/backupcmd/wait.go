@@ -24,17 +24,18 @@ const (
 )
 
 // backUp writes a backup and reports its progress. The timeout bounds the wait for its first bytes.
-func backUp(ctx context.Context, s *conn.Session, timeout time.Duration, to io.Writer) error {
+func backUp(ctx context.Context, s *conn.Session, timeout time.Duration, options client.BackupOptions, to io.Writer) error {
 	bounded, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	deadline := time.AfterFunc(timeout, func() { cancel(&conn.TimeoutError{After: timeout}) })
 	defer deadline.Stop()
 
 	report := s.Progress()
-	err := s.Backup(bounded, to, func(done, total int64) {
+	options.Progress = func(done, total int64) {
 		deadline.Stop()
 		report("%s of %s timers", render.Thousands(done), render.Thousands(total))
-	})
+	}
+	err := s.BackupWith(bounded, to, options)
 	if _, timedOut := errors.AsType[*conn.TimeoutError](context.Cause(bounded)); timedOut && err != nil {
 		return notStartedError(ctx, s, timeout, "backup")
 	}

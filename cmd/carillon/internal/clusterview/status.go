@@ -108,6 +108,19 @@ func leadersCount(s client.ClusterStatus, count int64) string {
 	return fmt.Sprintf("%d on the shards with a leader; unknown on the others", count)
 }
 
+// backupSummary says where the scheduled backups go, and how old the last one is.
+func backupSummary(s client.ClusterStatus) string {
+	b := s.Backups
+	if b == nil {
+		return "not scheduled"
+	}
+	last := "none yet"
+	if !b.Last.IsZero() {
+		last = "the last " + render.Relative(b.Last.Sub(s.Now))
+	}
+	return fmt.Sprintf("every %s to %s; %s", render.Duration(b.Every), render.Safe(b.Destination), last)
+}
+
 // PrintStatus prints the status of a cluster, followed by its problems and moves.
 func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 	ready := "yes"
@@ -130,6 +143,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "shards with a leader", Value: fmt.Sprintf("%d of %d", status.ShardsWithLeader, status.Shards)},
 		{Name: "timers pending", Value: leadersCount(status, status.Pending)},
 		{Name: "timers overdue", Value: leadersCount(status, status.Overdue)},
+		{Name: "backups", Value: backupSummary(status)},
 		{Name: "cluster", Value: render.Safe(strings.TrimSpace(status.ClusterName + " " + status.ClusterID))},
 		{Name: "directory led by", Value: render.Safe(status.DirectoryLeader)},
 		{Name: "asked node", Value: render.Safe(status.NodeID)},

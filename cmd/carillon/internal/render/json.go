@@ -51,13 +51,15 @@ var jsonFields = map[reflect.Type]string{
 
 	reflect.TypeFor[client.ClusterStatus](): `
 		cluster_id cluster_name? node_id version ready not_ready? members members_alive shards shards_with_leader
-		pending overdue map_version now troubles level level_held_back_by level_held?
+		pending overdue map_version now troubles level level_held_back_by level_held? backups?
 		copies? copies_whole? restoring_left?
 		moves? directory_leader? survives? replace_dead_after? dead_nodes?`,
 
 	reflect.TypeFor[client.Survival](): `node_failures domain_failures domains summary reason?`,
 
 	reflect.TypeFor[client.DeadNode](): `node reason blocked`,
+
+	reflect.TypeFor[client.BackupStatus](): `destination every encrypted last? last_location? last_node?`,
 
 	reflect.TypeFor[client.Queue](): `
 		name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused
@@ -188,6 +190,10 @@ func jsonOf(v reflect.Value) any {
 			list[i] = jsonOf(v.Index(i))
 		}
 		return list
+	case reflect.Pointer:
+		if !v.IsNil() && jsonFormOf(v.Type().Elem()) != nil {
+			return jsonOf(v.Elem())
+		}
 	case reflect.Struct:
 		if form := jsonFormOf(v.Type()); form != nil {
 			return form.object(v)

@@ -11,7 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/roots"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/tune"
 	"github.com/carillon-timers/carillon/node"
 )
@@ -72,6 +74,9 @@ func (o *serverOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.config.Dir == "" {
 		return cliflag.MissingArg(cmd, "--dir")
 	}
+	if cmd.Flags().Changed("backup-encrypt-to") && len(o.config.Backups.EncryptTo) == 0 {
+		return exit.Invalid("--backup-encrypt-to", "", "a public key of age-keygen") // not plain backups in silence
+	}
 	if err := o.config.Validate(); err != nil {
 		return flagError(err)
 	}
@@ -104,7 +109,7 @@ func serve(ctx context.Context, c node.Config, d node.Deps, out io.Writer) error
 
 // runNodes runs the nodes until the context ends or one of them stops. It calls ready once, when all are ready.
 func runNodes(ctx context.Context, nodes []*node.Node, ready func()) error {
-	trustRoots()
+	roots.Trust()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	errs := make([]error, len(nodes))

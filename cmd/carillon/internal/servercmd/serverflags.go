@@ -11,6 +11,7 @@ import (
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 	"github.com/carillon-timers/carillon/node"
 	"github.com/carillon-timers/carillon/proto/input"
 )
@@ -25,6 +26,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	section("Security", securityFlags)
 	section("Resource limits", limitFlags)
 	section("Webhooks", func(f *pflag.FlagSet, c *node.Config) { webhookFlags(f, &c.Webhooks) })
+	section("Scheduled backups", func(f *pflag.FlagSet, c *node.Config) { backupFlags(f, &c.Backups) })
 	section(tuningSection, tuningFlags)
 	section(loggingSection, func(f *pflag.FlagSet, c *node.Config) {
 		tracesFlag(f, &c.Traces)
@@ -119,6 +121,20 @@ func limitFlags(f *pflag.FlagSet, c *node.Config) {
 		"refuse new timers for a shard that holds this `number` of pending, paused and dead timers (default 20,000,000)")
 }
 
+func backupFlags(f *pflag.FlagSet, c *node.BackupConfig) {
+	f.StringVar(&c.To, "backup-to", "",
+		"take backups on a schedule, into this `directory|URL`, such as s3://bucket/prefix?endpoint=https://host:9000")
+	cliflag.LimitedDurationVar(f, &c.Every, "backup-every", "1s to 30d",
+		fmt.Sprintf("the `duration` between two backups (default %s)", render.Duration(node.DefaultBackupEvery)))
+	cliflag.IntVar(f, &c.Keep, "backup-keep", 1, node.MaxBackupKeep,
+		fmt.Sprintf("keep this `number` of the cluster's backups, and delete its older ones (default %d)", node.DefaultBackupKeep))
+	f.BoolVar(&c.Tokens, "backup-tokens", false, "include the access tokens in the backups")
+	f.StringSliceVar(&c.EncryptTo, "backup-encrypt-to", nil,
+		"encrypt the backups to these public `keys` of age-keygen, separated by commas")
+	f.BoolVar(&c.AllowPartial, "backup-allow-partial", false,
+		"leave out the shards that have no leader, where a backup would otherwise fail")
+}
+
 func tuningFlags(f *pflag.FlagSet, c *node.Config) {
 	cliflag.DurationVar(f, &c.StopTimeout, "stop-timeout", "the longest `duration` that a graceful stop may take")
 	cliflag.DurationVar(f, &c.ClockGuard, "clock-guard",
@@ -210,6 +226,10 @@ var flagOfField = map[string]string{
 	"Webhooks.Rate":        "webhook-rate",
 	"Webhooks.Timeout":     "webhook-timeout",
 	"Webhooks.Redirects":   "webhook-redirects",
+	"Backups.To":           "backup-to",
+	"Backups.Every":        "backup-every",
+	"Backups.Keep":         "backup-keep",
+	"Backups.EncryptTo":    "backup-encrypt-to",
 	"StopTimeout":          "stop-timeout",
 	"ClockGuard":           "clock-guard",
 	"Timeouts":             "timeouts",

@@ -1,4 +1,5 @@
-package servercmd
+// Package roots gives the process root certificates where the system has none.
+package roots
 
 import (
 	"crypto/x509"
@@ -7,10 +8,10 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// trustRoots makes https webhooks trust Mozilla's root certificates if the system has none, as in a bare container. The
-// system's list, SSL_CERT_FILE and SSL_CERT_DIR take precedence. It costs some milliseconds, so only commands that run
-// nodes call it.
-var trustRoots = sync.OnceFunc(func() {
+// Trust makes https webhooks and S3 trust Mozilla's root certificates if the system has none, as in a bare container.
+// The system's list, SSL_CERT_FILE and SSL_CERT_DIR take precedence. It costs some milliseconds, so only commands that
+// run nodes or use S3 call it.
+var Trust = sync.OnceFunc(func() {
 	pool := x509.NewCertPool()
 	for root := range bundle.Roots() {
 		authority, err := x509.ParseCertificate(root.Certificate)

@@ -1,4 +1,4 @@
-package servercmd
+package roots
 
 import (
 	"crypto/x509"
@@ -20,7 +20,7 @@ func TestRootsOnABareSystem(t *testing.T) {
 		}
 		return
 	}
-	trustRoots()
+	Trust()
 	for root := range bundle.Roots() {
 		authority, err := x509.ParseCertificate(root.Certificate)
 		if err != nil {
