@@ -37,7 +37,7 @@ func timerCommandCases(file string) []commandCase {
 				"headers          h=w\n",
 			},
 		},
-		{args: "schedule a --in 1h --queue q", code: 1, errs: `carillon: schedule "a": timer already exists`},
+		{args: "schedule a --in 1h --queue q", code: 1, errs: `carillon: schedule "a": timer already exists; add --if-exists replace`},
 		{args: "schedule a --in 1h --queue q --if-exists keep", out: []string{"kept      yes"}},
 		{args: "schedule a --in 2d --queue q --if-exists replace --data -", in: "from stdin", out: []string{"(in "}},
 		{args: "schedule b --in 1h --queue q --data @" + file, out: []string{"id        b\n"}},

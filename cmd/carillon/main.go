@@ -87,7 +87,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		return exit.OK
 	}
 	if !started { // cobra refused the command line
-		err = &exit.UsageError{Err: err}
+		err = &exit.UsageError{Err: cliflag.SuggestCommand(root, args, err)}
 	}
 	if !errors.Is(err, exit.ErrReported) {
 		fmt.Fprintln(errs, render.TerminalOf(errs).Paint(render.Red, "carillon:"), render.OneLine(err.Error()))
@@ -112,7 +112,9 @@ func newRootCommand() *cobra.Command {
 	root.SetVersionTemplate("carillon {{.Version}}\n")
 	root.PersistentFlags().String("config", "", "read flags from this config `file`; see carillon help config")
 	root.PersistentFlags().String("context", "", "connect to the cluster saved under this `name`; see carillon context")
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cliflag.ExplainError(err) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cliflag.ExplainError(cliflag.SuggestFlag(cmd, err))
+	})
 
 	addCommands(root)
 	complete.Install(root)

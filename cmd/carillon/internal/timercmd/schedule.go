@@ -60,6 +60,9 @@ func NewScheduleCommand() *cobra.Command {
 			timer.Local = "" // the due time in UTC is enough
 			result, err = s.Schedule(ctx, timer)
 		}
+		if errors.Is(err, client.ErrAlreadyExists) {
+			return fmt.Errorf("%w; add --if-exists replace to replace it, or --if-exists keep to leave it", err)
+		}
 		if err != nil {
 			return withRetryHint(err, timer.RequestID)
 		}
