@@ -17,6 +17,8 @@ const (
 	maxNamespaceBytes = 63
 	maxIDBytes        = 255
 	maxQueueBytes     = 255
+	maxCursorBytes    = 512
+	maxNoteBytes      = 200
 	maxLetters        = 1000
 	maxAttributeBytes = 8 << 10
 	maxErrorBytes     = 1 << 10

@@ -40,7 +40,7 @@ type DeadLetter struct {
 	Shard     int
 }
 
-// DeadQuery asks for dead letters, shard by shard in the order in which they died.
+// DeadQuery asks for dead letters. Unless NewestFirst is set, they come shard by shard in the order in which they died.
 type DeadQuery struct {
 	// Queue selects the dead letters of one queue. Empty means any target.
 	Queue string
@@ -48,20 +48,60 @@ type DeadQuery struct {
 	Limit int
 	// Cursor is DeadPage.Next of the previous page, or empty for the first.
 	Cursor string
+	// Search is a text that the timer's ID or the last error must contain, in upper or lower case.
+	Search string
+	// ErrorGroup selects the dead letters of the ErrorGroup with this name.
+	ErrorGroup string
+	// NewestFirst sorts the dead letters of all shards by the time of their death. Each page then looks at all dead letters
+	// of the namespace.
+	NewestFirst bool
+}
+
+func (q DeadQuery) request(namespace string) *carillonv1.ListDeadLettersRequest {
+	return &carillonv1.ListDeadLettersRequest{
+		Namespace:   namespace,
+		Queue:       q.Queue,
+		Limit:       int32Of(q.Limit),
+		Cursor:      q.Cursor,
+		Search:      q.Search,
+		ErrorGroup:  q.ErrorGroup,
+		NewestFirst: q.NewestFirst,
+	}
 }
 
 // DeadPage is a page of dead letters; Next is empty on the last one.
 type DeadPage struct {
 	Letters []DeadLetter
 	Next    string
+	// Total counts the dead letters of all pages; only with NewestFirst.
+	Total int64
 }
 
 // DeadLetterPage returns one page of dead letters. Errors: *InvalidError, *NotSupportedError, ErrUnavailable, ErrClosed.
 func (c *Client) DeadLetterPage(ctx context.Context, q DeadQuery) (DeadPage, error) {
-	pb, err := read(ctx, c, "dead letters", "", (*endpoint).ListDeadLetters, &carillonv1.ListDeadLettersRequest{
-		Namespace: c.cfg.Namespace, Queue: q.Queue, Limit: int32Of(q.Limit), Cursor: q.Cursor,
-	})
-	return DeadPage{Letters: each(pb.GetLetters(), deadLetterOf), Next: pb.GetNextCursor()}, err
+	pb, err := read(ctx, c, "dead letters", "", (*endpoint).ListDeadLetters, q.request(c.cfg.Namespace))
+	return DeadPage{Letters: each(pb.GetLetters(), deadLetterOf), Next: pb.GetNextCursor(), Total: pb.GetTotal()}, err
+}
+
+// ErrorGroup counts the dead letters whose last errors are alike.
+type ErrorGroup struct {
+	// Name is the first line of the error, with "*" in place of each word that has a digit, except for status codes.
+	Name  string
+	Count int64
+	// LastDied is when the newest of them died.
+	LastDied time.Time
+}
+
+// ErrorGroups returns the 100 largest groups among the dead letters that a query selects, the largest first. The errors
+// are those of DeadLetterPage.
+func (c *Client) ErrorGroups(ctx context.Context, q DeadQuery) ([]ErrorGroup, error) {
+	q.NewestFirst, q.Limit, q.Cursor = true, 1, ""
+	request := q.request(c.cfg.Namespace)
+	request.GroupErrors = true
+	pb, err := read(ctx, c, "error groups", "", (*endpoint).ListDeadLetters, request)
+	return each(pb.GetGroups(), func(g *carillonv1.ErrorGroup) ErrorGroup {
+		return ErrorGroup{Name: g.GetName(), Count: g.GetCount(), LastDied: timeOf(g.GetLastDied())}
+	}), err
 }
 
 func deadLetterOf(pb *carillonv1.DeadLetter) DeadLetter {
@@ -91,9 +131,9 @@ func (c *Client) DeadLetters(ctx context.Context, q DeadQuery) iter.Seq2[DeadLet
 type Letters struct {
 	// Keys of the dead letters, any number.
 	Keys []string
-	// All selects all dead letters of the namespace, or of Queue if that is set.
-	All   bool
-	Queue string
+	// All selects all dead letters of the namespace. Queue, Search and ErrorGroup narrow that as in DeadQuery.
+	All                       bool
+	Queue, Search, ErrorGroup string
 	// RequestID is as in Timer; it covers all that one call of Redrive or Purge does.
 	RequestID string
 }
@@ -104,6 +144,10 @@ func (l Letters) check() error {
 		return invalid("keys", "", "either keys or all must be given")
 	case l.Queue != "" && !l.All:
 		return invalid("queue", quote(l.Queue), "goes with all, not with keys")
+	case l.Search != "" && !l.All:
+		return invalid("search", quote(l.Search), "goes with all, not with keys")
+	case l.ErrorGroup != "" && !l.All:
+		return invalid("error group", quote(l.ErrorGroup), "goes with all, not with keys")
 	}
 	return nil
 }
@@ -144,7 +188,12 @@ func (e *LettersError) Unwrap() error { return e.Failed[0].Err }
 func (c *Client) Redrive(ctx context.Context, l Letters) (int64, error) {
 	return c.letters("redrive", l, func(keys []string, requestID string) (int64, lettersAnswer, error) {
 		pb, err := write(ctx, c, "redrive", "", (*endpoint).Redrive, &carillonv1.RedriveRequest{
-			Namespace: c.cfg.Namespace, Keys: keys, Queue: l.Queue, RequestId: requestID,
+			Namespace:  c.cfg.Namespace,
+			Keys:       keys,
+			Queue:      l.Queue,
+			Search:     l.Search,
+			ErrorGroup: l.ErrorGroup,
+			RequestId:  requestID,
 		})
 		return pb.GetRedriven(), pb, err
 	})
@@ -154,7 +203,12 @@ func (c *Client) Redrive(ctx context.Context, l Letters) (int64, error) {
 func (c *Client) Purge(ctx context.Context, l Letters) (int64, error) {
 	return c.letters("purge", l, func(keys []string, requestID string) (int64, lettersAnswer, error) {
 		pb, err := write(ctx, c, "purge", "", (*endpoint).Purge, &carillonv1.PurgeRequest{
-			Namespace: c.cfg.Namespace, Keys: keys, Queue: l.Queue, RequestId: requestID,
+			Namespace:  c.cfg.Namespace,
+			Keys:       keys,
+			Queue:      l.Queue,
+			Search:     l.Search,
+			ErrorGroup: l.ErrorGroup,
+			RequestId:  requestID,
 		})
 		return pb.GetPurged(), pb, err
 	})

@@ -20,6 +20,10 @@ type Filter struct {
 	DueFrom, DueBefore time.Time
 	// Queue selects the timers of one queue. Empty means any target.
 	Queue string
+	// Search is a text that the ID must contain, in upper or lower case.
+	Search string
+	// Failing and Missed select the timers whose Health says so, and Recurring those with a Repeat.
+	Failing, Missed, Recurring bool
 }
 
 func (f Filter) check() error {
@@ -41,6 +45,10 @@ func (f Filter) proto() *carillonv1.Filter {
 		DueFrom:   optionalTime(f.DueFrom),
 		DueBefore: optionalTime(f.DueBefore),
 		Queue:     f.Queue,
+		Search:    f.Search,
+		Failing:   f.Failing,
+		Missed:    f.Missed,
+		Recurring: f.Recurring,
 	}
 	for _, s := range f.States {
 		pb.States = append(pb.States, carillonv1.State(s))
@@ -51,7 +59,26 @@ func (f Filter) proto() *carillonv1.Filter {
 	return pb
 }
 
-// ListQuery asks for the timers that are not finished, in the order of their IDs.
+// Sort is the order of a list.
+type Sort int32
+
+// The orders.
+const (
+	// SortByID is the zero value.
+	SortByID Sort = 0
+	// SortByDue puts the timer first whose next delivery is earliest, and frozen timers last. Each page costs as much as a
+	// Count. A timer whose due time changes between two pages may be in both, or in neither.
+	SortByDue = Sort(carillonv1.Sort_SORT_DUE)
+)
+
+func (s Sort) String() string {
+	if s == SortByID {
+		return "id"
+	}
+	return enumWord(carillonv1.Sort(s), "SORT_", "sort")
+}
+
+// ListQuery asks for the timers that are not finished.
 type ListQuery struct {
 	// Prefix of the IDs; empty lists all.
 	Prefix string
@@ -61,6 +88,7 @@ type ListQuery struct {
 	Limit int
 	// Cursor is Page.Next of the previous page, or empty for the first.
 	Cursor string
+	Sort   Sort
 }
 
 // Page is one page of a list. Next is empty on the last one. A call looks at a limited number of timers, so with a
@@ -68,6 +96,8 @@ type ListQuery struct {
 type Page struct {
 	Timers []TimerStatus
 	Next   string
+	// Total counts the timers of all pages. It is 0 in a list that is sorted by ID.
+	Total int64
 }
 
 // ListPage returns one page of timers. Errors: *InvalidError, *NotSupportedError, ErrUnavailable, ErrClosed.
@@ -82,16 +112,17 @@ func (c *Client) ListPage(ctx context.Context, q ListQuery) (Page, error) {
 		Limit:     int32(q.Limit),
 		Cursor:    q.Cursor,
 		Filter:    q.Filter.proto(),
+		Sort:      carillonv1.Sort(q.Sort),
 	}
 	pb, err := read(ctx, c, "list", where, (*endpoint).List, request,
 		checkText("prefix", q.Prefix, 0, maxIDBytes),
 		checkLimit(q.Limit),
 		q.Filter.check(),
-		checkText("cursor", q.Cursor, 0, maxIDBytes))
+		checkText("cursor", q.Cursor, 0, maxCursorBytes))
 	if err != nil {
 		return Page{}, err
 	}
-	page := Page{Timers: make([]TimerStatus, 0, len(pb.GetTimers())), Next: pb.GetNextCursor()}
+	page := Page{Timers: make([]TimerStatus, 0, len(pb.GetTimers())), Next: pb.GetNextCursor(), Total: pb.GetTotal()}
 	for _, t := range pb.GetTimers() {
 		page.Timers = append(page.Timers, statusOf(t))
 	}
@@ -105,7 +136,7 @@ func checkLimit(limit int) error {
 	return nil
 }
 
-// List iterates over the unfinished timers in the order of their IDs. It fetches pages of q.Limit timers as it needs
+// List iterates over the unfinished timers in the order of q.Sort. It fetches pages of q.Limit timers as it needs
 // them, each with its own deadline. It ends at the first error.
 func (c *Client) List(ctx context.Context, q ListQuery) iter.Seq2[TimerStatus, error] {
 	return pages(q.Cursor, func(cursor string) ([]TimerStatus, string, error) {

@@ -25,6 +25,9 @@ type NamespaceSettings struct {
 	// default) and RetentionBytes (256 MiB) limit how many such timers are kept.
 	Retention                      *time.Duration
 	RetentionCount, RetentionBytes *int64
+	// MaxAttempts is as in RetryPolicy, and Notify as in Timer. An empty Notify removes that setting.
+	MaxAttempts *int64
+	Notify      *string
 }
 
 func (s NamespaceSettings) request(name string) *carillonv1.NamespaceRequest {
@@ -47,6 +50,8 @@ func (s NamespaceSettings) request(name string) *carillonv1.NamespaceRequest {
 			Retention:      duration(s.Retention),
 			RetentionCount: s.RetentionCount,
 			RetentionBytes: s.RetentionBytes,
+			MaxAttempts:    s.MaxAttempts,
+			Notify:         s.Notify,
 		},
 	}
 }
@@ -90,6 +95,8 @@ func namespaceOf(pb *carillonv1.Namespace) Namespace {
 			Retention:      duration(s.Retention),
 			RetentionCount: s.RetentionCount,
 			RetentionBytes: s.RetentionBytes,
+			MaxAttempts:    s.MaxAttempts,
+			Notify:         s.Notify,
 		}
 	}
 	return ns

@@ -17,6 +17,8 @@ type QueueSettings struct {
 	Concurrency, PerKeyConcurrency *int
 	// PerKeyRate is the rate at which a key's deliveries start, evenly spaced: "5/s", "100/m", "1/10m".
 	PerKeyRate *string
+	// Rate is the same for all deliveries of the queue together, in the whole cluster.
+	Rate *string
 }
 
 // Queue is the state of a queue. Webhooks form queues too, named by their scheme, host and port.
@@ -32,6 +34,8 @@ type Queue struct {
 	Paused bool
 	// PausedUntil is when the pause ends by itself; zero if it does not.
 	PausedUntil time.Time
+	// Failing and Missed count the timers whose Health says so.
+	Failing, Missed int64
 }
 
 // converted converts a value that may be nil.
@@ -53,6 +57,8 @@ func queueOf(pb *carillonv1.Queue) Queue {
 		Overdue:     pb.GetOverdue().AsDuration(),
 		Paused:      pb.GetPaused(),
 		PausedUntil: timeOf(pb.GetPausedUntil()),
+		Failing:     pb.GetFailing(),
+		Missed:      pb.GetMissed(),
 	}
 	if settings := pb.GetSettings(); settings != nil {
 		toInt := func(n int32) int { return int(n) }
@@ -60,6 +66,7 @@ func queueOf(pb *carillonv1.Queue) Queue {
 			Concurrency:       converted(settings.Concurrency, toInt),
 			PerKeyConcurrency: converted(settings.PerKeyConcurrency, toInt),
 			PerKeyRate:        settings.PerKeyRate,
+			Rate:              settings.Rate,
 		}
 	}
 	return queue
@@ -92,6 +99,7 @@ func (c *Client) SetQueue(ctx context.Context, name string, s QueueSettings) (Qu
 			Concurrency:       converted(s.Concurrency, int32Of),
 			PerKeyConcurrency: converted(s.PerKeyConcurrency, int32Of),
 			PerKeyRate:        s.PerKeyRate,
+			Rate:              s.Rate,
 		},
 	})
 	return queueOf(pb), err

@@ -17,6 +17,7 @@ type settlement struct {
 	id         string // the timer's ID, for the log
 	token      []byte
 	nack       *carillonv1.Nack
+	note       string    // of an ack
 	released   bool      // the delivery goes back, and no attempt is counted
 	atMostOnce bool      // the timer is already completed, so this only tells the node that the worker has capacity
 	expires    time.Time // afterwards the timer is delivered again, and the settlement is useless
@@ -44,6 +45,7 @@ func (w *worker) settle(j *job, err error) {
 	}
 	switch {
 	case err == nil:
+		x.note = j.delivery.noteText()
 	case errors.Is(err, ErrGiveBack):
 		x.released = true
 	case errors.As(err, &refused):
@@ -108,14 +110,28 @@ func (w *worker) logRefusal(x *settlement) {
 }
 
 // errorText returns an error's text as the API accepts it: valid UTF-8 of at most 1 KiB.
-func errorText(err error) string {
-	text := strings.ToValidUTF8(err.Error(), "\uFFFD")
-	if len(text) <= maxErrorBytes {
+func errorText(err error) string { return cutText(err.Error(), maxErrorBytes) }
+
+// cutText makes a text valid UTF-8 of at most so many bytes.
+func cutText(text string, maxBytes int) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) <= maxBytes {
 		return text
 	}
-	cut := maxErrorBytes
+	cut := maxBytes
 	for !utf8.RuneStart(text[cut]) {
 		cut--
 	}
 	return text[:cut]
+}
+
+// addAck adds an ack to a message. Notes are left out while all are empty, because older nodes refuse them.
+func addAck(m *carillonv1.WorkRequest, x *settlement) {
+	if x.note != "" && m.AckNotes == nil {
+		m.AckNotes = make([]string, len(m.Acks), cap(m.Acks))
+	}
+	if m.AckNotes != nil {
+		m.AckNotes = append(m.AckNotes, x.note)
+	}
+	m.Acks = append(m.Acks, x.token)
 }

@@ -208,7 +208,7 @@ func (s *stream) nextMessage() (m *carillonv1.WorkRequest, last bool) {
 		case x.nack != nil:
 			m.Nacks = append(m.Nacks, x.nack)
 		default:
-			m.Acks = append(m.Acks, x.token)
+			addAck(m, x)
 		}
 	}
 	s.outbox = s.outbox[n:]

@@ -210,6 +210,9 @@ type TimerStatus struct {
 	// RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is zero
 	// unless the timer is paused, is not frozen, and has a failed attempt.
 	RetryDue time.Time
+	// Finished is when the timer was acked, cancelled, expired or died. It is zero while the timer is not finished.
+	Finished time.Time
+	Health
 }
 
 // Skipped counts the runs that did not fire, by reason.
@@ -316,6 +319,8 @@ func statusOf(pb *carillonv1.TimerStatus) TimerStatus {
 		Frozen:    pb.GetTimeLeft() != nil,
 		RuleDue:   timeOf(pb.GetRuleDue()),
 		RetryDue:  timeOf(pb.GetRetryDue()),
+		Finished:  timeOf(pb.GetFinished()),
+		Health:    healthOf(pb),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -21,7 +22,8 @@ const (
 )
 
 // Handler processes one delivery. Returning nil acks it. Returning an error, or panicking, nacks it with the error's
-// text. RetryAfter, Refuse and ErrGiveBack choose other outcomes.
+// text. RetryAfter, Refuse and ErrGiveBack choose other outcomes. If the timer keeps its runs, the error's text becomes the
+// run's note; Delivery.SetNote gives a run that succeeds a note.
 //
 // The context ends with the delivery's lease, because the timer is then delivered again. The cause is ErrLeaseEnded;
 // WorkOptions.ExtendFor and Delivery.ExtendLease postpone that. The context also ends DrainTimeout after the context of
@@ -97,9 +99,12 @@ type Delivery struct {
 	AtMostOnce bool
 	// Token identifies this delivery in an ack or nack. It is opaque.
 	Token []byte
+	// WantsNote is true if the timer keeps its runs, so that SetNote has an effect.
+	WantsNote bool
 
-	lease *lease // nil unless a handler has the delivery
-	runID int64  // 0 from a node of an older version
+	note  *atomic.Pointer[string] // nil unless WantsNote
+	lease *lease                  // nil unless a handler has the delivery
+	runID int64                   // 0 from a node of an older version
 }
 
 // DedupKey is the same for all attempts of one run of a timer, and differs between runs: store it with the effect of a
@@ -109,7 +114,27 @@ func (d Delivery) DedupKey() string {
 	return fmt.Sprintf("%s/%s#%d", d.Namespace, d.ID, run)
 }
 
+// SetNote says what the handler has done, such as "sent 42 mails". If the handler then returns nil, Runs shows the first
+// 200 bytes with the run. A later call replaces the note.
+func (d Delivery) SetNote(note string) {
+	if d.note != nil {
+		d.note.Store(new(cutText(note, maxNoteBytes)))
+	}
+}
+
+// noteText is the last text of SetNote; empty if there is none.
+func (d Delivery) noteText() string {
+	if d.note == nil || d.note.Load() == nil {
+		return ""
+	}
+	return *d.note.Load()
+}
+
 func deliveryOf(pb *carillonv1.Delivery, received time.Time) Delivery {
+	var note *atomic.Pointer[string]
+	if pb.GetWantsNote() {
+		note = new(atomic.Pointer[string])
+	}
 	return Delivery{
 		Namespace:   pb.GetNamespace(),
 		ID:          pb.GetId(),
@@ -129,6 +154,8 @@ func deliveryOf(pb *carillonv1.Delivery, received time.Time) Delivery {
 		Last:        pb.GetLast(),
 		AtMostOnce:  pb.GetGuarantee() == carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE,
 		Token:       pb.GetToken(),
+		WantsNote:   pb.GetWantsNote(),
+		note:        note,
 		runID:       pb.GetRunId(),
 	}
 }
