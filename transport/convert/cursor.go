@@ -46,6 +46,9 @@ func ListChecksum(r *carillonv1.ListRequest) string {
 	if search := r.Filter.GetSearch(); search != "" {
 		parts = append(parts, "search", search)
 	}
+	if f := r.Filter; f.GetFailing() || f.GetMissed() || f.GetRecurring() {
+		parts = append(parts, fmt.Sprint(f.Failing, f.Missed, f.Recurring))
+	}
 	if r.Sort == carillonv1.Sort_SORT_DUE {
 		parts = append(parts, r.Sort.String())
 	}

@@ -89,6 +89,15 @@ func selectionText(job *logv1.Job) string {
 	for _, state := range filter.States {
 		parts = append(parts, raftfsm.State(state).String())
 	}
+	if filter.Failing {
+		parts = append(parts, "failing")
+	}
+	if filter.Missed {
+		parts = append(parts, "missed")
+	}
+	if filter.Recurring {
+		parts = append(parts, "recurring")
+	}
 	if len(parts) == 0 {
 		parts = append(parts, "all")
 	}
