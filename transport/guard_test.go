@@ -141,6 +141,8 @@ func TestEveryRouteRefusesBeforeItReads(t *testing.T) {
 		{"PUT", "/v1/timers/tea"}:    carillonv1.Timers_Schedule_FullMethodName,
 		{"GET", "/v1/timers/tea"}:    carillonv1.Timers_Get_FullMethodName,
 		{"DELETE", "/v1/timers/tea"}: carillonv1.Timers_Cancel_FullMethodName,
+		{"GET", "/v1/runs/tea"}:      carillonv1.Timers_ListRuns_FullMethodName,
+		{"GET", "/v1/finished"}:      carillonv1.Timers_ListFinished_FullMethodName,
 		{"GET", "/v1/timers"}:        carillonv1.Timers_List_FullMethodName,
 	}
 	lowerFirst := func(name protoreflect.Name) string { return strings.ToLower(string(name[:1])) + string(name[1:]) }

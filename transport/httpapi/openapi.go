@@ -57,7 +57,7 @@ var examples = map[string]string{
 	"/v1/timers/listFinished":    `{"queue":"kitchen","states":["dead","expired"],"limit":10}`,
 	"/v1/timers/preview":         `{"repeat":{"cron":"0 9 * * 1-5","zone":"Europe/Berlin"},"count":3}`,
 	"/v1/deliveries/receive":     `{"queue":"kitchen","max":10,"wait":"5s"}`,
-	"/v1/deliveries/ack":         `{"tokens":["TOKEN-OF-THE-DELIVERY"]}`,
+	"/v1/deliveries/ack":         `{"tokens":["TOKEN-OF-THE-DELIVERY"],"notes":["2 cups served"]}`,
 	"/v1/deliveries/nack":        `{"nacks":[{"token":"TOKEN-OF-THE-DELIVERY","error":"no water","delay":"1m"}]}`,
 	"/v1/deliveries/extendLease": `{"items":[{"token":"TOKEN-OF-THE-DELIVERY","lease":"5m"}]}`,
 	"/v1/deliveries/redrive":     `{"queue":"kitchen"}`,
@@ -114,13 +114,16 @@ func OpenAPI() http.Handler {
 
 func describe() object {
 	s := schemas{"Error": json.RawMessage(errorSchema)}
-	paths := map[string]object{timerPath: {}, timersPath: {}}
+	paths := map[string]object{}
 	for path, m := range methods() {
 		op := s.operation(m, m.Output())
 		op["requestBody"] = jsonBody(s.message(m.Input()), exampleOf(path))
 		paths[path] = object{"post": op}
 	}
 	for _, rt := range shortRoutes {
+		if paths[rt.pattern] == nil {
+			paths[rt.pattern] = object{}
+		}
 		paths[rt.pattern][strings.ToLower(rt.method)] = s.shortOperation(rt)
 	}
 	return object{
@@ -189,7 +192,7 @@ func (s schemas) shortOperation(rt route) object {
 	op := s.operation(m, output)
 	text := object{"type": "string"}
 	var parameters []object
-	if rt.pattern == timerPath {
+	if _, hasID := rt.beforeID(); hasID {
 		parameters = append(parameters, object{"name": "id", "in": "path", "required": true, "schema": text, "example": "tea"})
 	}
 	for _, name := range slices.Sorted(maps.Keys(rt.query)) {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -37,7 +38,10 @@ type route struct {
 
 const (
 	timersPath = "/v1/timers"
-	timerPath  = timersPath + "/{id}"
+	timerPath  = timersPath + "/" + idPlaceholder
+	// idPlaceholder ends the pattern of a route about one timer. An ID may have slashes, so nothing can follow it.
+	idPlaceholder = "{id}"
+
 	putBody    = `{"in":"3m","queue":"kitchen","text":"tea"}`
 	putExample = "PUT /v1/timers/tea " + putBody
 
@@ -93,6 +97,37 @@ var shortRoutes = []route{
 			"state":     "filter.states",
 			"dueFrom":   "filter.dueFrom",
 			"dueBefore": "filter.dueBefore",
+			"search":    "filter.search",
+			"failing":   "filter.failing",
+			"missed":    "filter.missed",
+			"recurring": "filter.recurring",
+			"sort":      "sort",
+		},
+	},
+	{
+		method:   http.MethodGet,
+		pattern:  "/v1/runs/" + idPlaceholder,
+		longPath: "/v1/timers/listRuns",
+		example:  "GET /v1/runs/lunch",
+		query: map[string]string{
+			"namespace": "namespace",
+		},
+	},
+	{
+		method:   http.MethodGet,
+		pattern:  "/v1/finished",
+		longPath: "/v1/timers/listFinished",
+		example:  "GET /v1/finished?queue=kitchen&state=dead&finishedFrom=-12h",
+		query: map[string]string{
+			"namespace":      "namespace",
+			"prefix":         "prefix",
+			"search":         "search",
+			"queue":          "queue",
+			"state":          "states",
+			"finishedFrom":   "finishedFrom",
+			"finishedBefore": "finishedBefore",
+			"limit":          "limit",
+			"cursor":         "cursor",
 		},
 	},
 }
@@ -102,16 +137,19 @@ func longRoute(path string) route {
 }
 
 func shortRouteOf(r *http.Request) (route, bool) {
-	pattern := strings.TrimSuffix(r.URL.Path, "/")
-	if strings.HasPrefix(pattern, timersPath+"/") {
-		pattern = timerPath
-	}
+	path := strings.TrimSuffix(r.URL.Path, "/")
 	for _, route := range shortRoutes {
-		if route.method == r.Method && route.pattern == pattern {
+		beforeID, hasID := route.beforeID()
+		if route.method == r.Method && (path == route.pattern || hasID && strings.HasPrefix(path, beforeID)) {
 			return route, true
 		}
 	}
 	return route{}, false
+}
+
+// beforeID returns the part of a route's path that precedes the timer's ID, if it has one.
+func (rt route) beforeID() (prefix string, hasID bool) {
+	return strings.CutSuffix(rt.pattern, idPlaceholder)
 }
 
 // requestJSON returns the JSON of the method's request. It adds to warnings what the rewriting has lost.
@@ -119,7 +157,8 @@ func (rt route) requestJSON(r *http.Request, body []byte, warnings *convert.Warn
 	if rt.method == http.MethodPost {
 		return body, checkNoNamespaceInQuery(r, body)
 	}
-	id := strings.TrimPrefix(r.URL.Path, timersPath+"/")
+	beforeID, hasID := rt.beforeID()
+	id := strings.TrimPrefix(r.URL.Path, beforeID)
 	if err := convert.CheckText("id", id, maxPathBytes); err != nil {
 		return nil, err
 	}
@@ -140,7 +179,7 @@ func (rt route) requestJSON(r *http.Request, body []byte, warnings *convert.Warn
 			return nil, err
 		}
 		*warnings = append(*warnings, lost...)
-	case rt.pattern == timerPath:
+	case hasID:
 		request["id"] = id
 	}
 	return json.Marshal(request)
@@ -207,6 +246,12 @@ func queryValue(name string, values []string) (any, error) {
 		return parseLabels(values)
 	case len(values) > 1:
 		return nil, apierr.Invalid(name, "given twice", "only once")
+	case name == "failing" || name == "missed" || name == "recurring":
+		on, err := strconv.ParseBool(cmp.Or(values[0], "true"))
+		if err != nil {
+			return nil, apierr.Invalid(name, apierr.Quote(values[0]), "true, false or no value")
+		}
+		return on, nil
 	case name == "limit":
 		if _, err := strconv.ParseInt(values[0], 10, 32); err != nil {
 			return nil, apierr.Invalid(name, apierr.Quote(values[0]), "a number from 1 to 1,000")

@@ -13,6 +13,10 @@ func TestShortRoutesAreRewritten(t *testing.T) {
 	for _, c := range []struct{ method, target, body, want string }{
 		{"PUT", "/v1/timers/a//b%20c?namespace=n", putBody,
 			`{"ifExists":"replace","timer":{"delay":"3m","id":"a//b c","namespace":"n","queue":"kitchen","text":"tea"}}`},
+		{"GET", "/v1/runs/a/runs?namespace=n", "", `{"id":"a/runs","namespace":"n"}`},
+		{"GET", "/v1/timers?failing&missed=false&search=x&sort=due", "",
+			`{"filter":{"failing":true,"missed":false,"search":"x"},"sort":"due"}`},
+		{"GET", "/v1/finished?state=dead,expired&finished_from=-1h", "", `{"finishedFrom":"-1h","states":["dead","expired"]}`},
 		{"PUT", "/v1/timers/x", `{"id":"x","json":{"n":12345678901234567890},"if_exists":"keep"}`,
 			`{"ifExists":"keep","timer":{"contentType":"application/json","id":"x","text":"{\"n\":12345678901234567890}"}}`},
 		{"PUT", "/v1/timers/x", `{"at":"2030-01-31 08:00","zone":"Asia/Tokyo","lease":5,"retry":{"multiplier":3}}`,
