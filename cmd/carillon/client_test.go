@@ -247,7 +247,7 @@ var wrongUsage = map[string]string{
 	"explain":                                                       "missing ID",
 	"dead": "missing subcommand: expected list, redrive or " +
 		"purge",
-	"dead frob":                       `invalid subcommand "frob": expected list, redrive or purge`,
+	"dead frob":                       `invalid subcommand "frob": expected list, groups, redrive or purge`,
 	"dead list --limit 0":             `invalid --limit "0"`,
 	"dead purge":                      "missing KEY or --all",
 	"dead purge k --all":              "cannot be used together",

@@ -226,7 +226,7 @@ func TestOptionsAreUsed(t *testing.T) {
 
 var commandPath = regexp.MustCompile(
 	`carillon [a-z-]+( (create|update|delete|revoke|list|redrive|purge|status|members|shards|drain|remove|replace|` +
-		`copies|split|set|pause|resume|cancel|move|stop|undo|show|advance)\b)?`,
+		`groups|copies|split|set|pause|resume|cancel|move|stop|undo|show|advance)\b)?`,
 )
 
 // The examples of each help are command lines that are understood: that nobody answers is all that is wrong.

@@ -137,6 +137,7 @@ func addCommands(root *cobra.Command) {
 		timercmd.NewPreviewCommand(),
 		timercmd.NewGetCommand(),
 		timercmd.NewExplainCommand(),
+		timercmd.NewRunsCommand(),
 		timercmd.NewRescheduleCommand(),
 		timercmd.NewCancelCommand(),
 		timercmd.NewPauseCommand(),
@@ -144,6 +145,7 @@ func addCommands(root *cobra.Command) {
 		timercmd.NewFireCommand(),
 		timercmd.NewListCommand(),
 		timercmd.NewCountCommand(),
+		timercmd.NewFinishedCommand(),
 		workcmd.NewCommand(),
 		timercmd.NewDeadCommand(),
 	)

@@ -174,6 +174,8 @@ var goTypes = map[string][]any{
 	"count":        {client.CountQuery{}, client.Filter{}},
 	"work":         {client.WorkOptions{}},
 	"dead list":    {client.DeadQuery{}},
+	"dead groups":  {client.DeadQuery{}},
+	"finished":     {client.FinishedQuery{}},
 	"dead redrive": {client.Letters{}},
 	"dead purge":   {client.Letters{}},
 	"forecast":     {client.ForecastQuery{}},
@@ -191,6 +193,9 @@ var goNames = map[string]string{
 	"header":       "Headers",
 	"label":        "Labels",
 	"state":        "States",
+	"outcome":      "States",
+	"since":        "From",
+	"until":        "Before",
 	"backoff":      "InitialBackoff",
 	"stop-timeout": "DrainTimeout",
 }

@@ -19,7 +19,7 @@ func TestUnknownWordsGetSuggestions(t *testing.T) {
 		"get a --payload x":       "unknown flag: --payload; see carillon get --help",
 		"delete a --namespace ns": `unknown command "delete"; did you mean "carillon cancel"?`,
 		"status":                  `unknown command "status"; did you mean "carillon cluster status" or "carillon get"?`,
-		"redrive --all":           `unknown command "redrive"; did you mean "carillon dead redrive"?`,
+		"purge --all":             `unknown command "purge"; did you mean "carillon dead purge"?`,
 		"lst":                     `unknown command "lst"; did you mean "carillon list"?`,
 		"frobnicate":              `unknown command "frobnicate"; see carillon --help`,
 	} {

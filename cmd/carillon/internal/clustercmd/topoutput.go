@@ -63,22 +63,14 @@ func printNodes(out io.Writer, v topView) error {
 func printQueues(out io.Writer, queues []client.Queue) error {
 	var rows [][]string
 	for _, q := range queues {
-		name := render.Safe(q.Name)
+		cells := render.QueueCells(q)
 		if q.Paused {
-			name += " (paused)"
+			cells[0] += " (paused)"
 		}
-		rows = append(rows, []string{
-			name,
-			render.Thousands(q.Timers),
-			render.Thousands(q.Ready),
-			render.Thousands(q.InFlight),
-			fmt.Sprint(q.Consumers),
-			brief(q.Overdue),
-			render.Thousands(q.Dead),
-		})
+		rows = append(rows, cells)
 	}
 	fmt.Fprintln(out)
-	return render.Table(out, []string{"QUEUE", "TIMERS", "READY", "IN FLIGHT", "CONSUMERS", "OVERDUE", "DEAD"}, rows)
+	return render.Table(out, render.QueueHeader(), rows)
 }
 
 func readiness(ready bool) string {

@@ -22,7 +22,7 @@ func NewExportCommand() *cobra.Command {
 "carillon import" reads.
 
 Unlike a backup, an export is read page by page, so it is not a snapshot of one moment. It does not
-include calendars.`,
+include calendars or the history of runs.`,
 		Example: "  carillon export > timers.jsonl\n  carillon export --namespace shop --prefix order- > orders.jsonl",
 	}
 	prefix := cmd.Flags().String("prefix", "", "only timers whose ID starts with this `text`")
@@ -32,6 +32,7 @@ include calendars.`,
 			if err != nil {
 				return err
 			}
+			t.Health = client.Health{} // an import does not take it over
 			if err := render.JSON(out, t); err != nil {
 				return err
 			}

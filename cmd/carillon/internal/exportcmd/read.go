@@ -227,6 +227,7 @@ func (c timerReader) readTimer(ctx context.Context, raw []byte, t *client.TimerS
 	if o["repeat"] == nil && o["every"] == nil && o["cron"] == nil && o["period"] == nil {
 		delete(o, "zone")
 	}
+	delete(o, "recent_outcomes") // get and list print them, and an import has no use for them
 	if err := o.rename(); err != nil {
 		return err
 	}

@@ -20,13 +20,21 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.TimerStatus](): `
 		namespace id state? due local? local_due? bound? rule_due? next_due? retry_due? time_left? frozen?
 		queue? webhook? payload? payload_base64? content_type? headers? labels? repeat? fired? dead_runs? skipped?
-		retry? window? expiry? at_most_once? priority? key? revision? attempt created? last_error? shard`,
+		retry? window? expiry? at_most_once? priority? key? keep_runs? succeed_within? notify? revision? attempt
+		created? finished? last_error? retrying? failing? missed? failures_in_a_row? last_success? last_failure?
+		last_failure_error? recent_outcomes? shard`,
+
+	reflect.TypeFor[client.Missed](): `due at reason`,
+
+	reflect.TypeFor[client.Run](): `due started? duration? attempts outcome note? count`,
+
+	reflect.TypeFor[client.ErrorGroup](): `name count last_died`,
 
 	reflect.TypeFor[client.Token](): `name roles namespaces prefix? created expires? revoked secret?`,
 
 	reflect.TypeFor[client.Namespace](): `
 		name created deleting timers bytes quota_bytes max_timers? max_bytes? schedule_rate? delivery_rate? lease?
-		initial_backoff? max_backoff? retention? retention_count? retention_bytes?`,
+		initial_backoff? max_backoff? retention? retention_count? retention_bytes? max_attempts? notify?`,
 
 	reflect.TypeFor[client.Repeat](): `
 		every? fixed_delay? cron? dialect? period? zone? except? start? local_start? end? max_count? misfire
@@ -62,8 +70,8 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.BackupStatus](): `destination every encrypted last? last_location? last_node?`,
 
 	reflect.TypeFor[client.Queue](): `
-		name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? paused
-		paused_until?`,
+		name timers ready in_flight dead consumers overdue concurrency? per_key_concurrency? per_key_rate? rate?
+		paused paused_until? failing missed`,
 
 	reflect.TypeFor[client.ConnectedWorker](): `queue name address? polls nodes since last_seen deliveries last_delivery?`,
 

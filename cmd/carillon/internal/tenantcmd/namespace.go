@@ -80,12 +80,23 @@ func settingsFlags(f *pflag.FlagSet, s *client.NamespaceSettings) {
 		durationVar(f, &s.Lease, "lease", "retry a delivery that is not acked within this `duration`")
 		durationVar(f, &s.InitialBackoff, "backoff", "wait this `duration` before the first retry")
 		durationVar(f, &s.MaxBackoff, "max-backoff", "never wait longer than this `duration` between retries")
+		amountVar(f, &s.MaxAttempts, "max-attempts", "make a timer a dead letter after this `number` of failed attempts")
+		cliflag.OptionalVar(f, &s.Notify, notifyTarget, render.Safe, "notify",
+			"send notices about timers that fail, die, are missed or recover to this `target`, a queue or a URL")
 	})
 	cliflag.Section(f, "Retention of finished timers", func(f *pflag.FlagSet) {
 		durationVar(f, &s.Retention, "retention", "remember how a timer ended for this `duration`, 10m to 30d")
 		amountVar(f, &s.RetentionCount, "retention-count", "remember at most this `number` of timers (default 1M)")
 		amountVar(f, &s.RetentionBytes, "retention-bytes", "use at most this `size` to remember them (default 256MiB)")
 	})
+}
+
+// notifyTarget reads --notify, for which 0 removes the setting like any other.
+func notifyTarget(text string) (string, error) {
+	if text == "0" {
+		return "", nil
+	}
+	return text, nil
 }
 
 func amountVar(f *pflag.FlagSet, to **int64, name, usage string) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
@@ -26,6 +27,7 @@ func NewDeadCommand() *cobra.Command {
 in an SDK, or status 410 from a webhook). Carillon keeps a dead letter until you redrive or purge
 it. See docs/guides/retries.md.`,
 		Example: `  carillon dead list
+  carillon dead groups
   carillon dead redrive --all --queue mail
   carillon dead purge KEY`,
 	}
@@ -45,39 +47,107 @@ still exists gets the ID "{ID}@MILLISECONDS".`,
 		long:  "Delete dead letters permanently.",
 		call:  (*client.Client).Purge,
 	}
-	return cliflag.Group(cmd, newDeadListCommand(), newDeadLetterCommand(redrive), newDeadLetterCommand(purge))
+	return cliflag.Group(cmd,
+		newDeadListCommand(),
+		newDeadGroupsCommand(),
+		newDeadLetterCommand(redrive),
+		newDeadLetterCommand(purge),
+	)
+}
+
+// registerLetterFilters defines the flags that select dead letters. condition begins their descriptions.
+func registerLetterFilters(f *pflag.FlagSet, query *client.DeadQuery, condition string) {
+	f.StringVar(&query.Queue, "queue", "", condition+"only dead letters of this `queue`")
+	f.StringVar(&query.Search, "search", "",
+		condition+"only dead letters whose timer ID or last error contains this `text`, in upper or lower case")
+	f.StringVar(&query.ErrorGroup, "error-group", "",
+		condition+"only dead letters of the group with this `name`; see carillon dead groups")
 }
 
 func newDeadListCommand() *cobra.Command {
 	var query client.DeadQuery
-	limit := 100
+	var limit limitFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List dead letters, by shard and oldest first",
+		Short: "List dead letters, newest first",
 		Example: `  carillon dead list
+  carillon dead list --search timeout
   carillon dead list --queue mail -o json | jq -r '.[] | .key + " " + .last_error'`,
-		Args: cliflag.Args(),
+		Args:    cliflag.Args(),
+		PreRunE: func(cmd *cobra.Command, _ []string) error { return limit.check(cmd.Flags()) },
 	}
-	cmd.Flags().StringVar(&query.Queue, "queue", "", "only dead letters of this `queue`")
-	cliflag.IntVar(cmd.Flags(), &limit, "limit", 1, cliflag.NoMax, "show at most this `number` of dead letters")
-	return conn.TimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
-		query.Limit = conn.PageSize(limit)
-		var list []deadTimer
-		more, err := conn.UpTo(limit, s.DeadLetters(ctx, query), func(l client.DeadLetter) error {
-			timer := client.TimerStatus{Timer: l.Timer, Namespace: l.Namespace, Shard: l.Shard, Attempt: l.Attempts}
-			list = append(list, deadTimer{DeadLetter: l, Timer: timer})
-			return nil
-		})
+	registerLetterFilters(cmd.Flags(), &query, "")
+	limit.register(cmd.Flags(), "dead letters")
+	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
+		query.NewestFirst = true
+		list, last, err := readLetters(ctx, s, query, limit.most())
+		if refusesNewestFirst(err) && query.Search == "" && query.ErrorGroup == "" {
+			fmt.Fprintln(s.Errs, "carillon: listing by shard, because some nodes are too old to sort dead letters")
+			query.NewestFirst = false
+			list, last, err = readLetters(ctx, s, query, limit.most())
+		}
 		if err != nil {
 			return err
 		}
 		if err := printLetters(s, list, s.Now()); err != nil {
 			return err
 		}
-		if more {
-			fmt.Fprintf(s.Errs, "carillon: showing the first %d; use --limit for more\n", limit)
+		if last.Next != "" {
+			shown := fmt.Sprint("the first ", len(list))
+			if query.NewestFirst {
+				shown = fmt.Sprint("the newest ", len(list), " of ", render.Thousands(last.Total))
+			}
+			fmt.Fprintf(s.Errs, "carillon: showing %s; use --limit or --all for more\n", shown)
 		}
 		return nil
+	})
+}
+
+// readLetters reads at most so many dead letters. It also returns the last page.
+func readLetters(
+	ctx context.Context, s *conn.Session, query client.DeadQuery, most int,
+) (list []deadTimer, last client.DeadPage, err error) {
+	for {
+		query.Cursor, query.Limit = last.Next, min(most-len(list), pageByTime)
+		last, err = s.DeadLetterPage(ctx, query)
+		for _, l := range last.Letters {
+			timer := client.TimerStatus{Timer: l.Timer, Namespace: l.Namespace, Shard: l.Shard, Attempt: l.Attempts}
+			list = append(list, deadTimer{DeadLetter: l, Timer: timer})
+		}
+		if err != nil || last.Next == "" || len(list) >= most {
+			return list, last, err
+		}
+	}
+}
+
+// refusesNewestFirst reports that the cluster has nodes that are too old to sort dead letters.
+func refusesNewestFirst(err error) bool {
+	refused, ok := errors.AsType[*client.InvalidError](err)
+	return ok && (refused.Field == "newest_first" || refused.Field == "ListDeadLettersRequest")
+}
+
+func newDeadGroupsCommand() *cobra.Command {
+	var query client.DeadQuery
+	cmd := &cobra.Command{
+		Use:   "groups",
+		Short: "Count dead letters by their errors",
+		Long: `Count dead letters by their last errors, and show the 100 largest groups. A group is named by the
+first line of the error, with * in place of each word that has a digit, except for status codes.
+Pass the name as --error-group to list, redrive or purge.`,
+		Example: `  carillon dead groups
+  carillon dead groups --queue mail`,
+		Args: cliflag.Args(),
+	}
+	registerLetterFilters(cmd.Flags(), &query, "")
+	return conn.TimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
+		groups, err := s.ErrorGroups(ctx, query)
+		if err != nil {
+			return err
+		}
+		header := []string{"COUNT", "LAST DIED", "ERROR GROUP"}
+		return render.List(s.Out, s.Format, groups, header, func(g client.ErrorGroup) []any {
+			return []any{render.Thousands(g.Count), render.Relative(g.LastDied.Sub(s.Now())), g.Name}
+		})
 	})
 }
 
@@ -102,10 +172,6 @@ func printLetters(s *conn.Session, list []deadTimer, now time.Time) error {
 		"ATTEMPTS",
 		"LAST ERROR",
 	}, func(l deadTimer) []any {
-		text := l.LastError
-		if short := render.Truncate(text, 60); short != text {
-			text = short + "..."
-		}
 		return []any{
 			l.Key,
 			render.Relative(l.Died.Sub(now)),
@@ -113,7 +179,7 @@ func printLetters(s *conn.Session, list []deadTimer, now time.Time) error {
 			target(l.Timer.Timer),
 			l.Reason.String(),
 			l.Attempts,
-			text,
+			shortError(l.LastError),
 		}
 	})
 }
@@ -132,12 +198,14 @@ const deadKeysHelp = `"carillon dead list" shows the keys. If some dead letters 
 
 func newDeadLetterCommand(action deadLetterAction) *cobra.Command {
 	var letters client.Letters
+	var filters client.DeadQuery
 	cmd := &cobra.Command{
-		Use:   action.name + " (KEY... | --all [--queue QUEUE])",
+		Use:   action.name + " (KEY... | --all [--queue QUEUE] [--search TEXT] [--error-group NAME])",
 		Short: action.short,
 		Long:  action.long + "\n\n" + deadKeysHelp,
 		Example: fmt.Sprintf(`  carillon dead %[1]s 13-000000000000000900000001
   carillon dead %[1]s --all --queue mail
+  carillon dead %[1]s --all --error-group "HTTP 503 Service Unavailable"
   carillon dead list -o json | jq -r '.[].key' | xargs carillon dead %[1]s`, action.name),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -145,10 +213,13 @@ func newDeadLetterCommand(action deadLetterAction) *cobra.Command {
 				return exit.Conflict("a KEY", "--all")
 			case !letters.All && len(args) == 0:
 				return cliflag.MissingArg(cmd, "KEY or --all")
-			case !letters.All && letters.Queue != "" && cliflag.OnCommandLine(cmd.Flags(), "queue"):
-				return exit.Requires("--queue", "--all")
-			case !letters.All:
-				letters.Queue = "" // it may be preset
+			case letters.All: // with keys, a preset filter does not count
+				letters.Queue, letters.Search, letters.ErrorGroup = filters.Queue, filters.Search, filters.ErrorGroup
+			}
+			for _, flag := range []string{"queue", "search", "error-group"} {
+				if !letters.All && cliflag.OnCommandLine(cmd.Flags(), flag) {
+					return exit.Requires("--"+flag, "--all")
+				}
 			}
 			letters.Keys = args
 			if letters.RequestID == "" {
@@ -157,8 +228,8 @@ func newDeadLetterCommand(action deadLetterAction) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&letters.All, "all", false, "select all dead letters of the namespace, or of --queue")
-	cmd.Flags().StringVar(&letters.Queue, "queue", "", "with --all: select only the dead letters of this `queue`")
+	cmd.Flags().BoolVar(&letters.All, "all", false, "select all dead letters of the namespace that match the filters")
+	registerLetterFilters(cmd.Flags(), &filters, "with --all: ")
 	cliflag.RequestIDVar(cmd.Flags(), &letters.RequestID)
 	return conn.TimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
 		count, err := action.call(s.Client, ctx, letters)

@@ -58,16 +58,16 @@ func printExplanation(w io.Writer, f render.Format, x client.Explanation, now ti
 		return render.JSON(w, x)
 	}
 	t := x.Timer
-	err := render.Rows(w, []render.Row{
+	err := render.Rows(w, append([]render.Row{
 		{Name: "timer", Value: render.Safe(t.ID)},
-		{Name: "state", Value: t.State.String()},
+		{Name: "state", Value: stateText(t)},
 		{Name: "due", Value: render.TimestampFrom(t.Due, now)},
 		nextRow(t, now),
 		{Name: "repeat", Value: ruleText(t.Repeat)},
 		{Name: "fired", Value: firedText(t)},
 		{Name: "target", Value: render.Safe(target(t.Timer))},
 		{Name: "shard", Value: fmt.Sprint(t.Shard)},
-	})
+	}, healthRows(t, now)...))
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func TestJSON(t *testing.T) {
 		State:   client.Pending,
 		Skipped: client.Skipped{Late: 1},
 	}
-	printer := &listPrinter{w: &out, output: render.FormatJSON, now: now}
+	printer := &listPrinter{w: &out, output: render.FormatJSON}
 	for _, x := range []client.TimerStatus{full, binary, {}} {
 		try(printer.print(x))
 		try(printExplanation(&out, render.FormatJSON, client.Explanation{

@@ -28,23 +28,42 @@ type filterFlags struct {
 	states    []string
 	dueFrom   string
 	dueBefore string
+	search    string
+	failing   bool
+	missed    bool
+	recurring bool
 }
+
+// The descriptions of the filters that finished timers have, too.
+const (
+	prefixUsage = "only timers whose ID starts with this `text`"
+	searchUsage = "only timers whose ID contains this `text`, in upper or lower case"
+	queueUsage  = "only timers for this `queue`"
+)
 
 func (l *filterFlags) register(f *pflag.FlagSet) {
 	cliflag.Section(f, "Filters", func(f *pflag.FlagSet) {
-		f.StringVar(&l.prefix, "prefix", "", "only timers whose ID starts with this `text`")
+		f.StringVar(&l.prefix, "prefix", "", prefixUsage)
+		f.StringVar(&l.search, "search", "", searchUsage)
 		f.StringArrayVar(&l.labels, "label", nil, "only timers with the label `key=value`; if repeated, all must match")
 		f.StringArrayVar(&l.states, "state", nil,
 			"only timers in this `state`: pending, firing or paused; if repeated, any may match")
-		f.StringVar(&l.queue, "queue", "", "only timers for this `queue`")
+		f.StringVar(&l.queue, "queue", "", queueUsage)
 		f.StringVar(&l.dueFrom, "due-from", "", "only timers that are next due at or after this `timestamp`")
 		f.StringVar(&l.dueBefore, "due-before", "", "only timers that are next due before this `timestamp`")
-		f.VisitAll(func(flag *pflag.Flag) { cliflag.Annotate(flag, cliflag.FilterAnnotation, "") })
+		f.BoolVar(&l.failing, "failing", false, "only timers that are retrying, or have not succeeded since a run failed")
+		f.BoolVar(&l.missed, "missed", false, "only timers that have not succeeded in time; see --succeed-within")
+		f.BoolVar(&l.recurring, "recurring", false, "only recurring timers")
+		markAsFilters(f)
 	})
 }
 
+func markAsFilters(f *pflag.FlagSet) {
+	f.VisitAll(func(flag *pflag.Flag) { cliflag.Annotate(flag, cliflag.FilterAnnotation, "") })
+}
+
 func (l *filterFlags) filter(cmd *cobra.Command) (f client.Filter, err error) {
-	f.Queue = l.queue
+	f = client.Filter{Queue: l.queue, Search: l.search, Failing: l.failing, Missed: l.missed, Recurring: l.recurring}
 	f.Labels, err = cliflag.ParsePairs("--label", l.labels)
 	if err != nil {
 		return f, err
@@ -96,44 +115,83 @@ func NewCountCommand() *cobra.Command {
 	})
 }
 
-// NewListCommand returns the list command.
-func NewListCommand() *cobra.Command {
-	var filters filterFlags
-	var query client.ListQuery
-	var all bool
-	limit := 100
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List unfinished timers, sorted by ID",
-		Long: `List unfinished timers, sorted by ID. If you give several filters, a timer must match all of them.
+// pageByTime is the size of a page of a list by time. It is the largest, because each such page costs as much as a count.
+const pageByTime = 1000
+
+// limitFlags are --limit and --all.
+type limitFlags struct {
+	limit int
+	all   bool
+}
+
+func (l *limitFlags) register(f *pflag.FlagSet, items string) {
+	l.limit = 100
+	cliflag.IntVar(f, &l.limit, "limit", 1, cliflag.NoMax, "show at most this `number` of "+items)
+	f.BoolVar(&l.all, "all", false, "show all matching "+items+", without a limit")
+}
+
+func (l *limitFlags) check(f *pflag.FlagSet) error {
+	if l.all && f.Changed("limit") {
+		return exit.Conflict("--all", "--limit")
+	}
+	return nil
+}
+
+// most is how many items to show.
+func (l *limitFlags) most() int {
+	if l.all {
+		return math.MaxInt
+	}
+	return l.limit
+}
+
+const listHelp = `List unfinished timers, sorted by ID or by due time. If you give several filters, a timer must match
+all of them.
 
 NEXT is the time until the next delivery: until the due time, or until the end of a backoff. If it
 is in the past, the timer is waiting for a worker or is in flight ("firing"). FAILED counts failed
-attempts, and BYTES is the size of the payload.`,
+attempts, and BYTES is the size of the payload.
+
+With --failing, --missed or --recurring, the table shows how the runs are going instead. FAILURES
+counts the failed attempts since the last success.`
+
+// NewListCommand returns the list command.
+func NewListCommand() *cobra.Command {
+	var filters filterFlags
+	var limit limitFlags
+	var query client.ListQuery
+	var sort string
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List unfinished timers",
+		Long:  listHelp,
 		Example: `  carillon list
+  carillon list --failing
+  carillon list --recurring --sort due
   carillon list --prefix order-42/ --limit 10
   carillon list --label customer=7 --state paused
   carillon list --queue orders --due-before 1h
   carillon list --all -o json | jq -r '.[].id'`,
 		Args: cliflag.Args(),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
-			switch {
-			case all && cmd.Flags().Changed("limit"):
-				return exit.Conflict("--all", "--limit")
-			case all:
-				limit = math.MaxInt
+			query.Sort, err = cliflag.OneOf("--sort", sort, client.SortByID, client.SortByDue)
+			if err != nil {
+				return err
 			}
-			query.Prefix, query.Limit = filters.prefix, conn.PageSize(limit)
+			query.Prefix, query.Limit = filters.prefix, conn.PageSize(limit.most())
+			if query.Sort == client.SortByDue {
+				query.Limit = min(limit.most(), pageByTime-1) + 1
+			}
 			query.Filter, err = filters.filter(cmd)
-			return err
+			return cmp.Or(limit.check(cmd.Flags()), err)
 		},
 	}
 	filters.register(cmd.Flags())
-	cliflag.IntVar(cmd.Flags(), &limit, "limit", 1, cliflag.NoMax, "show at most this `number` of timers")
-	cmd.Flags().BoolVar(&all, "all", false, "show all matching timers, without a limit")
+	limit.register(cmd.Flags(), "timers")
+	cmd.Flags().StringVar(&sort, "sort", "id", "the `order`: id, or due for the next delivery first")
 	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
-		printer := &listPrinter{w: s.Out, output: s.Format, now: s.Now()}
-		more, err := conn.UpTo(limit, s.List(ctx, query), printer.print)
+		printer := newTimerPrinter(s, query.Filter)
+		more, err := conn.UpTo(limit.most(), s.List(ctx, query), printer.print)
 		if err != nil {
 			return err
 		}
@@ -141,10 +199,69 @@ attempts, and BYTES is the size of the payload.`,
 			return err
 		}
 		if more {
-			fmt.Fprintf(s.Errs, "carillon: showing the first %d; use --limit or --all for more\n", limit)
+			fmt.Fprintf(s.Errs, "carillon: showing the first %d; use --limit or --all for more\n", limit.most())
 		}
 		return nil
 	})
+}
+
+// newTimerPrinter chooses the columns that answer the question behind a filter.
+func newTimerPrinter(s *conn.Session, filter client.Filter) *listPrinter {
+	now := s.Now()
+	p := &listPrinter{w: s.Out, output: s.Format}
+	if filter.Failing || filter.Missed || filter.Recurring {
+		p.header = []string{"ID", "STATE", "REPEAT", "NEXT", "TARGET", "FAILURES", "LAST SUCCESS", "PROBLEM"}
+		p.cells = func(t client.TimerStatus) []string { return healthCells(t, now) }
+		return p
+	}
+	p.header = []string{"ID", "STATE", "REPEAT", "DUE", "NEXT", "TARGET", "FAILED", "BYTES", "LABELS"}
+	p.cells = func(t client.TimerStatus) []string { return timerCells(t, now) }
+	return p
+}
+
+func timerCells(t client.TimerStatus, now time.Time) []string {
+	return []string{
+		render.Safe(t.ID),
+		stateText(t),
+		render.OrDash(shortRule(t.Repeat)),
+		cmp.Or(localDue(t), render.Timestamp(t.Due)),
+		nextText(t, now),
+		render.Safe(target(t.Timer)),
+		fmt.Sprint(t.Attempt),
+		fmt.Sprint(len(t.Payload)),
+		render.ShortPairs(t.Labels),
+	}
+}
+
+func healthCells(t client.TimerStatus, now time.Time) []string {
+	lastSuccess, problem := "-", t.Missed.Reason
+	if !t.LastSuccess.IsZero() {
+		lastSuccess = render.Relative(t.LastSuccess.Sub(now))
+	}
+	if t.Failing {
+		problem = cmp.Or(problem, t.LastError, t.LastFailureError)
+	}
+	return []string{
+		render.Safe(t.ID),
+		stateText(t),
+		render.OrDash(shortRule(t.Repeat)),
+		nextText(t, now),
+		render.Safe(target(t.Timer)),
+		fmt.Sprint(t.FailuresInARow),
+		lastSuccess,
+		render.OrDash(shortError(problem)),
+	}
+}
+
+// nextText is the time until the next delivery.
+func nextText(t client.TimerStatus, now time.Time) string {
+	switch {
+	case t.TimeLeft > 0:
+		return "frozen, " + strings.TrimPrefix(render.Relative(t.TimeLeft), "in ") + " left"
+	case t.State != client.Paused && !t.NextDue.IsZero():
+		return render.Relative(t.NextDue.Sub(now))
+	}
+	return "-"
 }
 
 // listPrinter prints timers as they arrive, so that a long list needs little memory. It prints one JSON array, or a table
@@ -152,7 +269,8 @@ attempts, and BYTES is the size of the payload.`,
 type listPrinter struct {
 	w      io.Writer
 	output render.Format
-	now    time.Time
+	header []string
+	cells  func(client.TimerStatus) []string
 
 	count int
 	rows  [][]string // not yet printed
@@ -173,24 +291,7 @@ func (p *listPrinter) print(t client.TimerStatus) error {
 		return render.JSON(p.w, t)
 	}
 
-	next := "-"
-	switch {
-	case t.TimeLeft > 0:
-		next = "frozen, " + strings.TrimPrefix(render.Relative(t.TimeLeft), "in ") + " left"
-	case t.State != client.Paused && !t.NextDue.IsZero():
-		next = render.Relative(t.NextDue.Sub(p.now))
-	}
-	p.rows = append(p.rows, []string{
-		render.Safe(t.ID),
-		t.State.String(),
-		render.OrDash(shortRule(t.Repeat)),
-		cmp.Or(localDue(t), render.Timestamp(t.Due)),
-		next,
-		render.Safe(target(t.Timer)),
-		fmt.Sprint(t.Attempt),
-		fmt.Sprint(len(t.Payload)),
-		render.ShortPairs(t.Labels),
-	})
+	p.rows = append(p.rows, p.cells(t))
 	if len(p.rows) == rowsPerTable {
 		return p.flush()
 	}
@@ -198,8 +299,7 @@ func (p *listPrinter) print(t client.TimerStatus) error {
 }
 
 func (p *listPrinter) flush() error {
-	header := []string{"ID", "STATE", "REPEAT", "DUE", "NEXT", "TARGET", "FAILED", "BYTES", "LABELS"}
-	err := render.Table(p.w, header, p.rows)
+	err := render.Table(p.w, p.header, p.rows)
 	p.rows = nil
 	return err
 }

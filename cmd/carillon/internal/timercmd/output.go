@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -156,17 +157,20 @@ func localDue(t client.TimerStatus) string {
 }
 
 func timerRows(t client.TimerStatus, now time.Time) []render.Row {
-	guarantee, priority := "", ""
+	var guarantee, priority, keepRuns string
 	if t.AtMostOnce {
 		guarantee = "at most once"
 	}
 	if t.Priority != 0 {
 		priority = fmt.Sprint(t.Priority)
 	}
-	return []render.Row{
+	if t.KeepRuns != 0 {
+		keepRuns = fmt.Sprint(t.KeepRuns)
+	}
+	rows := []render.Row{
 		{Name: "id", Value: render.Safe(t.ID)},
 		{Name: "namespace", Value: t.Namespace},
-		{Name: "state", Value: t.State.String()},
+		{Name: "state", Value: stateText(t)},
 		dueRow(t, now),
 		{Name: "local", Value: cmp.Or(render.Safe(t.Local), localDue(t))},
 		{Name: "at the latest", Value: render.TimestampFrom(t.Bound, now)},
@@ -187,10 +191,16 @@ func timerRows(t client.TimerStatus, now time.Time) []render.Row {
 		{Name: "priority", Value: priority},
 		{Name: "key", Value: render.Safe(t.Key)},
 		{Name: "retry", Value: retryText(t.Retry)},
+		{Name: "keep runs", Value: keepRuns},
+		{Name: "succeed within", Value: render.OptionalDuration(t.SucceedWithin)},
+		{Name: "notify", Value: render.Safe(t.Notify)},
 		{Name: "failed attempts", Value: fmt.Sprint(t.Attempt)},
 		{Name: "last error", Value: render.Safe(t.LastError)},
+	}
+	return slices.Concat(rows, healthRows(t, now), []render.Row{
 		{Name: "created", Value: render.TimestampFrom(t.Created, now)},
+		{Name: "finished", Value: render.TimestampFrom(t.Finished, now)},
 		{Name: "revision", Value: fmt.Sprint(t.Revision)},
 		{Name: "shard", Value: fmt.Sprint(t.Shard)},
-	}
+	})
 }

@@ -19,7 +19,7 @@ import (
 const queueSetHelp = `Set the limits of a queue. Limits that you do not name stay as they are, and 0 removes a limit.
 
 A timer that would exceed a limit waits. If one key is at its limit, timers with other keys are
-still delivered. If the queue is at --concurrency, all its timers wait.
+still delivered. If the queue is at --concurrency or --rate, all its timers wait.
 
 Per-key limits and order are exact if all timers of a key are on one shard. To arrange that, put the
 key in braces in each ID: with --key customer-7, use IDs such as {customer-7}/mail-1. Otherwise each
@@ -60,11 +60,12 @@ and port of the URL, for example https://shop.example.`,
 
 func newQueueSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "set QUEUE",
-		Short:   "Set the concurrency and rate limits of a queue",
-		Long:    queueSetHelp,
-		Example: "  carillon queue set mail --per-key-concurrency 1 --per-key-rate 5/s --concurrency 200",
-		Args:    cliflag.Args("QUEUE"),
+		Use:   "set QUEUE",
+		Short: "Set the concurrency and rate limits of a queue",
+		Long:  queueSetHelp,
+		Example: `  carillon queue set sms --rate 100/m
+  carillon queue set mail --per-key-concurrency 1 --per-key-rate 5/s --concurrency 200`,
+		Args: cliflag.Args("QUEUE"),
 	}
 	var limits client.QueueSettings
 	queueFlags(cmd.Flags(), &limits)
@@ -118,6 +119,8 @@ func queueFlags(f *pflag.FlagSet, s *client.QueueSettings) {
 	}
 	cliflag.OptionalVar(f, &s.Concurrency, number, strconv.Itoa, "concurrency",
 		"allow at most this `number` of deliveries in flight, across the whole cluster")
+	cliflag.OptionalVar(f, &s.Rate, rate, render.Safe, "rate",
+		"start deliveries at most at this `rate` across the whole cluster, evenly spaced, such as 50/s or 100/m")
 	cliflag.OptionalVar(f, &s.PerKeyConcurrency, number, strconv.Itoa, "per-key-concurrency",
 		"allow at most this `number` of deliveries in flight for each key")
 	cliflag.OptionalVar(f, &s.PerKeyRate, rate, render.Safe, "per-key-rate",
@@ -125,25 +128,23 @@ func queueFlags(f *pflag.FlagSet, s *client.QueueSettings) {
 }
 
 func printQueues(s *conn.Session, queues []client.Queue) error {
-	header := []string{"QUEUE", "TIMERS", "READY", "OUT", "DEAD", "WORKERS", "OVERDUE", "SETTINGS"}
-	return render.List(s.Out, s.Format, queues, header, func(q client.Queue) []any {
-		var words []string
-		switch {
-		case q.Paused && q.PausedUntil.IsZero():
-			words = append(words, "paused")
-		case q.Paused:
-			words = append(words, "paused for "+render.Duration(q.PausedUntil.Sub(s.Now()).Round(time.Second)))
-		}
-		words = append(words, cliflag.Describe(queueFlags, &q.QueueSettings)...)
-		return []any{
-			q.Name,
-			render.Thousands(q.Timers),
-			render.Thousands(q.Ready),
-			render.Thousands(q.InFlight),
-			render.Thousands(q.Dead),
-			q.Consumers,
-			render.OptionalDuration(q.Overdue.Round(100 * time.Millisecond)),
-			strings.Join(words, " "),
-		}
-	})
+	if s.Format == render.FormatJSON {
+		return render.JSON(s.Out, queues)
+	}
+	var rows [][]string
+	for _, q := range queues {
+		rows = append(rows, append(render.QueueCells(q), render.OrDash(queueSettingsText(q, s.Now()))))
+	}
+	return render.Table(s.Out, append(render.QueueHeader(), "SETTINGS"), rows)
+}
+
+func queueSettingsText(q client.Queue, now time.Time) string {
+	var words []string
+	switch {
+	case q.Paused && q.PausedUntil.IsZero():
+		words = append(words, "paused")
+	case q.Paused:
+		words = append(words, "paused for "+render.Duration(q.PausedUntil.Sub(now).Round(time.Second)))
+	}
+	return strings.Join(append(words, cliflag.Describe(queueFlags, &q.QueueSettings)...), " ")
 }

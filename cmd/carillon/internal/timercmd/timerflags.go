@@ -98,6 +98,7 @@ func (t *timerFlags) register(f *pflag.FlagSet, omitted ...string) {
 	cliflag.Section(all, "Missed and overlapping runs", t.recurrence.registerPolicies)
 	cliflag.Section(all, targetSection, t.registerTarget)
 	cliflag.Section(all, "Delivery and retries", t.registerDelivery)
+	cliflag.Section(all, "Run history and notices", t.registerMonitoring)
 	cliflag.Section(all, "Existing timers and repeated commands", t.registerConflicts)
 
 	f.SortFlags = false
@@ -135,13 +136,24 @@ func (t *timerFlags) registerDelivery(f *pflag.FlagSet) {
 	f.Float64Var(&retry.Multiplier, "multiplier", 0,
 		"multiply the wait by this `factor` after each retry, 1 to 100 (default 2)")
 	cliflag.IntVar(f, &retry.MaxAttempts, "max-attempts", 1, 1_000_000,
-		"make the timer a dead letter after this `number` of failed attempts (default unlimited)")
+		"make the timer a dead letter after this `number` of failed attempts "+
+			"(default that of the namespace, or unlimited)")
 	f.BoolVar(&t.timer.AtMostOnce, "at-most-once", false,
 		"never deliver the timer twice; it is not retried, so it is lost if its worker fails")
 	f.IntVar(&t.timer.Priority, "priority", 0,
 		"when due timers wait for a worker, a higher `number` is delivered first, 0 to 9")
 	f.StringVar(&t.timer.Key, "key", "",
 		"count the timer against the queue's per-key limits under this `key`, such as a customer ID")
+}
+
+func (t *timerFlags) registerMonitoring(f *pflag.FlagSet) {
+	cliflag.IntVar(f, &t.timer.KeepRuns, "keep-runs", 0, 100,
+		"keep the outcomes of this `number` of runs for carillon runs, at most 100")
+	cliflag.PositiveDurationVar(f, &t.timer.SucceedWithin, "succeed-within",
+		"report the timer as missed if no run has succeeded this `duration` after a due time")
+	f.StringVar(&t.timer.Notify, "notify", "",
+		"send a notice to this `target`, a queue or a URL, when the timer fails, dies, is missed or recovers; "+
+			"none turns off the namespace's default")
 }
 
 func (t *timerFlags) registerConflicts(f *pflag.FlagSet) {

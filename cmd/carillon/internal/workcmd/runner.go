@@ -2,6 +2,7 @@ package workcmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ const (
 	killDelay = 5 * time.Second
 	// tailBytes is how much of a command's standard error goes into the error of a failed attempt.
 	tailBytes = 512
+	// lineBytes is how much of a line of output is kept for a note.
+	lineBytes = 200
 )
 
 // runner runs a command for each delivery.
@@ -47,10 +50,14 @@ func (c *runner) handle(ctx context.Context, d client.Delivery) error {
 		defer stop()
 	}
 	var tail tailBuffer
+	var lastOut, lastErr lastLine
 	cmd := exec.CommandContext(ctx, c.argv[0], c.argv[1:]...)
 	cmd.Stdin = bytes.NewReader(d.Payload)
 	cmd.Stdout = c.out
-	cmd.Stderr = io.MultiWriter(c.errs, &tail)
+	if d.WantsNote { // only then may standard output leave this machine
+		cmd.Stdout = io.MultiWriter(c.out, &lastOut)
+	}
+	cmd.Stderr = io.MultiWriter(c.errs, &tail, &lastErr)
 	cmd.Env = append(os.Environ(), DeliveryEnv(d)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
@@ -58,6 +65,7 @@ func (c *runner) handle(ctx context.Context, d client.Delivery) error {
 	err := c.run(cmd)
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay) && cmd.ProcessState.Success():
+		d.SetNote(cmp.Or(lastOut.String(), lastErr.String()))
 		return nil
 	case errors.Is(context.Cause(ctx), client.ErrLeaseEnded):
 		lease := render.Duration(d.LeaseEnd.Sub(d.HandedOut))
@@ -70,8 +78,13 @@ func (c *runner) handle(ctx context.Context, d client.Delivery) error {
 	}
 	err = fmt.Errorf("%s: %w", c.argv[0], err)
 	c.report(d, err.Error())
-	if text := tail.String(); text != "" {
-		err = fmt.Errorf("%w: %s", err, text)
+	// The last line tells the cause as a rule, so it comes first: notes and lists show only the beginning of an error.
+	line := cmp.Or(lastErr.String(), lastOut.String())
+	if line != "" {
+		err = fmt.Errorf("%w: %s", err, line)
+	}
+	if text := tail.String(); text != "" && text != line {
+		err = fmt.Errorf("%w\n%s", err, text)
 	}
 	if c.refuseCode != 0 && cmd.ProcessState != nil && cmd.ProcessState.ExitCode() == c.refuseCode {
 		return client.Refuse(err)
@@ -170,3 +183,27 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 }
 
 func (t *tailBuffer) String() string { return strings.TrimSpace(strings.ToValidUTF8(string(t.b), "")) }
+
+// lastLine keeps the first lineBytes of the last line that is not blank. A carriage return ends a line too, as in a
+// progress bar.
+type lastLine struct {
+	line  []byte
+	ended bool // the next byte that is not white space begins another line
+}
+
+func (l *lastLine) Write(p []byte) (int, error) {
+	for _, c := range p {
+		switch {
+		case c == '\n' || c == '\r':
+			l.ended = true
+		case l.ended && (c == ' ' || c == '\t'):
+		case l.ended:
+			l.line, l.ended = append(l.line[:0], c), false
+		case len(l.line) < lineBytes:
+			l.line = append(l.line, c)
+		}
+	}
+	return len(p), nil
+}
+
+func (l *lastLine) String() string { return strings.TrimSpace(strings.ToValidUTF8(string(l.line), "")) }

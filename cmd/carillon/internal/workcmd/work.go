@@ -43,6 +43,9 @@ With a COMMAND, work runs it for each delivery, with the payload on standard inp
 the timer. The code of --refuse-code makes it a dead letter. Any other code fails the attempt, and
 the timer is retried after its backoff. While the command runs, work keeps extending the lease.
 
+If the timer keeps its runs (--keep-runs), the last line that the command printed becomes the run's
+note. A success prefers standard output, and a failure standard error.
+
 The command gets these environment variables.
 
   CARILLON_ID, CARILLON_NAMESPACE, CARILLON_QUEUE, CARILLON_SHARD, CARILLON_CONTENT_TYPE

@@ -1,0 +1,117 @@
+package timercmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
+)
+
+// NewRunsCommand returns the runs command.
+func NewRunsCommand() *cobra.Command {
+	return conn.TimerCommand(&cobra.Command{
+		Use:   "runs ID",
+		Short: "Show the recent runs of a timer, with their outcomes and notes",
+		Long: `Show the runs of a timer, newest first: the run that is due or under way, and as many earlier runs
+as the timer's --keep-runs.
+
+STARTED and DURATION are those of the run's last attempt. NOTE is the consumer's result or error, or
+the reason why the run was skipped or waits. See docs/guides/runs-and-notices.md.`,
+		Example: `  carillon runs nightly
+  carillon runs nightly -o json | jq '.[] | select(.outcome == "failed")'`,
+		Args: cliflag.Args("ID"),
+	}, func(ctx context.Context, s *conn.Session, args []string) error {
+		history, err := s.Runs(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if history.Timer.KeepRuns == 0 && history.Timer.Finished.IsZero() {
+			defer s.Notef("This timer keeps no runs that have ended. To keep some, give it --keep-runs.")
+		}
+		header := []string{"DUE", "STARTED", "DURATION", "ATTEMPTS", "OUTCOME", "NOTE"}
+		return render.List(s.Out, s.Format, history.Runs, header, runCells)
+	})
+}
+
+func runCells(run client.Run) []any {
+	outcome, duration := run.Outcome.String(), render.OptionalDuration(run.Duration)
+	if run.Count > 1 {
+		outcome += " (" + render.Thousands(run.Count) + " runs)"
+	}
+	underWay := run.Outcome == client.RunRunning || run.Outcome == client.RunRetrying
+	if duration == "" && !run.Started.IsZero() && !underWay {
+		duration = "0s"
+	}
+	return []any{render.Timestamp(run.Due), render.Timestamp(run.Started), duration, run.Attempts, outcome, firstLine(run.Note)}
+}
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	return strings.TrimSpace(line)
+}
+
+// shortError is the beginning of an error, for a column of a table.
+func shortError(text string) string {
+	const maxBytes = 60
+	line := firstLine(text)
+	if len(line) > maxBytes {
+		return render.Truncate(line, maxBytes) + "..."
+	}
+	return line
+}
+
+// stateText is the state of a timer, followed by what is wrong with it: "pending (retrying, missed)".
+func stateText(t client.TimerStatus) string {
+	var problems []string
+	switch {
+	case t.Retrying:
+		problems = append(problems, "retrying")
+	case t.Failing:
+		problems = append(problems, "failing")
+	}
+	if t.Missed != (client.Missed{}) {
+		problems = append(problems, "missed")
+	}
+	if len(problems) == 0 {
+		return t.State.String()
+	}
+	return t.State.String() + " (" + strings.Join(problems, ", ") + ")"
+}
+
+// healthRows show how a timer's runs are going. All are empty for a timer that has not run.
+func healthRows(t client.TimerStatus, now time.Time) []render.Row {
+	var missed, lastFailure, failures string
+	if t.Missed != (client.Missed{}) {
+		missed = "the run of " + render.TimestampFrom(t.Missed.Due, now) + ": " + render.Safe(t.Missed.Reason)
+	}
+	if !t.LastFailure.IsZero() {
+		lastFailure = render.TimestampFrom(t.LastFailure, now)
+		if t.LastError == "" && t.LastFailureError != "" { // otherwise the row "last error" has all of it
+			lastFailure += ": " + render.Safe(firstLine(t.LastFailureError))
+		}
+	}
+	if t.FailuresInARow > int64(t.Attempt) {
+		failures = fmt.Sprint(t.FailuresInARow, " in a row")
+	}
+	var recent []string
+	for _, outcome := range t.RecentOutcomes[:min(len(t.RecentOutcomes), recentRunsShown)] {
+		recent = append(recent, outcome.String())
+	}
+	return []render.Row{
+		{Name: "missed", Value: missed},
+		{Name: "last success", Value: render.TimestampFrom(t.LastSuccess, now)},
+		{Name: "last failure", Value: lastFailure},
+		{Name: "failures", Value: failures},
+		{Name: "recent runs", Value: strings.Join(recent, ", ")},
+	}
+}
+
+// recentRunsShown is how many outcomes fit on a line.
+const recentRunsShown = 5
