@@ -11,10 +11,11 @@ const {
   RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, WebhookVerificationError,
   WrongStateError,
 } = require("./lib/errors.cjs");
+const { parseNotice } = require("./lib/notices.cjs");
 const { verifyWebhook } = require("./lib/webhooks.cjs");
 
 module.exports = {
-  Client, startDevServer, verifyWebhook,
+  Client, parseNotice, startDevServer, verifyWebhook,
   AlreadyExistsError, CarillonError, GatewayError, InvalidArgumentError, LimitReachedError, NotFoundError,
   NotSupportedError, OutcomeUnknownError, PermissionDeniedError, QuotaExceededError, Refuse, RetryAfter,
   RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, WebhookVerificationError,

@@ -36,7 +36,7 @@ var slowCalls = []string{
 var alwaysSet = []string{
 	"ClockResponse.now", "DeadLetter.died", "DeadLetter.timer", "Event.at", "FireNowResponse.due", "ForecastResponse.start",
 	"ForecastResponse.step", "Job.started", "PreviewTime.due", "RescheduleResponse.due", "ResumeResponse.due",
-	"TimerStatus.timer", "ErrorGroup.last_died",
+	"TimerStatus.timer", "ErrorGroup.last_died", "Run.due", "Missed.due", "Missed.at",
 	"ConnectedWorker.since", "ConnectedWorker.last_seen",
 }
 

@@ -3,7 +3,7 @@
 import type * as models from "./models.js";
 
 export type { models };
-export type { Calendar, Job, JobPlan, Queue } from "./models.js";
+export type { Calendar, ErrorGroup, Job, JobPlan, Queue, Run } from "./models.js";
 
 /** A duration: "1h30m", or a number of milliseconds. */
 export type Span = string | number;
@@ -100,6 +100,12 @@ export interface NewTimer extends Rule, WriteOptions {
   priority?: number | undefined;
   /** The key whose limits in the queue it shares with other timers. */
   key?: string | undefined;
+  /** How many runs that have ended are kept for Client.runs: up to 100. */
+  keepRuns?: number | undefined;
+  /** The timer is missed if no run has succeeded so long after a due time. */
+  succeedWithin?: Span | undefined;
+  /** The queue or URL that gets the notices about this timer. "none" turns off the namespace's default. */
+  notify?: string | undefined;
   ifExists?: "fail" | "replace" | "keep" | undefined;
   /** Fields of the contract's Timer, under the contract's names. */
   fields?: Json | undefined;
@@ -141,7 +147,13 @@ export interface Timer extends Content {
   revision: number;
   failedAttempts: number;
   lastError: string;
-  /** All fields of the contract, such as details.timer.repeat. */
+  /** An attempt has failed, and the next is awaited or under way. */
+  retrying: boolean;
+  /** The timer is retrying, or no run has succeeded since one failed. */
+  failing: boolean;
+  /** Set from when succeedWithin has passed until the next success. */
+  missed?: models.Missed | undefined;
+  /** All fields of the contract, such as details.timer.repeat and details.lastSuccess. */
   details: models.TimerStatus;
   /** The same as the server sent them. */
   raw: Json;
@@ -160,6 +172,8 @@ export interface Delivery extends Content {
   /** The same for all attempts of one run of a timer, and different for every other run. */
   dedupKey: string;
   atMostOnce: boolean;
+  /** True if the timer keeps its runs. What the handler returns then becomes the run's note. */
+  wantsNote?: boolean;
   /** Aborts when the worker learns that the lease is lost, and when drainTimeout is over. */
   readonly signal: AbortSignal;
 }
@@ -174,8 +188,17 @@ export interface DeadLetter extends Content {
   details: models.DeadLetter;
 }
 
-/** Keys of dead letters, or all of them (of a queue). */
-export type DeadLetterSelection = string[] | { all: true; queue?: string };
+/** Chooses dead letters. All that is given must match. */
+export interface DeadLetterFilter {
+  queue?: string | undefined;
+  /** A text that the timer's ID or the last error contains, in upper or lower case. */
+  search?: string | undefined;
+  /** The name of a group of errorGroups. */
+  errorGroup?: string | undefined;
+}
+
+/** Keys of dead letters, or all that match a filter. */
+export type DeadLetterSelection = string[] | ({ all: true } & DeadLetterFilter);
 
 export interface DeadLetterResult {
   count: number;
@@ -191,6 +214,18 @@ export interface Filter {
   states?: State[] | undefined;
   dueFrom?: Instant | undefined;
   dueBefore?: Instant | undefined;
+  /** A text that the ID contains, in upper or lower case. */
+  search?: string | undefined;
+  /** Only the timers that are failing, missed or recurring. False is the same as not given. */
+  failing?: boolean | undefined;
+  missed?: boolean | undefined;
+  recurring?: boolean | undefined;
+}
+
+/** Chooses finished timers. "-12h" is twelve hours ago. */
+export interface FinishedFilter extends Pick<Filter, "prefix" | "search" | "queue" | "states"> {
+  finishedFrom?: Instant | undefined;
+  finishedBefore?: Instant | undefined;
 }
 
 export type JobAction = "cancel" | "pause" | "resume" | "move" | "redrive";
@@ -204,7 +239,10 @@ export interface JobOptions extends Filter {
   to?: Instant;
 }
 
-/** Deals with one delivery. A return acks it; a throw has it tried again. What it returns is awaited. */
+/**
+ * Deals with one delivery. A return acks it; a throw has it tried again. What it returns is awaited. If the timer keeps its
+ * runs, a result that is a text or plain JSON data becomes the run's note.
+ */
 export type Handler = (delivery: Delivery) => unknown;
 
 export interface WorkerOptions {
@@ -254,9 +292,13 @@ export class Client {
   get(id: string): Promise<Timer | null>;
   /** The history of a timer: accepted, due, delivered, each failed attempt, and why it was late. */
   explain(id: string): Promise<{ timer: Timer; events: models.Event[] }>;
+  /** The runs of a timer, newest first: the one that is due or under way, and those that keepRuns has kept. */
+  runs(id: string): Promise<models.Run[]>;
 
-  /** The timers that are not finished, by ID. Pages are fetched as they are needed. */
-  list(filter?: Filter): AsyncGenerator<Timer>;
+  /** The timers that are not finished, by ID unless `sort` says otherwise. Pages are fetched as they are needed. */
+  list(filter?: Filter & { sort?: "id" | "due" | undefined }): AsyncGenerator<Timer>;
+  /** The finished timers that a namespace with a retention keeps, newest first. */
+  finished(filter?: FinishedFilter): AsyncGenerator<Timer>;
   /** Counts what list would list. */
   count(filter?: Filter): Promise<number>;
   /** The next due times of a rule: 10 unless `count` says otherwise. Nothing is scheduled. */
@@ -292,7 +334,9 @@ export class Client {
   pauseQueue(queue: string, options?: { for?: Span }): Promise<models.Queue>;
   resumeQueue(queue: string): Promise<models.Queue>;
   /** The timers whose last attempt failed, or that a handler refused. */
-  deadLetters(options?: { queue?: string }): AsyncGenerator<DeadLetter>;
+  deadLetters(options?: DeadLetterFilter & { newestFirst?: boolean | undefined }): AsyncGenerator<DeadLetter>;
+  /** Counts dead letters by their errors: the 100 largest groups. */
+  errorGroups(options?: Omit<DeadLetterFilter, "errorGroup">): Promise<models.ErrorGroup[]>;
   /** Makes dead letters timers again, due at once. */
   redrive(which: DeadLetterSelection): Promise<DeadLetterResult>;
   /** Throws dead letters away. */
@@ -353,6 +397,32 @@ export function verifyWebhook(
   body: string | Uint8Array | ArrayBuffer,
   options?: { tolerance?: Span; now?: Date | number },
 ): Webhook;
+
+/** A change in how a timer's runs are going. namespace, id and queue are those of that timer. */
+export interface Notice {
+  /** Each of the first three comes once, until a success brings the last. */
+  kind: "failing" | "dead" | "missed" | "recovered";
+  /** A sentence for people. */
+  text: string;
+  namespace: string;
+  id: string;
+  queue: string;
+  at: Date;
+  /** due and attempts are those of the run that caused the change. */
+  due: Date | undefined;
+  attempts: number;
+  failuresInARow: number;
+  lastSuccess: Date | undefined;
+  /** The beginning of the last error, unless a success has followed. */
+  error: string;
+  /** Why a run was missed. */
+  reason: string;
+  /** The ID of an earlier notice of this kind that nobody had acked, and that was cancelled for this one. */
+  replaces: string;
+}
+
+/** Reads the payload of a Delivery or a Webhook. It throws InvalidArgumentError if that is not a notice. */
+export function parseNotice(payload: string | Uint8Array): Notice;
 
 export interface DevServerOptions {
   /** Where the clock of each namespace starts. By default at the moment of the start. */

@@ -8,7 +8,7 @@ const { decode, enumWord } = require("./codec.cjs");
 const { clusterOf, tokenFile } = require("./connection.cjs");
 const { METHODS } = require("./contract.cjs");
 const { NotFoundError, invalid } = require("./errors.cjs");
-const { advanceClock, changeLetters, pages, waitForJob } = require("./loops.cjs");
+const { LETTER_FILTERS, advanceClock, changeLetters, pages, waitForJob } = require("./loops.cjs");
 const { RequestBuilder, daysOf } = require("./newtimer.cjs");
 const { checkOptions } = require("./options.cjs");
 const { deadLetterOf, scheduledOf, timerOf } = require("./records.cjs");
@@ -20,10 +20,11 @@ const { WORKER_OPTIONS, Worker, noteExtension } = require("./worker/worker.cjs")
 /** @typedef {import("./api.js").Json} Json */
 
 const WRITE_OPTIONS = ["expectedRevision", "requestId"];
-const FILTER_OPTIONS = ["queue", "labels", "states", "dueFrom", "dueBefore"];
+const FILTER_OPTIONS = ["queue", "labels", "states", "dueFrom", "dueBefore", "search", "failing", "missed", "recurring"];
 const FILTER_NAMES = Object.fromEntries(FILTER_OPTIONS.map((name) => [`filter.${name}`, name]));
 const JOB_OPTIONS = ["prefix", ...FILTER_OPTIONS, "all", "by", "to"];
-const QUEUE_LIMITS = ["concurrency", "perKeyConcurrency", "perKeyRate"];
+const QUEUE_LIMITS = ["concurrency", "perKeyConcurrency", "perKeyRate", "rate"];
+const FINISHED_OPTIONS = ["prefix", "search", "queue", "states", "finishedFrom", "finishedBefore"];
 const RULE_OPTIONS = ["every", "cron", "period", "zone", "dialect", "fixedDelay", "except", "start", "end"];
 
 /** @implements {Api} */
@@ -134,12 +135,24 @@ class Client {
     return { timer: timerOf(answer.timer), events: decode("ExplainResponse", answer).events };
   }
 
+  /** @type {Api["runs"]} */
+  async runs(id) {
+    return (await this.#typed("timers/listRuns", { id })).runs;
+  }
+
   // Many timers.
 
   /** @type {Api["list"]} */
   async *list(options = {}) {
-    const { prefix, ...filter } = checkOptions(options, ["prefix", ...FILTER_OPTIONS]);
-    for await (const page of pages(this.#caller, "timers/list", { prefix, filter }, FILTER_NAMES)) {
+    const { prefix, sort, ...filter } = checkOptions(options, ["prefix", "sort", ...FILTER_OPTIONS]);
+    for await (const page of pages(this.#caller, "timers/list", { prefix, sort, filter }, FILTER_NAMES)) {
+      yield* (page.timers ?? []).map(timerOf);
+    }
+  }
+
+  /** @type {Api["finished"]} */
+  async *finished(options = {}) {
+    for await (const page of pages(this.#caller, "timers/listFinished", checkOptions(options, FINISHED_OPTIONS))) {
       yield* (page.timers ?? []).map(timerOf);
     }
   }
@@ -246,9 +259,16 @@ class Client {
 
   /** @type {Api["deadLetters"]} */
   async *deadLetters(options = {}) {
-    for await (const page of pages(this.#caller, "deliveries/listDeadLetters", checkOptions(options, ["queue"]))) {
+    checkOptions(options, [...LETTER_FILTERS, "newestFirst"]);
+    for await (const page of pages(this.#caller, "deliveries/listDeadLetters", options)) {
       yield* (page.letters ?? []).map(deadLetterOf);
     }
+  }
+
+  /** @type {Api["errorGroups"]} */
+  async errorGroups(options = {}) {
+    const request = { ...checkOptions(options, ["queue", "search"]), newestFirst: true, groupErrors: true, limit: 1 };
+    return (await this.#typed("deliveries/listDeadLetters", request)).groups;
   }
 
   /** @type {Api["redrive"]} */

@@ -639,8 +639,8 @@ const MESSAGES = {
     recentOutcomes: "RunOutcome[]",
   },
   Missed: {
-    due: "instant?",
-    at: "instant?",
+    due: "instant",
+    at: "instant",
     reason: "string",
   },
   ListRequest: {
@@ -784,7 +784,7 @@ const MESSAGES = {
     timer: "TimerStatus?",
   },
   Run: {
-    due: "instant?",
+    due: "instant",
     started: "instant?",
     duration: "duration?",
     attempts: "int",

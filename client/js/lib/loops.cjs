@@ -11,6 +11,7 @@ const { milliseconds } = require("./time.cjs");
 /** @typedef {import("./caller.cjs").Caller} Caller */
 
 const MAX_KEYS = 1000;
+const LETTER_FILTERS = ["queue", "search", "errorGroup"];
 
 /**
  * @param {Caller} caller @param {string} path @param {Json} request @param {import("./caller.cjs").Names} [names]
@@ -32,14 +33,14 @@ async function* pages(caller, path, request, names) {
  */
 async function changeLetters(caller, path, counter, which) {
   /** @type {Json} */
-  const { all, queue } = isObject(which) ? checkOptions(which, ["all", "queue"]) : {};
+  const { all, ...filters } = isObject(which) ? checkOptions(which, ["all", ...LETTER_FILTERS]) : {};
   if (!Array.isArray(which) && all !== true) throw invalid("keys", which, "expected an array of keys, or { all: true }");
   const waiting = Array.isArray(which) ? [...which] : [];
   const failed = new Map();
   let count = 0;
   let more = all === true;
   while (waiting.length > 0 || more) {
-    const answer = await caller.call(path, { keys: waiting.splice(0, MAX_KEYS), queue });
+    const answer = await caller.call(path, { keys: waiting.splice(0, MAX_KEYS), ...filters });
     const changed = Number(answer[counter] ?? 0);
     count += changed;
     for (const letter of answer.failed ?? []) failed.set(letter.key, decode("LetterError", letter));
@@ -87,4 +88,4 @@ async function advanceClock(caller, target, patience) {
   }
 }
 
-module.exports = { pages, changeLetters, waitForJob, advanceClock };
+module.exports = { LETTER_FILTERS, pages, changeLetters, waitForJob, advanceClock };

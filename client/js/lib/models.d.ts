@@ -724,9 +724,9 @@ export interface Skipped {
 /** Missed says that no run has succeeded in time. */
 export interface Missed {
   /** Due is the due time after which none has. */
-  due?: Date;
+  due: Date;
   /** At is when the timer became missed. */
-  at?: Date;
+  at: Date;
   /** Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. */
   reason: string;
 }
@@ -821,7 +821,7 @@ export interface ListRunsResponse {
 
 /** Run is one due time of a timer, or several in a row that were skipped for the same reason. */
 export interface Run {
-  due?: Date;
+  due: Date;
   /** Started and duration are those of the last attempt; unset if there was none, or it is not known. */
   started?: Date;
   duration?: Milliseconds;

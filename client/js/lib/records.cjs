@@ -21,6 +21,7 @@ function contentOf({ id, queue = "", payload = "", contentType = "", headers = {
 /** @param {Json} raw @returns {import("./api.js").Timer} */
 function timerOf(raw) {
   const due = raw.nextDue ?? raw.timer.due;
+  const details = decode("TimerStatus", raw);
   return {
     ...contentOf(raw.timer),
     state: enumWord("State", raw.state),
@@ -28,7 +29,10 @@ function timerOf(raw) {
     revision: Number(raw.revision ?? 0),
     failedAttempts: raw.attempt ?? 0,
     lastError: raw.lastError ?? "",
-    details: decode("TimerStatus", raw),
+    retrying: details.retrying,
+    failing: details.failing,
+    missed: details.missed,
+    details,
     raw,
   };
 }
@@ -58,6 +62,7 @@ function deliveryOf(raw, signal) {
     token,
     dedupKey: `${namespace}/${raw.id}#${raw.runId ?? due.getTime()}`, // a node of an older version sends no run ID
     atMostOnce: raw.leaseEnd === undefined,
+    wantsNote: raw.wantsNote ?? false,
   });
   return /** @type {import("./api.js").Delivery} */ (Object.defineProperty(delivery, "signal", { get: signal }));
 }

@@ -17,6 +17,7 @@ from .errors import (
     RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, UnitlessDurationWarning,
     WebhookVerificationError, WrongStateError,
 )
+from .notices import Notice, parse_notice
 from .records import CancelOutcome, DeadLetter, DeadLetterResult, Delivery, Explanation, Scheduled, Timer
 from .webhooks import Webhook, verify_webhook
 from .worker import AsyncWorker, Worker
@@ -24,8 +25,9 @@ from .worker import AsyncWorker, Worker
 __all__ = [
     "AlreadyExistsError", "AsyncClient", "AsyncWorker", "CancelOutcome", "CarillonError", "Client", "DeadLetter",
     "DeadLetterResult", "Delivery", "Explanation", "GatewayError", "Handler", "Instant", "InvalidArgumentError",
-    "LimitReachedError", "NaiveDatetimeWarning", "NewTimer", "NotFoundError", "NotSupportedError", "OutcomeUnknownError",
-    "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter", "RevisionMismatchError", "Scheduled", "Span",
-    "StillWaitingError", "Timer", "UnauthenticatedError", "UnavailableError", "UnitlessDurationWarning", "Webhook",
-    "WebhookVerificationError", "Worker", "WrongStateError", "models", "verify_webhook",
+    "LimitReachedError", "NaiveDatetimeWarning", "NewTimer", "NotFoundError", "NotSupportedError", "Notice",
+    "OutcomeUnknownError", "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter", "RevisionMismatchError",
+    "Scheduled", "Span", "StillWaitingError", "Timer", "UnauthenticatedError", "UnavailableError",
+    "UnitlessDurationWarning", "Webhook", "WebhookVerificationError", "Worker", "WrongStateError", "models",
+    "parse_notice", "verify_webhook",
 ]

@@ -643,8 +643,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "recent_outcomes": "RunOutcome[]",
     },
     "Missed": {
-        "due": "instant?",
-        "at": "instant?",
+        "due": "instant",
+        "at": "instant",
         "reason": "string",
     },
     "ListRequest": {
@@ -788,7 +788,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "timer": "TimerStatus?",
     },
     "Run": {
-        "due": "instant?",
+        "due": "instant",
         "started": "instant?",
         "duration": "duration?",
         "attempts": "int",

@@ -737,9 +737,9 @@ class Skipped:
 @dataclass(frozen=True)
 class Missed:
     """Missed says that no run has succeeded in time."""
-    due: datetime | None
+    due: datetime
     """Due is the due time after which none has."""
-    at: datetime | None
+    at: datetime
     """At is when the timer became missed."""
     reason: str
     """Reason says why, for people: no worker was connected, the queue was paused, the attempts failed."""
@@ -848,7 +848,7 @@ class ListRunsResponse:
 @dataclass(frozen=True)
 class Run:
     """Run is one due time of a timer, or several in a row that were skipped for the same reason."""
-    due: datetime | None
+    due: datetime
     started: datetime | None
     """Started and duration are those of the last attempt; unset if there was none, or it is not known."""
     duration: timedelta | None

@@ -70,8 +70,23 @@ class Timer(_Content):
     raw: Json = field(repr=False)
 
     @property
+    def retrying(self) -> bool:
+        """An attempt has failed, and the next is awaited or under way."""
+        return bool(self.raw.get("retrying"))
+
+    @property
+    def failing(self) -> bool:
+        """The timer is retrying, or no run has succeeded since one failed."""
+        return bool(self.raw.get("failing"))
+
+    @property
+    def missed(self) -> models.Missed | None:
+        """Set from when succeed_within has passed until the next success."""
+        return self.details.missed
+
+    @property
     def details(self) -> models.TimerStatus:
-        """All fields of the contract, such as details.timer.repeat."""
+        """All fields of the contract, such as details.timer.repeat and details.last_success."""
         return decode(models.TimerStatus, self.raw)
 
 
@@ -130,6 +145,8 @@ class Delivery(_Content):
     """The same for all attempts of one run of a timer, and different for every other run."""
     at_most_once: bool = False
     _lease: Lease = field(default_factory=Lease, repr=False, compare=False)
+    wants_note: bool = False
+    """True if the timer keeps its runs. What the handler returns then becomes the run's note."""
 
     @property
     def lease_lost(self) -> bool:
@@ -194,4 +211,5 @@ def delivery_of(raw: Json) -> Delivery:
         namespace=namespace,
         dedup_key=f"{namespace}/{raw['id']}#{run}",
         at_most_once="leaseEnd" not in raw,
+        wants_note=raw.get("wantsNote", False),
     )

@@ -6,7 +6,7 @@ const { InvalidArgumentError } = require("../errors.cjs");
 const { ATTEMPT_MS } = require("../transport.cjs");
 
 /** @typedef {import("../api.js").Json} Json */
-/** @typedef {{delivery: Json, nack?: Json, giveUpAt: number, failures: number}} Answer */
+/** @typedef {{delivery: Json, nack?: Json, note?: string, giveUpAt: number, failures: number}} Answer */
 
 /** So many nacks, each with a full error text, fit into a request. */
 const MAX_BATCH = 500;
@@ -31,10 +31,10 @@ class Answers {
     this.#settled = settled;
   }
 
-  /** @param {Json} delivery @param {Json} [nack] */
-  add(delivery, nack) {
+  /** @param {Json} delivery @param {Json} [nack] @param {string} [note] */
+  add(delivery, nack, note) {
     this.unsettled++;
-    this.#waiting.push({ delivery, nack, giveUpAt: performance.now() + this.#timeout, failures: 0 });
+    this.#waiting.push({ delivery, nack, note, giveUpAt: performance.now() + this.#timeout, failures: 0 });
     this.#sendSoon();
   }
 
@@ -64,9 +64,11 @@ class Answers {
   async #send(answers) {
     if (answers.length === 0) return;
     const path = answers[0].nack ? "deliveries/nack" : "deliveries/ack";
+    // Older nodes refuse notes, and never want one.
+    const notes = answers.some(({ note }) => note) ? answers.map(({ note }) => note ?? "") : undefined;
     const request = answers[0].nack
       ? { nacks: answers.map(({ delivery, nack }) => ({ token: delivery.token, ...nack })) }
-      : { tokens: answers.map(({ delivery }) => delivery.token) };
+      : { tokens: answers.map(({ delivery }) => delivery.token), notes };
     let settled;
     try {
       settled = (await this.#session.post(path, request, ATTEMPT_MS)).settled ?? [];

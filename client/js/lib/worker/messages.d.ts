@@ -18,6 +18,7 @@ export interface PumpSettings {
 export interface Finished {
   token: string;
   nack?: Json;
+  note?: string;
 }
 
 export type ToPump =

@@ -67,7 +67,7 @@ class Pump {
   receiveMessage(message) {
     switch (message.kind) {
       case "finished":
-        for (const { token, nack } of message.handlers) this.#finished(token, nack);
+        for (const finished of message.handlers) this.#finished(finished);
         break;
       case "extended":
         this.#leases.extendedByHand(message.token, message.lease);
@@ -156,13 +156,13 @@ class Pump {
     return reason !== "TOKEN_INVALID" || performance.now() - this.#connectedAt > this.#settings.timeout;
   }
 
-  /** @param {string} token @param {Json} [nack] */
-  #finished(token, nack) {
+  /** @param {import("./messages.js").Finished} finished */
+  #finished({ token, nack, note }) {
     const delivery = this.#running.get(token);
     this.#running.delete(token);
     if (!delivery?.leaseEnd) return; // what is at most once is settled before it is delivered
     this.#leases.handled(token);
-    this.#answers.add(delivery, nack);
+    this.#answers.add(delivery, nack, note);
   }
 
   async #drain() {

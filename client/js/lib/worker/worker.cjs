@@ -29,6 +29,7 @@ const WORKER_OPTIONS = ["concurrency", "extendFor", "drainTimeout"];
 const GENERATOR = "a handler must not be a generator: its body would never run";
 /** When handlers have taken so long to start, the event loop gets a turn before the next one. */
 const TURN_MS = 2;
+const MAX_NOTE_BYTES = 200;
 
 /** @type {WeakMap<Delivery, (lease: number) => void>} */
 const extensionListeners = new WeakMap();
@@ -147,14 +148,16 @@ class Worker {
     const { token } = delivery;
     const started = performance.now();
     let nack;
+    let note;
     try {
       const result = await this.#handler.call(undefined, delivery);
       if (types.isGeneratorObject(result)) throw new TypeError(GENERATOR);
+      if (delivery.wantsNote) note = noteOf(result);
     } catch (error) {
       nack = this.#nackOf(delivery, error);
     }
     this.#controllers.delete(token);
-    this.#finished.push({ token, nack });
+    this.#finished.push({ token, nack, note });
     // A message to the thread costs more than a quick handler, so quick handlers share one. A slow handler reports at
     // once, because the next one may block the event loop.
     if (performance.now() - started >= TURN_MS) this.#reportFinished();
@@ -179,6 +182,24 @@ class Worker {
       this.#client.warn(`carillon: the RetryAfter of ${JSON.stringify(id)} is refused, so its back-off counts:`, wrong);
       return nack;
     }
+  }
+}
+
+/**
+ * A handler's result as a note. An instance of a class gives none: it is likely to be what the handler's last call happened
+ * to return. This never throws, because the handler has succeeded.
+ * @param {unknown} result
+ */
+function noteOf(result) {
+  try {
+    if (result === undefined || result === null) return undefined;
+    const plain = [Object.prototype, Array.prototype, null];
+    if (typeof result === "object" && !plain.includes(Object.getPrototypeOf(result))) return undefined;
+    const text = typeof result === "string" ? result : JSON.stringify(result) ?? "";
+    const bytes = Buffer.alloc(MAX_NOTE_BYTES);
+    return bytes.toString("utf8", 0, bytes.write(text)); // write leaves out a character that does not fit
+  } catch {
+    return undefined;
   }
 }
 

@@ -13,7 +13,7 @@ from .._codec import decode
 from .._time import Instant, Span, seconds
 from ..errors import StillWaitingError, invalid
 from .base import BaseClient, Operation
-from .timers import FILTER_ARGUMENTS
+from .timers import FILTER_ARGUMENTS, filter_of
 
 Action = Literal["cancel", "pause", "resume", "move", "redrive"]
 
@@ -21,10 +21,11 @@ Action = Literal["cancel", "pause", "resume", "move", "redrive"]
 def plan_job(
     client: BaseClient, action: Action, *, prefix: str = "", queue: str = "", labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (), due_from: Instant | None = None, due_before: Instant | None = None, all: bool = False,
+    search: str = "", failing: bool = False, missed: bool = False, recurring: bool = False,
     by: Span | None = None, to: Instant | None = None,
 ) -> Operation[models.JobPlan]:
     """Says how many timers start_job would change, and which of them is due first."""
-    chosen = {"queue": queue, "labels": labels, "states": states, "due_from": due_from, "due_before": due_before}
+    chosen = filter_of(locals())
     request = {"action": action, "prefix": prefix, "filter": chosen, "all": all, "by": by, "to": to}
     return decode(models.JobPlan, (yield Call("jobs/plan", request, FILTER_ARGUMENTS)))
 
@@ -32,10 +33,11 @@ def plan_job(
 def start_job(
     client: BaseClient, action: Action, *, prefix: str = "", queue: str = "", labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (), due_from: Instant | None = None, due_before: Instant | None = None, all: bool = False,
+    search: str = "", failing: bool = False, missed: bool = False, recurring: bool = False,
     by: Span | None = None, to: Instant | None = None, request_id: str = "",
 ) -> Operation[models.Job]:
     """Begins to change all timers that match. A move takes by or to. The job runs in the cluster: see wait_job."""
-    chosen = {"queue": queue, "labels": labels, "states": states, "due_from": due_from, "due_before": due_before}
+    chosen = filter_of(locals())
     request = {
         "action": action, "prefix": prefix, "filter": chosen, "all": all, "by": by, "to": to, "request_id": request_id,
     }

@@ -82,7 +82,9 @@ class Methods(BaseClient):
     get = Method(timers.get)
     list = Listing(timers.list_timers)
     count = Method(timers.count)
+    finished = Listing(timers.finished)
     explain = Method(timers.explain)
+    runs = Method(timers.runs)
     preview = Method(timers.preview)
     forecast = Method(timers.forecast)
     extend = Method(timers.extend)
@@ -99,6 +101,7 @@ class Methods(BaseClient):
     resume_queue = Method(queue_api.resume_queue)
     list_workers = Method(worker_api.list_workers)
     dead_letters = Listing(queue_api.dead_letters)
+    error_groups = Method(queue_api.error_groups)
     redrive = Method(queue_api.redrive)
     purge = Method(queue_api.purge)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from .. import models
 from .._call import Call
@@ -21,7 +21,13 @@ if TYPE_CHECKING:
 
     P = ParamSpec("P")
 
-FILTER_ARGUMENTS = {f"filter.{name}": name for name in ("queue", "labels", "states", "due_from", "due_before")}
+_FILTER_FIELDS = ("queue", "labels", "states", "due_from", "due_before", "search", "failing", "missed", "recurring")
+FILTER_ARGUMENTS = {f"filter.{name}": name for name in _FILTER_FIELDS}
+
+
+def filter_of(arguments: Mapping[str, object]) -> Json:
+    """The filter among the arguments of an operation. What is not asked for is left out: older nodes would refuse it."""
+    return {name: arguments[name] for name in _FILTER_FIELDS if arguments[name] is not False and arguments[name] != ""}
 
 
 def _write(
@@ -117,24 +123,46 @@ def explain(client: BaseClient, id: str) -> Operation[Explanation]:
     return Explanation(timer_of(answer["timer"]), [decode(models.Event, event) for event in answer.get("events", ())])
 
 
+def runs(client: BaseClient, id: str) -> Operation[list[models.Run]]:
+    """The runs of a timer, newest first: the one that is due or under way, and those that keep_runs has kept."""
+    return decode(models.ListRunsResponse, (yield Call("timers/listRuns", {"id": id}))).runs
+
+
 def list_timers(
     client: BaseClient, prefix: str = "", *, queue: str = "", labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (), due_from: Instant | None = None, due_before: Instant | None = None,
+    search: str = "", failing: bool = False, missed: bool = False, recurring: bool = False,
+    sort: Literal["id", "due"] = "id",
 ) -> Pages[Timer]:
-    """The timers that are not finished, by ID. Pages are fetched as they are needed."""
-    chosen = {"queue": queue, "labels": labels, "states": states, "due_from": due_from, "due_before": due_before}
-    call = Call("timers/list", {"prefix": prefix, "filter": chosen}, FILTER_ARGUMENTS)
-    return Pages(call, lambda page: [timer_of(timer) for timer in page.get("timers", ())])
+    """The timers that are not finished. search is a text that the ID contains. Pages are fetched as they are needed."""
+    request = {"prefix": prefix, "filter": filter_of(locals()), "sort": None if sort == "id" else sort}
+    return Pages(Call("timers/list", request, FILTER_ARGUMENTS), _timers_of)
+
+
+def _timers_of(page: Json) -> list[Timer]:
+    return [timer_of(timer) for timer in page.get("timers", ())]
 
 
 def count(
     client: BaseClient, prefix: str = "", *, queue: str = "", labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (), due_from: Instant | None = None, due_before: Instant | None = None,
+    search: str = "", failing: bool = False, missed: bool = False, recurring: bool = False,
 ) -> Operation[int]:
     """Counts what list would list."""
-    chosen = {"queue": queue, "labels": labels, "states": states, "due_from": due_from, "due_before": due_before}
-    answer = yield Call("timers/count", {"prefix": prefix, "filter": chosen}, FILTER_ARGUMENTS)
+    answer = yield Call("timers/count", {"prefix": prefix, "filter": filter_of(locals())}, FILTER_ARGUMENTS)
     return int(answer.get("count", 0))
+
+
+def finished(
+    client: BaseClient, prefix: str = "", *, search: str = "", queue: str = "", states: Sequence[str] = (),
+    finished_from: Instant | None = None, finished_before: Instant | None = None,
+) -> Pages[Timer]:
+    """The finished timers that a namespace with a retention keeps, newest first. "-12h" is twelve hours ago."""
+    request = {
+        "prefix": prefix, "search": search, "queue": queue, "states": states,
+        "finished_from": finished_from, "finished_before": finished_before,
+    }
+    return Pages(Call("timers/listFinished", request), _timers_of)
 
 
 def preview(

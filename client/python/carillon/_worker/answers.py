@@ -24,6 +24,7 @@ _OVERTAKE_AFTER = 0.05
 class _Answer:
     delivery: Delivery
     nack: Json | None
+    note: str
     give_up_at: float
     failures: int = 0
 
@@ -38,9 +39,9 @@ class Answers:
         self._sending = False
         self._calls = asyncio.Semaphore(_MAX_CALLS)
 
-    def add(self, delivery: Delivery, nack: Json | None) -> None:
+    def add(self, delivery: Delivery, nack: Json | None, note: str) -> None:
         self.unsettled += 1
-        self._enqueue([_Answer(delivery, nack, time.monotonic() + self._timeout)])
+        self._enqueue([_Answer(delivery, nack, note, time.monotonic() + self._timeout)])
 
     def _enqueue(self, answers: list[_Answer]) -> None:
         self._waiting += answers
@@ -65,6 +66,8 @@ class Answers:
         request: Json
         if answers[0].nack is None:
             path, request = "deliveries/ack", {"tokens": [answer.delivery.token for answer in answers]}
+            if any(answer.note for answer in answers):  # older nodes refuse the field, and never want a note
+                request["notes"] = [answer.note for answer in answers]
         else:
             path, request = "deliveries/nack", {"nacks": [answer.nack for answer in answers]}
         try:

@@ -6,6 +6,7 @@ import asyncio
 import concurrent.futures
 import functools
 import inspect
+import json
 import os
 import queue
 import sys
@@ -19,9 +20,15 @@ from ..errors import InvalidArgumentError, Refuse, RetryAfter
 from ..records import Delivery
 
 Handler = Callable[[Delivery], object]
-"""Deals with one delivery. A return acks it; an exception has it tried again. What it returns is awaited, if it can be."""
-Report = Callable[[Delivery, "Json | None"], None]
+"""Deals with one delivery. A return acks it; an exception has it tried again. What it returns is awaited, if it can be.
 
+If the timer keeps its runs, a result that is a text or has a JSON form becomes the run's note.
+"""
+Report = Callable[[Delivery, "Json | None", str], None]
+"""Takes the end of a handler: its nack if it has failed, and otherwise its note."""
+
+_MAX_ERROR_BYTES = 1024
+_MAX_NOTE_BYTES = 200
 _GENERATOR = "a handler must not be a generator: its body would never run"
 
 
@@ -72,9 +79,9 @@ class Handlers:
                 self._app_loop().call_soon_threadsafe(self._start_task, delivery, lambda: result)
                 return
         except BaseException as error:  # also SystemExit, which would end the thread without a word
-            self._report(delivery, _nack(delivery, error))
+            self._report(delivery, _nack(delivery, error), "")
         else:
-            self._report(delivery, None)
+            self._report(delivery, None, _note(delivery, result))
 
     def _start_tasks(self, deliveries: Sequence[Delivery]) -> None:
         for delivery in deliveries:
@@ -88,7 +95,7 @@ class Handlers:
     def _task_done(self, delivery: Delivery, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if task.cancelled():  # perhaps before its first step, so this cannot be done inside the task
-            self._report(delivery, _nack(delivery, asyncio.CancelledError("the handler was cancelled")))
+            self._report(delivery, _nack(delivery, asyncio.CancelledError("the handler was cancelled")), "")
 
     async def _run_on_loop(self, delivery: Delivery, begin: Callable[[], object]) -> None:
         try:
@@ -100,11 +107,11 @@ class Handlers:
         except (asyncio.CancelledError, GeneratorExit):
             raise
         except BaseException as error:
-            self._report(delivery, _nack(delivery, error))
+            self._report(delivery, _nack(delivery, error), "")
             if isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
                 raise  # Ctrl-C is meant for the application
         else:
-            self._report(delivery, None)
+            self._report(delivery, None, _note(delivery, result))
 
 
 def _function_of(handler: object) -> object:
@@ -127,6 +134,21 @@ def _is_pending(result: object) -> bool:
     return False
 
 
+def _cut(text: str, max_bytes: int) -> str:
+    return text[:max_bytes].encode(errors="replace")[:max_bytes].decode(errors="ignore")
+
+
+def _note(delivery: Delivery, result: object) -> str:
+    """A handler's result as a note. It never raises: the handler has succeeded, whatever it has returned."""
+    if result is None or not delivery.wants_note:
+        return ""
+    try:
+        text = result if isinstance(result, str) else json.dumps(result, ensure_ascii=False, separators=(",", ":"))
+    except Exception:
+        return ""
+    return _cut(text, _MAX_NOTE_BYTES)
+
+
 def _nack(delivery: Delivery, error: BaseException) -> Json:
     if not isinstance(error, (Refuse, RetryAfter)):
         log.error("carillon: attempt %d of %r has failed", delivery.attempt, delivery.id, exc_info=error)
@@ -134,7 +156,7 @@ def _nack(delivery: Delivery, error: BaseException) -> Json:
         text = f"{type(error).__name__}: {error}"
     except Exception:
         text = type(error).__name__
-    nack = {"token": delivery.token, "error": text[:1024].encode(errors="replace")[:1024].decode(errors="ignore")}
+    nack = {"token": delivery.token, "error": _cut(text, _MAX_ERROR_BYTES)}
     if isinstance(error, Refuse):
         return {**nack, "dead": True}
     if isinstance(error, RetryAfter):

@@ -58,7 +58,7 @@ class Pump:
         self._handlers = Handlers(handler, app_loop, self.finished)
         self._session = Session(settings.nodes, settings.token, app_loop)
         self._leases = Leases(self._session, settings.extend_for)
-        self._finished: deque[tuple[Delivery, Json | None]] = deque()
+        self._finished: deque[tuple[Delivery, Json | None, str]] = deque()
         self._collect_scheduled = False
         self._changed: asyncio.Future[None] | None = None
         self._running = 0
@@ -70,8 +70,8 @@ class Pump:
         end = time.monotonic() + min(drain_timeout, self._settings.drain_timeout)
         self._drain_end = end if self._drain_end is None else min(end, self._drain_end)
 
-    def finished(self, delivery: Delivery, nack: Json | None) -> None:
-        self._finished.append((delivery, nack))
+    def finished(self, delivery: Delivery, nack: Json | None, note: str) -> None:
+        self._finished.append((delivery, nack, note))
         if not self._collect_scheduled:
             self._collect_scheduled = True
             try:
@@ -163,11 +163,11 @@ class Pump:
     def _collect(self) -> None:
         self._collect_scheduled = False
         while self._finished:
-            delivery, nack = self._finished.popleft()
+            delivery, nack, note = self._finished.popleft()
             self._running -= 1
             if not delivery.at_most_once:  # that is settled before it is delivered
                 self._leases.handled(delivery)
-                self._answers.add(delivery, nack)
+                self._answers.add(delivery, nack, note)
         self._notify()
 
     def _settled(self, delivery: Delivery) -> None:
