@@ -88,7 +88,9 @@ func (c *cluster) act(ctx context.Context, action string, namespaces []string) e
 		}
 		return local.Pause(ctx, length)
 	case action == "limit each namespace to one timer":
-		return c.limit(ctx, namespaces)
+		return c.createNamespaces(ctx, namespaces, client.NamespaceSettings{MaxTimers: new(int64(1))})
+	case action == "give each namespace a retention":
+		return c.createNamespaces(ctx, namespaces, client.NamespaceSettings{Retention: new(time.Hour)})
 	case action == "issue a token":
 		return c.issueToken(ctx, namespaces)
 	case action == "revoke the oldest token":
@@ -147,9 +149,9 @@ func (c *cluster) killLeader(ctx context.Context, name string) error {
 	return err
 }
 
-func (c *cluster) limit(ctx context.Context, namespaces []string) error {
+func (c *cluster) createNamespaces(ctx context.Context, namespaces []string, settings client.NamespaceSettings) error {
 	for _, name := range namespaces {
-		_, err := c.admin.CreateNamespace(ctx, name, client.NamespaceSettings{MaxTimers: new(int64(1))})
+		_, err := c.admin.CreateNamespace(ctx, name, settings)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CarillonError, Client, NotFoundError, Refuse, RetryAfter } from "../js/carillon.mjs";
+import { CarillonError, Client, NotFoundError, Refuse, RetryAfter, parseNotice } from "../js/carillon.mjs";
 
 const SLOW_MS = 200;
 
@@ -23,18 +23,27 @@ const CALLS = {
   async get(c, { id }) {
     const timer = await c.get(id);
     if (!timer) throw new NotFoundError("get has returned null", { reason: "TIMER_NOT_FOUND" });
-    return { state: timer.state, due: timer.due?.getTime(), payload: timer.text };
+    const { state, due, text, retrying, failing, missed } = timer;
+    return { state, due: due?.getTime(), payload: text, retrying, failing, missed: missed?.reason ?? "" };
   },
   explain: async (c, { id }) => (await c.explain(id)).events.map(({ kind }) => kind),
   count: (c) => c.count(),
   list: (c, filter) => collect(c.list(filter), ({ id }) => id),
+  finished: (c, filter) => collect(c.finished(filter), ({ id }) => id),
+  runs: (c, { id }) => c.runs(id),
+  notices: (c) => collect(c.list({ queue: "ops" }), ({ payload }) => {
+    const { kind, id, failuresInARow, error, reason } = parseNotice(payload);
+    return { kind, id, failures: failuresInARow, cause: error + reason };
+  }),
+  error_groups: (c, filter) => c.errorGroups(filter),
+  set_queue: async (c, { queue, rate }) => (await c.setQueue(queue, { rate })).settings?.rate,
   schedule_batch: async (c, { timers }) => (await c.scheduleBatch(timers)).map(itemResult),
   cancel_batch: async (c, { ids }) => (await c.cancelBatch(ids)).map(itemResult),
   schedule_atomic: (c, { timers }) => c.scheduleAtomic(timers),
   cancel_atomic: (c, { ids }) => c.cancelAtomic(ids),
-  dead_letters: (c) => collect(c.deadLetters(), (letter) => ({ ...letter, last_error: letter.lastError })),
+  dead_letters: (c, options) => collect(c.deadLetters(options), (letter) => ({ ...letter, last_error: letter.lastError })),
   redrive: async (c) => (await c.redrive({ all: true })).count,
-  purge: async (c) => (await c.purge({ all: true })).count,
+  purge: async (c, filter) => (await c.purge({ all: true, ...filter })).count,
   pause_queue: (c, { queue }) => c.pauseQueue(queue),
   resume_queue: (c, { queue }) => c.resumeQueue(queue),
   list_workers: async (c, filter) => (await c.listWorkers(filter)).workers,
@@ -100,6 +109,7 @@ class Driver {
     if (action === "refuse") throw new Refuse("never");
     if (action === "slow") await sleep(SLOW_MS);
     if (action === "hold") await this.released;
+    return action === "long" ? "ü".repeat(300) : `ü${attempt}`;
   }
 }
 

@@ -14,7 +14,9 @@ from collections.abc import AsyncIterator, Iterator
 from datetime import datetime, timezone
 from typing import Any
 
-from carillon import AsyncClient, CarillonError, Client, Delivery, NewTimer, NotFoundError, Refuse, RetryAfter
+from carillon import (
+    AsyncClient, CarillonError, Client, Delivery, NewTimer, NotFoundError, Refuse, RetryAfter, parse_notice,
+)
 
 ASYNC = "--async" in sys.argv
 SLOW_SECONDS = 0.2
@@ -68,17 +70,32 @@ class Driver:
             job = await self.call("start_job", **args)
             return {"changed": (await self.call("wait_job", job.name)).changed}
         if op in ("redrive", "purge"):
-            return (await self.call(op, all=True)).count
+            return (await self.call(op, all=True, **args)).count
+        if op == "notices":
+            notices = [parse_notice(timer.payload) for timer in await self.call("list", queue="ops")]
+            return [
+                {"kind": n.kind, "id": n.id, "failures": n.failures_in_a_row, "cause": n.error + n.reason} for n in notices
+            ]
         result = await self.call("cancel_outcome" if op == "cancel" else op, **args)
         if op in ("schedule", "touch", "apply"):
             return {"due": millis(result.due), "revision": result.revision, "kept": result.kept, "effect": result.effect}
         if op == "get":
             if result is None:
                 raise NotFoundError("get has returned None", "TIMER_NOT_FOUND")
-            return {"state": result.state, "due": result.due and millis(result.due), "payload": result.text}
+            return {
+                "state": result.state, "due": result.due and millis(result.due), "payload": result.text,
+                "retrying": result.retrying, "failing": result.failing,
+                "missed": result.missed.reason if result.missed else "",
+            }
         if op == "explain":
             return [event.kind for event in result.events]
-        if op == "list":
+        if op == "runs":
+            return [{"outcome": run.outcome, "attempts": run.attempts, "note": run.note} for run in result]
+        if op == "error_groups":
+            return [{"name": group.name, "count": group.count} for group in result]
+        if op == "set_queue":
+            return result.settings.rate
+        if op in ("list", "finished"):
             return [timer.id for timer in result]
         if op == "list_workers":
             return [{"queue": w.queue, "name": w.name, "deliveries": w.deliveries} for w in result.workers]
@@ -99,19 +116,21 @@ class Driver:
         except CarillonError as error:
             self.worker = failure(error)
 
-    def handle(self, delivery: Delivery) -> None:
+    def handle(self, delivery: Delivery) -> str:
         action = self.begin(delivery)
         if action == "slow":
             time.sleep(SLOW_SECONDS)
         if action == "hold":
             self.released.wait()
+        return result_of(delivery, action)
 
-    async def handle_async(self, delivery: Delivery) -> None:
+    async def handle_async(self, delivery: Delivery) -> str:
         action = self.begin(delivery)
         if action == "slow":
             await asyncio.sleep(SLOW_SECONDS)
         if action == "hold":
             await asyncio.to_thread(self.released.wait)
+        return result_of(delivery, action)
 
     def begin(self, delivery: Delivery) -> str:
         """Records the delivery, and raises or returns what its payload asks for."""
@@ -122,6 +141,10 @@ class Driver:
         if action in errors:
             raise errors[action]
         return action
+
+
+def result_of(delivery: Delivery, action: str) -> str:
+    return "ü" * 300 if action == "long" else f"ü{delivery.attempt}"
 
 
 def millis(instant: datetime) -> int:

@@ -30,6 +30,14 @@ type arguments struct {
 	RequestID                              string   `json:"request_id"`
 	ExpectedRevision                       int64    `json:"expected_revision"`
 
+	KeepRuns      int      `json:"keep_runs"`
+	SucceedWithin duration `json:"succeed_within"`
+	Notify, Rate  string
+
+	Search, Sort               string
+	Failing, Missed, Recurring bool
+	NewestFirst                bool `json:"newest_first"`
+
 	Timers               []arguments
 	IDs, Days            []string
 	Name, Action, Prefix string
@@ -65,6 +73,9 @@ func (a arguments) timer() client.Timer {
 		IfExists:         map[string]client.IfExists{"keep": client.Keep, "replace": client.Replace}[a.IfExists],
 		RequestID:        a.RequestID,
 		ExpectedRevision: a.ExpectedRevision,
+		KeepRuns:         a.KeepRuns,
+		SucceedWithin:    time.Duration(a.SucceedWithin),
+		Notify:           a.Notify,
 	}
 }
 
@@ -210,7 +221,10 @@ func (d *goDriver) handle(ctx context.Context, delivery client.Delivery) error {
 	})
 	d.mu.Unlock()
 	actions := strings.Fields(string(delivery.Payload))
+	delivery.SetNote(fmt.Sprint("ü", delivery.Attempt))
 	switch actions[min(delivery.Attempt, len(actions))-1] {
+	case "long":
+		delivery.SetNote(strings.Repeat("ü", 300))
 	case "fail":
 		return errors.New("failed")
 	case "retry":
@@ -252,16 +266,61 @@ func callOnTimers(ctx context.Context, c *client.Client, op string, a arguments)
 		return result.Outcome.String(), err
 	case "get":
 		t, err := c.Get(ctx, a.ID)
-		return map[string]any{"state": t.State.String(), "due": t.Due.UnixMilli(), "payload": string(t.Payload)}, err
+		return map[string]any{
+			"state":    t.State.String(),
+			"due":      t.Due.UnixMilli(),
+			"payload":  string(t.Payload),
+			"retrying": t.Retrying,
+			"failing":  t.Failing,
+			"missed":   t.Missed.Reason,
+		}, err
 	case "explain":
 		explanation, err := c.Explain(ctx, a.ID)
 		return each(explanation.Events, func(e client.Event) string { return e.Kind }), err
+	}
+	return callOnLists(ctx, c, op, a)
+}
+
+func callOnLists(ctx context.Context, c *client.Client, op string, a arguments) (any, error) {
+	id := func(t client.TimerStatus) any { return t.ID }
+	switch op {
 	case "count":
 		return c.Count(ctx, client.CountQuery{})
 	case "list":
-		return collect(c.List(ctx, client.ListQuery{Prefix: a.Prefix}), func(t client.TimerStatus) any { return t.ID })
+		return collect(c.List(ctx, client.ListQuery{
+			Prefix: a.Prefix,
+			Filter: client.Filter{Search: a.Search, Failing: a.Failing, Missed: a.Missed, Recurring: a.Recurring},
+			Sort:   map[string]client.Sort{"due": client.SortByDue}[a.Sort],
+		}), id)
+	case "finished":
+		return collect(c.Finished(ctx, client.FinishedQuery{Search: a.Search, Queue: a.Queue}), id)
+	case "runs":
+		history, err := c.Runs(ctx, a.ID)
+		return each(history.Runs, func(r client.Run) any {
+			return map[string]any{"outcome": r.Outcome.String(), "attempts": r.Attempts, "note": r.Note}
+		}), err
+	case "error_groups":
+		groups, err := c.ErrorGroups(ctx, client.DeadQuery{Search: a.Search})
+		return each(groups, func(g client.ErrorGroup) any { return map[string]any{"name": g.Name, "count": g.Count} }), err
+	case "notices":
+		return notices(ctx, c)
 	}
 	return callOnMany(ctx, c, op, a)
+}
+
+func notices(ctx context.Context, c *client.Client) (any, error) {
+	parsed := []any{}
+	for timer, err := range c.List(ctx, client.ListQuery{Filter: client.Filter{Queue: "ops"}}) {
+		if err != nil {
+			return nil, err
+		}
+		n, err := client.ParseNotice(timer.Payload)
+		if err != nil {
+			return nil, err
+		}
+		parsed = append(parsed, map[string]any{"kind": n.Kind, "id": n.ID, "failures": n.FailuresInARow, "cause": n.Error + n.Reason})
+	}
+	return parsed, nil
 }
 
 func callOnMany(ctx context.Context, c *client.Client, op string, a arguments) (any, error) {
@@ -279,7 +338,8 @@ func callOnMany(ctx context.Context, c *client.Client, op string, a arguments) (
 	case "cancel_atomic":
 		return c.CancelAtomic(ctx, cancellations)
 	case "dead_letters":
-		return collect(c.DeadLetters(ctx, client.DeadQuery{}), func(l client.DeadLetter) any {
+		query := client.DeadQuery{Search: a.Search, NewestFirst: a.NewestFirst}
+		return collect(c.DeadLetters(ctx, query), func(l client.DeadLetter) any {
 			return map[string]any{
 				"id":         l.Timer.ID,
 				"attempts":   l.Attempts,
@@ -290,7 +350,10 @@ func callOnMany(ctx context.Context, c *client.Client, op string, a arguments) (
 	case "redrive":
 		return c.Redrive(ctx, client.Letters{All: true})
 	case "purge":
-		return c.Purge(ctx, client.Letters{All: true})
+		return c.Purge(ctx, client.Letters{All: true, Search: a.Search})
+	case "set_queue":
+		queue, err := c.SetQueue(ctx, a.Queue, client.QueueSettings{Rate: &a.Rate})
+		return queue.Rate, err
 	case "pause_queue":
 		return c.PauseQueue(ctx, a.Queue, 0)
 	case "resume_queue":
