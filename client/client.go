@@ -60,6 +60,11 @@ func (c *Client) start(ctx context.Context) error {
 			return err
 		}
 	}
+	if c.cfg.Lazy {
+		c.requestRefresh()
+		c.spawn(func() { c.refreshLoop(c.base) })
+		return nil
+	}
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
 	o := &op{}

@@ -80,6 +80,8 @@ type ReplicaTrouble struct {
 	// the node keeps trying.
 	Failed bool
 	Reason string
+	// Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty.
+	Topic string
 }
 
 // Member is a node.
@@ -122,6 +124,7 @@ func problemsOf(pbs []*carillonv1.ReplicaTrouble) []ReplicaTrouble {
 			Shard:  int(pb.GetShard()),
 			Failed: pb.GetFailed(),
 			Reason: pb.GetReason(),
+			Topic:  pb.GetTopic(),
 		}
 	})
 }

@@ -40,6 +40,9 @@ type Config struct {
 	// RefreshInterval is how often the client reads the members and leaders when nothing suggests a change. The default
 	// is 30 s.
 	RefreshInterval time.Duration
+	// Lazy makes Dial return without waiting for the cluster. The calls wait instead. Status and Checkup then also work
+	// on a node that has restarted and finds no majority, where Dial would fail.
+	Lazy bool
 	// Token is the secret of a token, or a JWT.
 	Token string
 	// TokenSource, if set, is used in place of Token. It is called for each request, so it should return a cached

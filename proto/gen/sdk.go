@@ -24,6 +24,7 @@ var idempotentCalls = []string{
 	"admin/updateNamespace",
 	"cluster/status", "cluster/members", "cluster/shards", "cluster/forecast", "cluster/vitals", "cluster/history",
 	"cluster/setLogLevel", "cluster/drain", "cluster/remove", "cluster/setCopies", "cluster/split", "cluster/finalize",
+	"cluster/checkup",
 }
 
 // slowCalls look at many timers, so silence does not mean that the node hangs.

@@ -70,8 +70,10 @@ type StatusResponse struct {
 	Version          string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	Shards           int32  `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
 	ShardsWithLeader int32  `protobuf:"varint,5,opt,name=shards_with_leader,json=shardsWithLeader,proto3" json:"shards_with_leader,omitempty"`
-	Members          int32  `protobuf:"varint,6,opt,name=members,proto3" json:"members,omitempty"`
-	MembersAlive     int32  `protobuf:"varint,7,opt,name=members_alive,json=membersAlive,proto3" json:"members_alive,omitempty"`
+	// Shards_firing counts the shards whose leader holds its lease and fires timers.
+	ShardsFiring int32 `protobuf:"varint,80,opt,name=shards_firing,json=shardsFiring,proto3" json:"shards_firing,omitempty"`
+	Members      int32 `protobuf:"varint,6,opt,name=members,proto3" json:"members,omitempty"`
+	MembersAlive int32 `protobuf:"varint,7,opt,name=members_alive,json=membersAlive,proto3" json:"members_alive,omitempty"`
 	// Pending counts the timers of the shards that have a leader; overdue those of them whose due time has passed
 	// and that no consumer holds.
 	Pending    int64 `protobuf:"varint,8,opt,name=pending,proto3" json:"pending,omitempty"`
@@ -180,6 +182,13 @@ func (x *StatusResponse) GetShards() int32 {
 func (x *StatusResponse) GetShardsWithLeader() int32 {
 	if x != nil {
 		return x.ShardsWithLeader
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetShardsFiring() int32 {
+	if x != nil {
+		return x.ShardsFiring
 	}
 	return 0
 }
@@ -340,7 +349,9 @@ type ReplicaTrouble struct {
 	// Failed is true if it stays closed until somebody helps, as when it is damaged; else the node goes on trying.
 	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Reason says why, in words.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty.
+	Topic         string `protobuf:"bytes,80,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +410,13 @@ func (x *ReplicaTrouble) GetFailed() bool {
 func (x *ReplicaTrouble) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *ReplicaTrouble) GetTopic() string {
+	if x != nil {
+		return x.Topic
 	}
 	return ""
 }
@@ -2479,6 +2497,521 @@ func (x *Activity) GetLatenessP99() *durationpb.Duration {
 	return nil
 }
 
+type CheckupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckupRequest) Reset() {
+	*x = CheckupRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckupRequest) ProtoMessage() {}
+
+func (x *CheckupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckupRequest.ProtoReflect.Descriptor instead.
+func (*CheckupRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{34}
+}
+
+type CheckupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Nodes []*NodeCheckup         `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Silent are the members that did not answer, or run a version without this call.
+	Silent        []string `protobuf:"bytes,2,rep,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckupResponse) Reset() {
+	*x = CheckupResponse{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckupResponse) ProtoMessage() {}
+
+func (x *CheckupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckupResponse.ProtoReflect.Descriptor instead.
+func (*CheckupResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *CheckupResponse) GetNodes() []*NodeCheckup {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *CheckupResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+// NodeCheckup is how one node is set up, and how much of its resources is left.
+type NodeCheckup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Hostname is that of the node's machine or container.
+	Hostname string `protobuf:"bytes,2,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// Not_ready says why the node is not ready; empty if it is.
+	NotReady string `protobuf:"bytes,3,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
+	// Moves_stalled is for how long the node has seen moves under way without any progress.
+	MovesStalled *durationpb.Duration `protobuf:"bytes,4,opt,name=moves_stalled,json=movesStalled,proto3" json:"moves_stalled,omitempty"`
+	// Since_scrape is the time since /metrics was last read, or since the node's start if scraped is false.
+	SinceScrape *durationpb.Duration `protobuf:"bytes,5,opt,name=since_scrape,json=sinceScrape,proto3" json:"since_scrape,omitempty"`
+	Scraped     bool                 `protobuf:"varint,6,opt,name=scraped,proto3" json:"scraped,omitempty"`
+	// Bootstrap_expect and timeouts are the values of these options. Cluster_id_pinned is true with --cluster-id.
+	BootstrapExpect int32   `protobuf:"varint,7,opt,name=bootstrap_expect,json=bootstrapExpect,proto3" json:"bootstrap_expect,omitempty"`
+	Timeouts        float64 `protobuf:"fixed64,8,opt,name=timeouts,proto3" json:"timeouts,omitempty"`
+	ClusterIdPinned bool    `protobuf:"varint,9,opt,name=cluster_id_pinned,json=clusterIdPinned,proto3" json:"cluster_id_pinned,omitempty"`
+	// Exposed is true if the node listens beyond loopback.
+	Exposed bool `protobuf:"varint,10,opt,name=exposed,proto3" json:"exposed,omitempty"`
+	// Tls_mode is allow, prefer or require; empty without TLS.
+	TlsMode string `protobuf:"bytes,11,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`
+	// Certificate_left is for how long the node's certificate is valid, and negative once it has expired.
+	CertificateLeft        *durationpb.Duration `protobuf:"bytes,12,opt,name=certificate_left,json=certificateLeft,proto3" json:"certificate_left,omitempty"`
+	CertificateExpiresSoon bool                 `protobuf:"varint,13,opt,name=certificate_expires_soon,json=certificateExpiresSoon,proto3" json:"certificate_expires_soon,omitempty"`
+	AuthRequired           bool                 `protobuf:"varint,14,opt,name=auth_required,json=authRequired,proto3" json:"auth_required,omitempty"`
+	AcceptsJwts            bool                 `protobuf:"varint,15,opt,name=accepts_jwts,json=acceptsJwts,proto3" json:"accepts_jwts,omitempty"`
+	// Clock_offset is how far its clock is ahead of the median of all. Beyond clock_guard the node leads nothing.
+	ClockOffset     *durationpb.Duration `protobuf:"bytes,16,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
+	ClockGuard      *durationpb.Duration `protobuf:"bytes,17,opt,name=clock_guard,json=clockGuard,proto3" json:"clock_guard,omitempty"`
+	TestClock       bool                 `protobuf:"varint,18,opt,name=test_clock,json=testClock,proto3" json:"test_clock,omitempty"`
+	MemoryUsedBytes int64                `protobuf:"varint,19,opt,name=memory_used_bytes,json=memoryUsedBytes,proto3" json:"memory_used_bytes,omitempty"`
+	// Memory_limit_bytes is 0 if it is not known. Its source is --memory-limit, cgroup, GOMEMLIMIT or machine.
+	MemoryLimitBytes  int64  `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
+	MemoryLimitSource string `protobuf:"bytes,21,opt,name=memory_limit_source,json=memoryLimitSource,proto3" json:"memory_limit_source,omitempty"`
+	// Memory_low is true while the node refuses new timers for lack of memory.
+	MemoryLow     bool  `protobuf:"varint,22,opt,name=memory_low,json=memoryLow,proto3" json:"memory_low,omitempty"`
+	DiskFreeBytes int64 `protobuf:"varint,23,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	// Disk_reserve_bytes is the free space below which the node refuses new timers.
+	DiskReserveBytes int64 `protobuf:"varint,24,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
+	// Volatile_file_system names the file system of the data directory if that does not outlive the machine or the
+	// container: tmpfs, ramfs or overlay.
+	VolatileFileSystem string `protobuf:"bytes,25,opt,name=volatile_file_system,json=volatileFileSystem,proto3" json:"volatile_file_system,omitempty"`
+	// Flushes counts the writes of log entries since the node's start. The median and the 99th percentile are of these.
+	Flushes     int64                `protobuf:"varint,26,opt,name=flushes,proto3" json:"flushes,omitempty"`
+	FlushMedian *durationpb.Duration `protobuf:"bytes,27,opt,name=flush_median,json=flushMedian,proto3" json:"flush_median,omitempty"`
+	FlushP99    *durationpb.Duration `protobuf:"bytes,28,opt,name=flush_p99,json=flushP99,proto3" json:"flush_p99,omitempty"`
+	// Leader_lease is how long a leader may stall before it stops firing.
+	LeaderLease *durationpb.Duration `protobuf:"bytes,29,opt,name=leader_lease,json=leaderLease,proto3" json:"leader_lease,omitempty"`
+	// Open_files is 0 if the system does not tell.
+	OpenFiles      int64 `protobuf:"varint,30,opt,name=open_files,json=openFiles,proto3" json:"open_files,omitempty"`
+	OpenFilesLimit int64 `protobuf:"varint,31,opt,name=open_files_limit,json=openFilesLimit,proto3" json:"open_files_limit,omitempty"`
+	// Open_files_low is true if the node has refused a connection for lack of file descriptors in the last minute.
+	OpenFilesLow  bool `protobuf:"varint,32,opt,name=open_files_low,json=openFilesLow,proto3" json:"open_files_low,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeCheckup) Reset() {
+	*x = NodeCheckup{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeCheckup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeCheckup) ProtoMessage() {}
+
+func (x *NodeCheckup) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeCheckup.ProtoReflect.Descriptor instead.
+func (*NodeCheckup) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *NodeCheckup) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetNotReady() string {
+	if x != nil {
+		return x.NotReady
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetMovesStalled() *durationpb.Duration {
+	if x != nil {
+		return x.MovesStalled
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetSinceScrape() *durationpb.Duration {
+	if x != nil {
+		return x.SinceScrape
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetScraped() bool {
+	if x != nil {
+		return x.Scraped
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetBootstrapExpect() int32 {
+	if x != nil {
+		return x.BootstrapExpect
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetTimeouts() float64 {
+	if x != nil {
+		return x.Timeouts
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetClusterIdPinned() bool {
+	if x != nil {
+		return x.ClusterIdPinned
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetExposed() bool {
+	if x != nil {
+		return x.Exposed
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetTlsMode() string {
+	if x != nil {
+		return x.TlsMode
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetCertificateLeft() *durationpb.Duration {
+	if x != nil {
+		return x.CertificateLeft
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetCertificateExpiresSoon() bool {
+	if x != nil {
+		return x.CertificateExpiresSoon
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetAuthRequired() bool {
+	if x != nil {
+		return x.AuthRequired
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetAcceptsJwts() bool {
+	if x != nil {
+		return x.AcceptsJwts
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetClockOffset() *durationpb.Duration {
+	if x != nil {
+		return x.ClockOffset
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetClockGuard() *durationpb.Duration {
+	if x != nil {
+		return x.ClockGuard
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetTestClock() bool {
+	if x != nil {
+		return x.TestClock
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetMemoryUsedBytes() int64 {
+	if x != nil {
+		return x.MemoryUsedBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetMemoryLimitBytes() int64 {
+	if x != nil {
+		return x.MemoryLimitBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetMemoryLimitSource() string {
+	if x != nil {
+		return x.MemoryLimitSource
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetMemoryLow() bool {
+	if x != nil {
+		return x.MemoryLow
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetDiskFreeBytes() int64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetDiskReserveBytes() int64 {
+	if x != nil {
+		return x.DiskReserveBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetVolatileFileSystem() string {
+	if x != nil {
+		return x.VolatileFileSystem
+	}
+	return ""
+}
+
+func (x *NodeCheckup) GetFlushes() int64 {
+	if x != nil {
+		return x.Flushes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetFlushMedian() *durationpb.Duration {
+	if x != nil {
+		return x.FlushMedian
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetFlushP99() *durationpb.Duration {
+	if x != nil {
+		return x.FlushP99
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetLeaderLease() *durationpb.Duration {
+	if x != nil {
+		return x.LeaderLease
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetOpenFiles() int64 {
+	if x != nil {
+		return x.OpenFiles
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetOpenFilesLimit() int64 {
+	if x != nil {
+		return x.OpenFilesLimit
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetOpenFilesLow() bool {
+	if x != nil {
+		return x.OpenFilesLow
+	}
+	return false
+}
+
+type DiagnosticsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node is the member that is meant; empty means the asked one.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Cpu_profile is for how long the CPU is profiled, at most a minute; unset means not at all.
+	CpuProfile    *durationpb.Duration `protobuf:"bytes,2,opt,name=cpu_profile,json=cpuProfile,proto3" json:"cpu_profile,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnosticsRequest) Reset() {
+	*x = DiagnosticsRequest{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnosticsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnosticsRequest) ProtoMessage() {}
+
+func (x *DiagnosticsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnosticsRequest.ProtoReflect.Descriptor instead.
+func (*DiagnosticsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *DiagnosticsRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DiagnosticsRequest) GetCpuProfile() *durationpb.Duration {
+	if x != nil {
+		return x.CpuProfile
+	}
+	return nil
+}
+
+// DiagnosticsChunk has the next bytes of a file, or says why the file is missing.
+type DiagnosticsChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnosticsChunk) Reset() {
+	*x = DiagnosticsChunk{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnosticsChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnosticsChunk) ProtoMessage() {}
+
+func (x *DiagnosticsChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnosticsChunk.ProtoReflect.Descriptor instead.
+func (*DiagnosticsChunk) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *DiagnosticsChunk) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *DiagnosticsChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *DiagnosticsChunk) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Level is debug, info, warn or error.
@@ -2491,7 +3024,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +3036,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +3049,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -2538,7 +3071,7 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\x93\b\n" +
+	"\rStatusRequest\"\xb8\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2546,7 +3079,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x16\n" +
 	"\x06shards\x18\x04 \x01(\x05R\x06shards\x12,\n" +
-	"\x12shards_with_leader\x18\x05 \x01(\x05R\x10shardsWithLeader\x12\x18\n" +
+	"\x12shards_with_leader\x18\x05 \x01(\x05R\x10shardsWithLeader\x12#\n" +
+	"\rshards_firing\x18P \x01(\x05R\fshardsFiring\x12\x18\n" +
 	"\amembers\x18\x06 \x01(\x05R\amembers\x12#\n" +
 	"\rmembers_alive\x18\a \x01(\x05R\fmembersAlive\x12\x18\n" +
 	"\apending\x18\b \x01(\x03R\apending\x12\x18\n" +
@@ -2571,12 +3105,13 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\bsurvives\x18< \x01(\v2\x15.carillon.v1.SurvivalR\bsurvives\x12G\n" +
 	"\x12replace_dead_after\x18= \x01(\v2\x19.google.protobuf.DurationR\x10replaceDeadAfter\x124\n" +
 	"\n" +
-	"dead_nodes\x18> \x03(\v2\x15.carillon.v1.DeadNodeR\tdeadNodes\"j\n" +
+	"dead_nodes\x18> \x03(\v2\x15.carillon.v1.DeadNodeR\tdeadNodes\"\x80\x01\n" +
 	"\x0eReplicaTrouble\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x05R\x05shard\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xa4\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05topic\x18P \x01(\tR\x05topic\"\xa4\x01\n" +
 	"\bSurvival\x12#\n" +
 	"\rnode_failures\x18\x01 \x01(\x05R\fnodeFailures\x12'\n" +
 	"\x0fdomain_failures\x18\x02 \x01(\x05R\x0edomainFailures\x12\x18\n" +
@@ -2730,10 +3265,61 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x12retries_per_second\x18\x03 \x01(\x01R\x10retriesPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\x12B\n" +
 	"\x0flateness_median\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0elatenessMedian\x12<\n" +
-	"\flateness_p99\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlatenessP99\">\n" +
+	"\flateness_p99\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlatenessP99\"\x10\n" +
+	"\x0eCheckupRequest\"Y\n" +
+	"\x0fCheckupResponse\x12.\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.carillon.v1.NodeCheckupR\x05nodes\x12\x16\n" +
+	"\x06silent\x18\x02 \x03(\tR\x06silent\"\xe9\n" +
+	"\n" +
+	"\vNodeCheckup\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
+	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x1b\n" +
+	"\tnot_ready\x18\x03 \x01(\tR\bnotReady\x12>\n" +
+	"\rmoves_stalled\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\fmovesStalled\x12<\n" +
+	"\fsince_scrape\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vsinceScrape\x12\x18\n" +
+	"\ascraped\x18\x06 \x01(\bR\ascraped\x12)\n" +
+	"\x10bootstrap_expect\x18\a \x01(\x05R\x0fbootstrapExpect\x12\x1a\n" +
+	"\btimeouts\x18\b \x01(\x01R\btimeouts\x12*\n" +
+	"\x11cluster_id_pinned\x18\t \x01(\bR\x0fclusterIdPinned\x12\x18\n" +
+	"\aexposed\x18\n" +
+	" \x01(\bR\aexposed\x12\x19\n" +
+	"\btls_mode\x18\v \x01(\tR\atlsMode\x12D\n" +
+	"\x10certificate_left\x18\f \x01(\v2\x19.google.protobuf.DurationR\x0fcertificateLeft\x128\n" +
+	"\x18certificate_expires_soon\x18\r \x01(\bR\x16certificateExpiresSoon\x12#\n" +
+	"\rauth_required\x18\x0e \x01(\bR\fauthRequired\x12!\n" +
+	"\faccepts_jwts\x18\x0f \x01(\bR\vacceptsJwts\x12<\n" +
+	"\fclock_offset\x18\x10 \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12:\n" +
+	"\vclock_guard\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"clockGuard\x12\x1d\n" +
+	"\n" +
+	"test_clock\x18\x12 \x01(\bR\ttestClock\x12*\n" +
+	"\x11memory_used_bytes\x18\x13 \x01(\x03R\x0fmemoryUsedBytes\x12,\n" +
+	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\x12.\n" +
+	"\x13memory_limit_source\x18\x15 \x01(\tR\x11memoryLimitSource\x12\x1d\n" +
+	"\n" +
+	"memory_low\x18\x16 \x01(\bR\tmemoryLow\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x17 \x01(\x03R\rdiskFreeBytes\x12,\n" +
+	"\x12disk_reserve_bytes\x18\x18 \x01(\x03R\x10diskReserveBytes\x120\n" +
+	"\x14volatile_file_system\x18\x19 \x01(\tR\x12volatileFileSystem\x12\x18\n" +
+	"\aflushes\x18\x1a \x01(\x03R\aflushes\x12<\n" +
+	"\fflush_median\x18\x1b \x01(\v2\x19.google.protobuf.DurationR\vflushMedian\x126\n" +
+	"\tflush_p99\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\bflushP99\x12<\n" +
+	"\fleader_lease\x18\x1d \x01(\v2\x19.google.protobuf.DurationR\vleaderLease\x12\x1d\n" +
+	"\n" +
+	"open_files\x18\x1e \x01(\x03R\topenFiles\x12(\n" +
+	"\x10open_files_limit\x18\x1f \x01(\x03R\x0eopenFilesLimit\x12$\n" +
+	"\x0eopen_files_low\x18  \x01(\bR\fopenFilesLow\"d\n" +
+	"\x12DiagnosticsRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12:\n" +
+	"\vcpu_profile\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"cpuProfile\"P\n" +
+	"\x10DiagnosticsChunk\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\">\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node2\x9e\b\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node2\xb5\t\n" +
 	"\aCluster\x12A\n" +
 	"\x06Status\x12\x1a.carillon.v1.StatusRequest\x1a\x1b.carillon.v1.StatusResponse\x12D\n" +
 	"\aMembers\x12\x1b.carillon.v1.MembersRequest\x1a\x1c.carillon.v1.MembersResponse\x12A\n" +
@@ -2741,7 +3327,9 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\bForecast\x12\x1c.carillon.v1.ForecastRequest\x1a\x1d.carillon.v1.ForecastResponse\x12A\n" +
 	"\x06Vitals\x12\x1a.carillon.v1.VitalsRequest\x1a\x1b.carillon.v1.VitalsResponse\x12D\n" +
 	"\aHistory\x12\x1b.carillon.v1.HistoryRequest\x1a\x1c.carillon.v1.HistoryResponse\x12K\n" +
-	"\vSetLogLevel\x12\x1f.carillon.v1.SetLogLevelRequest\x1a\x1b.carillon.v1.VitalsResponse\x12?\n" +
+	"\vSetLogLevel\x12\x1f.carillon.v1.SetLogLevelRequest\x1a\x1b.carillon.v1.VitalsResponse\x12D\n" +
+	"\aCheckup\x12\x1b.carillon.v1.CheckupRequest\x1a\x1c.carillon.v1.CheckupResponse\x12O\n" +
+	"\vDiagnostics\x12\x1f.carillon.v1.DiagnosticsRequest\x1a\x1d.carillon.v1.DiagnosticsChunk0\x01\x12?\n" +
 	"\x05Drain\x12\x19.carillon.v1.DrainRequest\x1a\x1b.carillon.v1.ChangeResponse\x12A\n" +
 	"\x06Remove\x12\x1a.carillon.v1.RemoveRequest\x1a\x1b.carillon.v1.ChangeResponse\x12G\n" +
 	"\tSetCopies\x12\x1d.carillon.v1.SetCopiesRequest\x1a\x1b.carillon.v1.ChangeResponse\x12?\n" +
@@ -2764,7 +3352,7 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
@@ -2800,77 +3388,96 @@ var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*HistoryRequest)(nil),        // 31: carillon.v1.HistoryRequest
 	(*HistoryResponse)(nil),       // 32: carillon.v1.HistoryResponse
 	(*Activity)(nil),              // 33: carillon.v1.Activity
-	(*SetLogLevelRequest)(nil),    // 34: carillon.v1.SetLogLevelRequest
-	nil,                           // 35: carillon.v1.NodeVitals.LatenessEntry
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
+	(*CheckupRequest)(nil),        // 34: carillon.v1.CheckupRequest
+	(*CheckupResponse)(nil),       // 35: carillon.v1.CheckupResponse
+	(*NodeCheckup)(nil),           // 36: carillon.v1.NodeCheckup
+	(*DiagnosticsRequest)(nil),    // 37: carillon.v1.DiagnosticsRequest
+	(*DiagnosticsChunk)(nil),      // 38: carillon.v1.DiagnosticsChunk
+	(*SetLogLevelRequest)(nil),    // 39: carillon.v1.SetLogLevelRequest
+	nil,                           // 40: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 42: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	36, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	41, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
 	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	37, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	42, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
 	14, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
 	21, // 4: carillon.v1.StatusResponse.backups:type_name -> carillon.v1.BackupStatus
 	3,  // 5: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
-	37, // 6: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
+	42, // 6: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
 	4,  // 7: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
 	7,  // 8: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
 	2,  // 9: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
 	10, // 10: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
 	2,  // 11: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	36, // 12: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	37, // 13: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	36, // 14: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	37, // 15: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	41, // 12: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	42, // 13: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	41, // 14: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	42, // 15: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
 	13, // 16: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	37, // 17: carillon.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	36, // 18: carillon.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	42, // 17: carillon.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	41, // 18: carillon.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
 	25, // 19: carillon.v1.RestoreRequest.merge:type_name -> carillon.v1.MergeOptions
 	30, // 20: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
-	37, // 21: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
-	35, // 22: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
-	37, // 23: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
-	36, // 24: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
-	37, // 25: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
+	42, // 21: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	40, // 22: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	42, // 23: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
+	41, // 24: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
+	42, // 25: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
 	33, // 26: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
 	33, // 27: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
-	37, // 28: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
-	37, // 29: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
-	0,  // 30: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	5,  // 31: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	8,  // 32: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	11, // 33: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	28, // 34: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
-	31, // 35: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
-	34, // 36: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
-	16, // 37: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	17, // 38: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	18, // 39: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	19, // 40: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	20, // 41: carillon.v1.Cluster.Finalize:input_type -> carillon.v1.FinalizeRequest
-	22, // 42: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	24, // 43: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	27, // 44: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 45: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	6,  // 46: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	9,  // 47: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	12, // 48: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	29, // 49: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
-	32, // 50: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
-	29, // 51: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
-	15, // 52: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	15, // 53: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	15, // 54: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	15, // 55: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	15, // 56: carillon.v1.Cluster.Finalize:output_type -> carillon.v1.ChangeResponse
-	23, // 57: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	26, // 58: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	15, // 59: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	45, // [45:60] is the sub-list for method output_type
-	30, // [30:45] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	42, // 28: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
+	42, // 29: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
+	36, // 30: carillon.v1.CheckupResponse.nodes:type_name -> carillon.v1.NodeCheckup
+	42, // 31: carillon.v1.NodeCheckup.moves_stalled:type_name -> google.protobuf.Duration
+	42, // 32: carillon.v1.NodeCheckup.since_scrape:type_name -> google.protobuf.Duration
+	42, // 33: carillon.v1.NodeCheckup.certificate_left:type_name -> google.protobuf.Duration
+	42, // 34: carillon.v1.NodeCheckup.clock_offset:type_name -> google.protobuf.Duration
+	42, // 35: carillon.v1.NodeCheckup.clock_guard:type_name -> google.protobuf.Duration
+	42, // 36: carillon.v1.NodeCheckup.flush_median:type_name -> google.protobuf.Duration
+	42, // 37: carillon.v1.NodeCheckup.flush_p99:type_name -> google.protobuf.Duration
+	42, // 38: carillon.v1.NodeCheckup.leader_lease:type_name -> google.protobuf.Duration
+	42, // 39: carillon.v1.DiagnosticsRequest.cpu_profile:type_name -> google.protobuf.Duration
+	0,  // 40: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	5,  // 41: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	8,  // 42: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	11, // 43: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	28, // 44: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	31, // 45: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
+	39, // 46: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	34, // 47: carillon.v1.Cluster.Checkup:input_type -> carillon.v1.CheckupRequest
+	37, // 48: carillon.v1.Cluster.Diagnostics:input_type -> carillon.v1.DiagnosticsRequest
+	16, // 49: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	17, // 50: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	18, // 51: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	19, // 52: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	20, // 53: carillon.v1.Cluster.Finalize:input_type -> carillon.v1.FinalizeRequest
+	22, // 54: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	24, // 55: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	27, // 56: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 57: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	6,  // 58: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	9,  // 59: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	12, // 60: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	29, // 61: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	32, // 62: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
+	29, // 63: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	35, // 64: carillon.v1.Cluster.Checkup:output_type -> carillon.v1.CheckupResponse
+	38, // 65: carillon.v1.Cluster.Diagnostics:output_type -> carillon.v1.DiagnosticsChunk
+	15, // 66: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	15, // 67: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	15, // 68: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	15, // 69: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	15, // 70: carillon.v1.Cluster.Finalize:output_type -> carillon.v1.ChangeResponse
+	23, // 71: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	26, // 72: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	15, // 73: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	57, // [57:74] is the sub-list for method output_type
+	40, // [40:57] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -2884,7 +3491,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,8 @@ const (
 	Cluster_Vitals_FullMethodName      = "/carillon.v1.Cluster/Vitals"
 	Cluster_History_FullMethodName     = "/carillon.v1.Cluster/History"
 	Cluster_SetLogLevel_FullMethodName = "/carillon.v1.Cluster/SetLogLevel"
+	Cluster_Checkup_FullMethodName     = "/carillon.v1.Cluster/Checkup"
+	Cluster_Diagnostics_FullMethodName = "/carillon.v1.Cluster/Diagnostics"
 	Cluster_Drain_FullMethodName       = "/carillon.v1.Cluster/Drain"
 	Cluster_Remove_FullMethodName      = "/carillon.v1.Cluster/Remove"
 	Cluster_SetCopies_FullMethodName   = "/carillon.v1.Cluster/SetCopies"
@@ -58,6 +60,10 @@ type ClusterClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*VitalsResponse, error)
+	// Checkup reads from each node what the production checklist asks about. It also works without a majority.
+	Checkup(ctx context.Context, in *CheckupRequest, opts ...grpc.CallOption) (*CheckupResponse, error)
+	// Diagnostics sends one node's settings, metrics and profiles as files. They have no secrets and no payloads.
+	Diagnostics(ctx context.Context, in *DiagnosticsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnosticsChunk], error)
 	// Drain moves all replicas of a node to others, and keeps them away.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Remove drains a node, dead or alive, and ends its membership.
@@ -156,6 +162,35 @@ func (c *clusterClient) SetLogLevel(ctx context.Context, in *SetLogLevelRequest,
 	return out, nil
 }
 
+func (c *clusterClient) Checkup(ctx context.Context, in *CheckupRequest, opts ...grpc.CallOption) (*CheckupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckupResponse)
+	err := c.cc.Invoke(ctx, Cluster_Checkup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Diagnostics(ctx context.Context, in *DiagnosticsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnosticsChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[0], Cluster_Diagnostics_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DiagnosticsRequest, DiagnosticsChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_DiagnosticsClient = grpc.ServerStreamingClient[DiagnosticsChunk]
+
 func (c *clusterClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*ChangeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeResponse)
@@ -208,7 +243,7 @@ func (c *clusterClient) Finalize(ctx context.Context, in *FinalizeRequest, opts 
 
 func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[0], Cluster_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[1], Cluster_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +262,7 @@ type Cluster_BackupClient = grpc.ServerStreamingClient[BackupChunk]
 
 func (c *clusterClient) Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[1], Cluster_Restore_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[2], Cluster_Restore_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -268,6 +303,10 @@ type ClusterServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error)
+	// Checkup reads from each node what the production checklist asks about. It also works without a majority.
+	Checkup(context.Context, *CheckupRequest) (*CheckupResponse, error)
+	// Diagnostics sends one node's settings, metrics and profiles as files. They have no secrets and no payloads.
+	Diagnostics(*DiagnosticsRequest, grpc.ServerStreamingServer[DiagnosticsChunk]) error
 	// Drain moves all replicas of a node to others, and keeps them away.
 	Drain(context.Context, *DrainRequest) (*ChangeResponse, error)
 	// Remove drains a node, dead or alive, and ends its membership.
@@ -316,6 +355,12 @@ func (UnimplementedClusterServer) History(context.Context, *HistoryRequest) (*Hi
 }
 func (UnimplementedClusterServer) SetLogLevel(context.Context, *SetLogLevelRequest) (*VitalsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLogLevel not implemented")
+}
+func (UnimplementedClusterServer) Checkup(context.Context, *CheckupRequest) (*CheckupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Checkup not implemented")
+}
+func (UnimplementedClusterServer) Diagnostics(*DiagnosticsRequest, grpc.ServerStreamingServer[DiagnosticsChunk]) error {
+	return status.Error(codes.Unimplemented, "method Diagnostics not implemented")
 }
 func (UnimplementedClusterServer) Drain(context.Context, *DrainRequest) (*ChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
@@ -488,6 +533,35 @@ func _Cluster_SetLogLevel_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Checkup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Checkup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Checkup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Checkup(ctx, req.(*CheckupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Diagnostics_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DiagnosticsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServer).Diagnostics(m, &grpc.GenericServerStream[DiagnosticsRequest, DiagnosticsChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_DiagnosticsServer = grpc.ServerStreamingServer[DiagnosticsChunk]
+
 func _Cluster_Drain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DrainRequest)
 	if err := dec(in); err != nil {
@@ -650,6 +724,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Cluster_SetLogLevel_Handler,
 		},
 		{
+			MethodName: "Checkup",
+			Handler:    _Cluster_Checkup_Handler,
+		},
+		{
 			MethodName: "Drain",
 			Handler:    _Cluster_Drain_Handler,
 		},
@@ -675,6 +753,11 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Diagnostics",
+			Handler:       _Cluster_Diagnostics_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "Backup",
 			Handler:       _Cluster_Backup_Handler,

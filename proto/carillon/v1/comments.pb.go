@@ -115,6 +115,10 @@ func Comment(name string) string {
 		return "History has the rates and the lateness of the cluster in the last minutes. Each node keeps its part in memory for an hour."
 	case "carillon.v1.Cluster.SetLogLevel":
 		return "SetLogLevel changes what nodes log, until they start again. It answers with the vitals of those that have done so."
+	case "carillon.v1.Cluster.Checkup":
+		return "Checkup reads from each node what the production checklist asks about. It also works without a majority."
+	case "carillon.v1.Cluster.Diagnostics":
+		return "Diagnostics sends one node's settings, metrics and profiles as files. They have no secrets and no payloads."
 	case "carillon.v1.Cluster.Drain":
 		return "Drain moves all replicas of a node to others, and keeps them away."
 	case "carillon.v1.Cluster.Remove":
@@ -133,6 +137,8 @@ func Comment(name string) string {
 		return "EndRestore lets a restore that is held fire, or deletes one that is held or was cut off."
 	case "carillon.v1.StatusResponse.cluster_name":
 		return "Cluster_name is what the asked node was told by --cluster; it may be empty."
+	case "carillon.v1.StatusResponse.shards_firing":
+		return "Shards_firing counts the shards whose leader holds its lease and fires timers."
 	case "carillon.v1.StatusResponse.pending":
 		return "Pending counts the timers of the shards that have a leader; overdue those of them whose due time has passed and that no consumer holds."
 	case "carillon.v1.StatusResponse.ready":
@@ -165,6 +171,8 @@ func Comment(name string) string {
 		return "Failed is true if it stays closed until somebody helps, as when it is damaged; else the node goes on trying."
 	case "carillon.v1.ReplicaTrouble.reason":
 		return "Reason says why, in words."
+	case "carillon.v1.ReplicaTrouble.topic":
+		return "Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty."
 	case "carillon.v1.Survival":
 		return "Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts the replicas that vote and are in sync at this moment, not those that are planned."
 	case "carillon.v1.Survival.node_failures":
@@ -301,6 +309,50 @@ func Comment(name string) string {
 		return "These are the rates of fired, redelivered and writes of NodeVitals."
 	case "carillon.v1.Activity.lateness_median":
 		return "Half, and 99 %, of the first deliveries were at most so late. Unset if there were none."
+	case "carillon.v1.CheckupResponse.silent":
+		return "Silent are the members that did not answer, or run a version without this call."
+	case "carillon.v1.NodeCheckup":
+		return "NodeCheckup is how one node is set up, and how much of its resources is left."
+	case "carillon.v1.NodeCheckup.hostname":
+		return "Hostname is that of the node's machine or container."
+	case "carillon.v1.NodeCheckup.not_ready":
+		return "Not_ready says why the node is not ready; empty if it is."
+	case "carillon.v1.NodeCheckup.moves_stalled":
+		return "Moves_stalled is for how long the node has seen moves under way without any progress."
+	case "carillon.v1.NodeCheckup.since_scrape":
+		return "Since_scrape is the time since /metrics was last read, or since the node's start if scraped is false."
+	case "carillon.v1.NodeCheckup.bootstrap_expect":
+		return "Bootstrap_expect and timeouts are the values of these options. Cluster_id_pinned is true with --cluster-id."
+	case "carillon.v1.NodeCheckup.exposed":
+		return "Exposed is true if the node listens beyond loopback."
+	case "carillon.v1.NodeCheckup.tls_mode":
+		return "Tls_mode is allow, prefer or require; empty without TLS."
+	case "carillon.v1.NodeCheckup.certificate_left":
+		return "Certificate_left is for how long the node's certificate is valid, and negative once it has expired."
+	case "carillon.v1.NodeCheckup.clock_offset":
+		return "Clock_offset is how far its clock is ahead of the median of all. Beyond clock_guard the node leads nothing."
+	case "carillon.v1.NodeCheckup.memory_limit_bytes":
+		return "Memory_limit_bytes is 0 if it is not known. Its source is --memory-limit, cgroup, GOMEMLIMIT or machine."
+	case "carillon.v1.NodeCheckup.memory_low":
+		return "Memory_low is true while the node refuses new timers for lack of memory."
+	case "carillon.v1.NodeCheckup.disk_reserve_bytes":
+		return "Disk_reserve_bytes is the free space below which the node refuses new timers."
+	case "carillon.v1.NodeCheckup.volatile_file_system":
+		return "Volatile_file_system names the file system of the data directory if that does not outlive the machine or the container: tmpfs, ramfs or overlay."
+	case "carillon.v1.NodeCheckup.flushes":
+		return "Flushes counts the writes of log entries since the node's start. The median and the 99th percentile are of these."
+	case "carillon.v1.NodeCheckup.leader_lease":
+		return "Leader_lease is how long a leader may stall before it stops firing."
+	case "carillon.v1.NodeCheckup.open_files":
+		return "Open_files is 0 if the system does not tell."
+	case "carillon.v1.NodeCheckup.open_files_low":
+		return "Open_files_low is true if the node has refused a connection for lack of file descriptors in the last minute."
+	case "carillon.v1.DiagnosticsRequest.node":
+		return "Node is the member that is meant; empty means the asked one."
+	case "carillon.v1.DiagnosticsRequest.cpu_profile":
+		return "Cpu_profile is for how long the CPU is profiled, at most a minute; unset means not at all."
+	case "carillon.v1.DiagnosticsChunk":
+		return "DiagnosticsChunk has the next bytes of a file, or says why the file is missing."
 	case "carillon.v1.SetLogLevelRequest.level":
 		return "Level is debug, info, warn or error."
 	case "carillon.v1.SetLogLevelRequest.node":
