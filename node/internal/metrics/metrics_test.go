@@ -21,12 +21,25 @@ func TestLargestQueuesAreNamed(t *testing.T) {
 			counts[queue(i)] = executor.Counts{Fired: 1}
 			counts[queue(namedQueues+i)] = executor.Counts{Fired: uint64(1 + 100*(round+1))}
 		}
-		exported := queues.update(counts, nil)
+		exported := queues.update(counts, nil, time.Time{})
 		_, largeIsNamed := exported[queue(namedQueues)]
 		other := exported[executor.Other].Fired
 		if len(exported) != namedQueues+1 || !largeIsNamed || int(other) != namedQueues*(round+1) {
 			t.Errorf("round %d: %d queues are exported, other has %d", round, len(exported), other)
 		}
+	}
+}
+
+// Of two Prometheus servers, one first saw a new queue's counter at 1, so its alert missed the first dead letter.
+func TestEveryScrapeShowsTheFirstDeadLetter(t *testing.T) {
+	t.Parallel()
+	var queues largestQueues
+	queue, died := executor.Queue{Namespace: "shop", Name: "mail"}, time.Unix(1_800_000_000, 0)
+	queues.update(nil, nil, died.Add(-time.Minute))
+	first := queues.update(map[executor.Queue]executor.Counts{queue: {Fired: 1, Failed: 1, Dead: 1}}, nil, died)
+	second := queues.update(nil, nil, died.Add(time.Second))
+	if first[queue].lastDead != died.Unix() || second[queue].lastDead != died.Unix() {
+		t.Errorf("the scrapes show %d and %d, want %d", first[queue].lastDead, second[queue].lastDead, died.Unix())
 	}
 }
 

@@ -14,6 +14,7 @@ func nodeTable(s *Snapshot) table {
 	return slices.Concat(
 		processTable(s),
 		clusterTable(&s.Cluster),
+		statusTable(&s.Cluster),
 		timerTable(s),
 		resourceTable(s),
 		backupTable(s),
@@ -45,6 +46,7 @@ func processTable(s *Snapshot) table {
 	t.add("data_directory_missing", s.DataDirMissing,
 		"1 if files in the data directory were deleted or replaced while the node was running.")
 	t.add("tls_expiry_seconds", s.CertLeft, "Time until the node's certificate expires, or 0 without TLS.")
+	t.add("tls_expires_soon", s.CertExpiresSoon, "1 if it is time to renew the node's certificate.")
 	t.add("connections_refused_total", toLabeled(s.RefusedConnections),
 		"Connections closed before their first call. Reasons: certificate (the handshake failed), plain (no TLS), "+
 			"slow, many.", "reason")
@@ -65,7 +67,13 @@ func clusterTable(c *Cluster) table {
 		"discarding": c.Restore == directory.RestoreDiscarding,
 	}
 	var t table
+	t.add("cluster_info", labeled{c.ID: labeled{c.Name: 1}},
+		"Always 1. The labels give the cluster's ID and name. The ID is empty until the node has joined a cluster.",
+		"cluster_id", "cluster_name")
+	t.add("feature_level", c.Level, "The cluster's feature level.")
+	t.add("feature_level_supported", c.KnownLevel, "The highest feature level that this node's version knows.")
 	t.add("members", c.Members, "Members of the cluster.")
+	t.add("member_up", toLabeled(c.Running), "1 if the member runs with its data, as this node sees it.", "node")
 	t.add("members_alive", c.Gossiping, "Nodes that gossip sees, including this one.")
 	t.add("map_version", c.MapVersion, "Version of the member list and shard map that this node has applied.")
 	t.add("directory_leader", c.LeadsMetadata, "1 if this node leads the metadata group.")
@@ -80,6 +88,7 @@ func clusterTable(c *Cluster) table {
 	t.add("second_cluster", c.SecondCluster,
 		"1 if this node has created its own cluster while another cluster dials it as a member. It then refuses "+
 			"writes.")
+	t.add("duplicate_node_id", c.DuplicateID, "1 if a second process has lately tried to join under this node's ID.")
 	t.add("peers_unreachable", c.Unreachable,
 		"Running members that this node cannot dial. It connects to them through a third node if it can.")
 	t.add("gossip_foreign_total", c.ForeignGossip,
@@ -142,6 +151,10 @@ func resourceTable(s *Snapshot) table {
 	t.add("memory_critical", s.Memory.Level >= memory.Critical,
 		"1 from 78 % of the memory limit until usage falls below 74 %. Restores, bulk jobs, and new children and dead "+
 			"letters of recurring timers then wait too.")
+	t.add("open_files_low", s.OpenFilesLow,
+		"1 if the node has refused a connection for lack of file descriptors in the last minute.")
+	t.add("max_pending_reached", s.MaxPendingReached,
+		"1 if a shard that this node leads refuses new timers because it has reached --max-pending.")
 	t.add("shortage_refused_total", s.ShortageRefused,
 		"Commands refused on the shards that this node leads because a node is short of memory or disk space.")
 	return t

@@ -36,6 +36,9 @@ type queueStats struct {
 	overdue  time.Duration
 	// failingSchedules are those of failing that recur.
 	failing, failingSchedules, missed int64
+	// lastDead is the time of the last scrape that found new dead letters, in Unix seconds. With several scrapers, only one
+	// sees a new counter at 0. The others would miss a queue's first dead letters if they had nothing but the counter.
+	lastDead int64
 	// size ranks the queue. It sums what was due, in flight, failing and fired at recent scrapes.
 	size float64
 }
@@ -53,13 +56,15 @@ func queueTable(q *queueStats) table {
 	t.add("queue_fired_total", q.Fired, "Deliveries dispatched. The counters of a new queue stay at 0 for one scrape.")
 	t.add("queue_failed_total", q.Failed, "Deliveries that were nacked or whose lease expired.")
 	t.add("queue_dead_total", q.Dead, "Failed deliveries that made their timer a dead letter.")
+	t.add("queue_last_dead_timestamp_seconds", q.lastDead,
+		"When a scrape last found new dead letters of the queue on this node, in Unix time; 0 if none has.")
 	t.add("queue_lateness_seconds", latency(q.Late), "Time from a timer's due time to its first delivery.")
 	return t.withLabels("namespace", "queue")
 }
 
 // update adds the events since the last scrape, and returns the queues to export.
 func (l *largestQueues) update(
-	counts map[executor.Queue]executor.Counts, depths map[executor.Queue]*logv1.QueueDepth,
+	counts map[executor.Queue]executor.Counts, depths map[executor.Queue]*logv1.QueueDepth, now time.Time,
 ) map[executor.Queue]queueStats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,6 +84,7 @@ func (l *largestQueues) update(
 		named[queue] = &queueStats{size: sizes[queue]}
 		if before := l.named[queue]; before != nil {
 			named[queue].Add(before.Counts)
+			named[queue].lastDead = before.lastDead
 		}
 	}
 	statsOf := func(queue executor.Queue) *queueStats {
@@ -86,6 +92,9 @@ func (l *largestQueues) update(
 	}
 	for queue, events := range counts {
 		statsOf(queue).Add(events)
+		if events.Dead > 0 {
+			statsOf(queue).lastDead = now.Unix()
+		}
 	}
 	for queue, depth := range depths {
 		stats := statsOf(queue)

@@ -72,7 +72,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 	snapshot := c.read()
 	export(nodeTable(snapshot))
-	for queue, stats := range c.queues.update(snapshot.QueueCounts, snapshot.QueueDepths) {
+	for queue, stats := range c.queues.update(snapshot.QueueCounts, snapshot.QueueDepths, snapshot.Now) {
 		export(queueTable(&stats), queue.Namespace, queue.Name)
 	}
 	for _, r := range snapshot.Replicas {

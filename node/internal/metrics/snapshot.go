@@ -5,6 +5,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/limits"
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/node/internal/replica"
@@ -29,17 +30,20 @@ type Snapshot struct {
 	Zones   *recur.Zones
 	Cluster Cluster
 
-	Ready          bool
-	DataDirMissing bool
-	ClockOffset    time.Duration
-	ClockStepsBack uint64
-	CertLeft       time.Duration
+	Ready           bool
+	DataDirMissing  bool
+	ClockOffset     time.Duration
+	ClockStepsBack  uint64
+	CertLeft        time.Duration
+	CertExpiresSoon bool
 	// RefusedConnections counts by reason.
 	RefusedConnections map[string]int64
 
-	Disk            resources.Disk
-	Memory          memory.Status
-	ShortageRefused int64
+	Disk              resources.Disk
+	Memory            memory.Status
+	ShortageRefused   int64
+	OpenFilesLow      bool
+	MaxPendingReached bool
 
 	Forwarded       int64
 	Retried         int64
@@ -68,6 +72,15 @@ type Snapshot struct {
 
 // Cluster is what a node knows about its cluster.
 type Cluster struct {
+	ID, Name          string
+	Level, KnownLevel uint32
+	// StoredShards is the number of shards that the node remembers, for the time in which it has no status.
+	StoredShards int
+	Observed     overview.Observation
+	// Running says of each member whether it runs.
+	Running     map[string]bool
+	DuplicateID bool
+
 	Members        int
 	Gossiping      int
 	Unreachable    int

@@ -39,9 +39,14 @@ func (v *Viewer) reportedProblems(state *directory.State, reports nodereport.Rep
 		if failure := report.GetDirectoryFailed(); failure != "" {
 			problems = append(problems, &problem{Node: node, Shard: nodereport.OfMetadataGroup, Failed: true, Reason: failure})
 		}
-		for _, reason := range []string{report.GetClock(), report.GetDisk(), report.GetMemory(), report.GetCertificate()} {
-			if reason != "" {
-				problems = append(problems, nodeProblem(node, reason))
+		for _, about := range []struct{ topic, reason string }{
+			{"clock", report.GetClock()},
+			{"disk", report.GetDisk()},
+			{"memory", report.GetMemory()},
+			{"certificate", report.GetCertificate()},
+		} {
+			if about.reason != "" {
+				problems = append(problems, &problem{Node: node, Shard: nodereport.OfNode, Reason: about.reason, Topic: about.topic})
 			}
 		}
 		for _, shard := range state.ShardsOf(node) {

@@ -47,6 +47,9 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		if leader.Replica != nil {
 			status.ShardsWithLeader++
 		}
+		if leader.Replica.GetFiring() {
+			status.ShardsFiring++
+		}
 		status.Pending += leader.Replica.GetPending()
 		status.Overdue += leader.Replica.GetOverdue()
 	}
