@@ -11,6 +11,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/deadlines"
 	"github.com/carillon-timers/carillon/node/internal/delivery"
+	"github.com/carillon-timers/carillon/node/internal/diagnostics"
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
@@ -86,6 +87,7 @@ type components struct {
 	backups        *backup.Service
 	backupSchedule *schedule.Scheduler // nil without one
 	rebalancer     *rebalance.Rebalancer
+	diagnostics    *diagnostics.Service
 
 	// How the node is doing, and its ports for clients.
 	health   *health.Readiness
@@ -93,6 +95,7 @@ type components struct {
 	auditor  *health.Auditor
 	history  *history.Recorder
 	overview *overview.Viewer
+	watcher  *overview.Watcher
 	metrics  *prometheus.Registry
 	server   *transport.Server
 	http     *httpserver.Server // nil without an HTTP address
@@ -134,9 +137,10 @@ func (n *Node) open() error {
 	n.buildRebalancer()
 
 	n.buildHealth()
+	n.metrics = metrics.NewRegistry(n.readMetrics)
+	n.buildDiagnostics()
 	n.buildClientPort()
 	n.buildDelivery()
-	n.metrics = metrics.NewRegistry(n.readMetrics)
 	n.buildHTTPServer()
 	return nil
 }

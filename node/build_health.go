@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/carillon-timers/carillon/node/internal/clusterapi"
+	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/health"
 	"github.com/carillon-timers/carillon/node/internal/health/history"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
@@ -51,6 +52,14 @@ func (n *Node) buildHealth() {
 		Recovering: func() bool { return n.dataDir.Record().Recovery != nil },
 		Backups:    n.backupSchedule.Status,
 		Now:        n.now,
+	})
+	n.watcher = overview.NewWatcher(overview.WatcherDeps{
+		Status:     n.overview.Status,
+		Down:       func() []string { return n.liveness.DownMembers(n.state()) },
+		Restoring:  func() bool { return n.state().Restore.Phase != directory.NoRestore },
+		CheckReady: n.health.Check,
+		Monotonic:  n.mono,
+		Logger:     n.log,
 	})
 }
 
@@ -104,20 +113,28 @@ func (n *Node) problems() []string {
 		n.membership.DuplicateProblem(),
 		n.backupSchedule.Problem(),
 		n.ports.DescriptorProblem(),
-		health.CapacityProblem(n.shardStatuses, cmp.Or(n.config.MaxPending, shard.DefaultConfig().MaxPending)),
+		n.capacityProblem(),
+	}
+	if n.dataDir.LogStats().Damaged {
+		problems = append(problems, "its log is damaged, so it cannot reclaim disk space: treat it as a lost disk")
 	}
 	return slices.Concat(problems, n.liveness.Problems())
 }
 
+func (n *Node) capacityProblem() string {
+	return health.CapacityProblem(n.shardStatuses, cmp.Or(n.config.MaxPending, shard.DefaultConfig().MaxPending))
+}
+
 func (n *Node) newClusterService() *clusterapi.Service {
 	return clusterapi.New(clusterapi.Deps{
-		Views:      n.overview,
-		Rebalancer: n.rebalancer,
-		Backups:    n.backups,
-		Finalize:   n.membership.Finalize,
-		Forecast:   n.router.Forecast,
-		History:    n.history.OfCluster,
-		Env:        func() convert.Env { return n.server.Env() }, // the server is built later
+		Views:       n.overview,
+		Rebalancer:  n.rebalancer,
+		Backups:     n.backups,
+		Finalize:    n.membership.Finalize,
+		Forecast:    n.router.Forecast,
+		History:     n.history.OfCluster,
+		Diagnostics: n.diagnostics,
+		Env:         func() convert.Env { return n.server.Env() }, // the server is built later
 	})
 }
 

@@ -184,7 +184,7 @@ func (n *Node) buildHTTPServer() {
 			}
 			return n.health.Remark(), nil
 		},
-		Metrics:   n.metrics,
+		Metrics:   n.scrapedMetrics(),
 		Monotonic: n.mono,
 	})
 }

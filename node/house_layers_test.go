@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"liveness", "clocksync", "listen", "inspect", "scan"},
 	{"replica", "resources", "limits"},
 	{"membership", "backup", "testclock", "recurring", "deadlines", "tenant", "delivery", "fence"},
-	{"rebalance", "jobs", "health"},
+	{"rebalance", "jobs", "health", "diagnostics"},
 	{"metrics", "httpserver", "clusterapi"},
 }
 

@@ -69,6 +69,7 @@ var mayImport = map[string][]string{
 	cli + "tenantcmd": {
 		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "proto/input", "transport/certs",
 	},
+	cli + "doctorcmd":  {"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render"},
 	cli + "contextcmd": {cli + "cliflag", cli + "conn", cli + "render", cli + "settings"},
 	cli + "benchcmd": {
 		"cmd/carillon/bench", cli + "cliflag", cli + "conn", cli + "exit", cli + "render",
@@ -81,6 +82,7 @@ var mayImport = map[string][]string{
 		cli + "backupcmd", cli + "benchcmd", cli + "cliflag", cli + "clustercmd", cli + "complete",
 		cli + "contextcmd", cli + "exit", cli + "exportcmd", cli + "help", cli + "render", cli + "servercmd",
 		cli + "settings", cli + "tenantcmd", cli + "timercmd", cli + "tune", cli + "workcmd", "node",
+		cli + "doctorcmd",
 	},
 
 	"client": {"proto/carillon/v1", "proto/codec", "proto/input", "wheel/backoff"},
@@ -170,6 +172,7 @@ var mayImport = map[string][]string{
 	"proto/input":              {},
 	"jepsen-lite":              {"client", "jepsen-lite/local"},
 	"jepsen-lite/local":        {},
+	"jepsen-lite/alerts":       {},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
 	"jepsen-lite/clocked":      {"node"},

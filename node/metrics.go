@@ -36,6 +36,9 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 		ClockOffset:        clockOffset,
 		ClockStepsBack:     stepsBack,
 		CertLeft:           n.ports.CertLeft(),
+		CertExpiresSoon:    n.ports.CertProblem() != "",
+		OpenFilesLow:       n.ports.DescriptorProblem() != "",
+		MaxPendingReached:  n.capacityProblem() != "",
 		RefusedConnections: n.ports.Refusals(),
 		Disk:               n.resources.Disk(),
 		Memory:             n.resources.Memory(),
@@ -75,8 +78,16 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 }
 
 func (n *Node) readClusterMetrics() metrics.Cluster {
-	state := n.state()
+	state, stored := n.state(), n.dataDir.Record()
 	cluster := metrics.Cluster{
+		ID:             stored.ClusterID,
+		Name:           stored.ClusterName,
+		Level:          n.clusterView().Level(),
+		KnownLevel:     n.knownLevel,
+		StoredShards:   n.clusterView().Layout().Count,
+		Observed:       n.watcher.Last(),
+		Running:        map[string]bool{},
+		DuplicateID:    n.membership.DuplicateProblem() != "",
 		Members:        len(state.Members),
 		Gossiping:      len(n.gossip.Peers()),
 		Unreachable:    len(n.liveness.Cuts()),
@@ -86,6 +97,9 @@ func (n *Node) readClusterMetrics() metrics.Cluster {
 		Restore:        state.Restore.Phase,
 		SecondCluster:  n.fence.SecondCluster() != "",
 		MetadataFailed: n.replicas.MetadataFailure() != "",
+	}
+	for _, member := range n.knownMembers() {
+		cluster.Running[member] = n.liveness.RunsAsMember(member)
 	}
 	if metadata := n.directory.Replica(); metadata != nil {
 		cluster.LeadsMetadata = metadata.Holds()

@@ -36,6 +36,7 @@ type Node struct {
 	addrs            atomic.Pointer[Addrs]
 	listening, ready chan struct{} // closed once
 	ran, stopping    atomic.Bool
+	scrapedAt        atomic.Pointer[time.Time] // when /metrics was last read; nil before
 	// fail stops the node with an error. Run sets it before the tasks start.
 	fail       context.CancelCauseFunc
 	goroutines sync.WaitGroup

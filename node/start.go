@@ -43,6 +43,7 @@ func (n *Node) startTasks() tasks {
 			n.start("clock comparison", n.clockSync.Run),
 			n.start("auditor", n.auditor.Run),
 			n.start("history", n.history.Run),
+			n.start("status watcher", n.watcher.Run),
 			n.start("readiness", n.health.Run),
 			n.start("garbage collector pacing", n.paceCollector),
 			n.start("memory and disk guard", n.resources.Run),

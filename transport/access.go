@@ -58,7 +58,8 @@ var requirements = map[string]requirement{
 	"Cluster/History": needToken,
 	"Timers/Preview":  needToken,
 
-	"Clock/Get": {scope: scopeNamespace},
+	"Clock/Get":       {scope: scopeNamespace},
+	"Cluster/Checkup": {role: auth.Read, scope: scopeCluster},
 
 	"Timers/Schedule":      needSchedule,
 	"Timers/ScheduleBatch": needSchedule,

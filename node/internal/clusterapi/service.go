@@ -38,6 +38,12 @@ type Backups interface {
 	EndRestore(context.Context, *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error)
 }
 
+// Diagnostics is what a Service needs of *diagnostics.Service.
+type Diagnostics interface {
+	Checkup(context.Context) *carillonv1.CheckupResponse
+	Diagnostics(ctx context.Context, r *carillonv1.DiagnosticsRequest, send func(*carillonv1.DiagnosticsChunk) error) error
+}
+
 // Deps are the components that do the work.
 type Deps struct {
 	Views      Views
@@ -46,6 +52,8 @@ type Deps struct {
 	Finalize   func(context.Context, *carillonv1.FinalizeRequest) (*carillonv1.ChangeResponse, error)
 	Forecast   func(context.Context, raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error)
 	History    func(context.Context, *carillonv1.HistoryRequest) (*carillonv1.HistoryResponse, error)
+	// Diagnostics serves carillon doctor.
+	Diagnostics Diagnostics
 	// Env returns what requests are checked against.
 	Env func() convert.Env
 }
@@ -90,6 +98,16 @@ func (s *Service) SetLogLevel(ctx context.Context, r *carillonv1.SetLogLevelRequ
 		return nil, apierr.Invalid("level", apierr.Quote(r.Level), "debug, info, warn or error")
 	}
 	return s.deps.Views.SetLogLevel(ctx, r)
+}
+
+// Checkup reads from each node what the production checklist asks about.
+func (s *Service) Checkup(ctx context.Context, _ *carillonv1.CheckupRequest) (*carillonv1.CheckupResponse, error) {
+	return s.deps.Diagnostics.Checkup(ctx), nil
+}
+
+// Diagnostics streams one node's settings, metrics and profiles to the client.
+func (s *Service) Diagnostics(r *carillonv1.DiagnosticsRequest, stream carillonv1.Cluster_DiagnosticsServer) error {
+	return s.deps.Diagnostics.Diagnostics(stream.Context(), r, stream.Send)
 }
 
 // Forecast counts the timers that will be due in a period.

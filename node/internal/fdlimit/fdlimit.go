@@ -3,6 +3,7 @@ package fdlimit
 import (
 	"math"
 	"net"
+	"os"
 	"syscall"
 	"time"
 )
@@ -23,6 +24,12 @@ func Limit() int {
 		return math.MaxInt32
 	}
 	return int(min(limit.Cur, math.MaxInt32))
+}
+
+// InUse counts the open files of the process. It is 0 if the system does not tell.
+func InUse() int {
+	descriptors, _ := os.ReadDir("/dev/fd")
+	return len(descriptors)
 }
 
 // Reserve is how many descriptors of a limit are kept for the node's own files and its peers.

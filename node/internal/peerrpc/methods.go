@@ -66,6 +66,10 @@ var (
 	History = define(71, asJSON[HistoryQuery](), asJSON[[]Counts]())
 	// Workers lists the workers that are connected to a node.
 	Workers = define(72, message[carillonv1.ListWorkersRequest](), message[carillonv1.ListWorkersResponse]())
+	// Checkup asks how a node is set up, and how much of its resources is left.
+	Checkup = define(85, none, message[carillonv1.NodeCheckup]())
+	// Diagnostics fetches a node's settings, metrics and profiles.
+	Diagnostics = define(86, message[carillonv1.DiagnosticsRequest](), asJSON[[]DiagnosticFile]())
 	// Reaches asks whether a node can carry connections to the member with the given ID.
 	Reaches = define(90, text, flag)
 	// Condition asks for the problems of a node that belong to none of its replicas.
@@ -107,6 +111,13 @@ type Counts struct {
 	Writes      uint64  `json:"writes,omitempty"`
 	// Lateness counts first deliveries by the upper bound of their histogram bucket, in microseconds.
 	Lateness map[int64]uint64 `json:"lateness,omitempty"`
+}
+
+// DiagnosticFile is one file of the response of Diagnostics. If it could not be made, Error says why.
+type DiagnosticFile struct {
+	Name  string `json:"name"`
+	Data  []byte `json:"data,omitempty"`
+	Error string `json:"error,omitempty"`
 }
 
 // NodeCondition is the response of Condition.
