@@ -2,6 +2,7 @@ package docs
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,16 +26,25 @@ func TestErrorReferenceMatchesTheContract(t *testing.T) {
 	requireSameRows(t, got, want)
 }
 
-// Whoever is woken by an alert looks up its name, so the monitoring page has to list every rule with its severity.
-func TestMonitoringPageListsEveryAlert(t *testing.T) {
+// Whoever is woken by an alert follows its link or looks up its name. So every rule has to link to a heading of the manual,
+// and the monitoring page has to list it with the same severity and the same link.
+func TestEveryAlertLinksToItsRunbookEntry(t *testing.T) {
 	t.Parallel()
 	var want []string
-	rule := regexp.MustCompile(`(?s)- alert: (\w+).*?severity: (\w+)`)
-	for _, match := range rule.FindAllStringSubmatch(readFile(t, "deploy/monitoring/alerts.yaml"), -1) {
-		want = append(want, fmt.Sprintf("| `%s` | %s |", match[1], match[2]))
+	rule := regexp.MustCompile(`(?s)^(\w+).*severity: (\w+).*runbook_url: ` + regexp.QuoteMeta(repositoryURL) + `(\S+#\S+)`)
+	for _, text := range strings.Split(readFile(t, "deploy/monitoring/alerts.yaml"), "- alert: ")[1:] {
+		match := rule.FindStringSubmatch(text)
+		if match == nil || !exists(t, match[3]) {
+			t.Errorf("this rule lacks a severity, or a runbook_url that leads to a heading: %s", text)
+			continue
+		}
+		want = append(want, strings.Join(match[1:], " "))
 	}
-	row := regexp.MustCompile("(?m)^\\| `Carillon\\w+` \\|[^|]*\\|")
-	got := row.FindAllString(readFile(t, "docs/operations/monitoring.md"), -1)
+	var got []string
+	row := regexp.MustCompile("(?m)^\\| `(Carillon\\w+)` \\| (\\w+) \\|.*\\]\\((.*)\\) \\|$")
+	for _, match := range row.FindAllStringSubmatch(readFile(t, "docs/operations/monitoring.md"), -1) {
+		got = append(got, fmt.Sprint(match[1], " ", match[2], " ", path.Join("docs/operations", match[3])))
+	}
 	requireSameRows(t, got, want)
 }
 

@@ -28,6 +28,11 @@ podMonitor:
   # With auth: a secret whose key "token" has the role read for all namespaces.
   tokenSecret: ""
 
+# The alert rules, for the Prometheus Operator. They cover all clusters of a Prometheus, so enable them in one release.
+prometheusRule:
+  enabled: false
+  labels: {}
+
 # More options of carillon server, as {shards: 32, webhook-allow: [10.0.0.0/8], traces: "http://collector:4318"}.
 options: {}
 env: []

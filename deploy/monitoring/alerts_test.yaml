@@ -1,7 +1,9 @@
-# Each alert fires for a cluster that is ill, and none for one that is well.
+# These tests hold the thresholds and the real waiting times, on made-up series. "make alerts" has real clusters.
 rule_files: [alerts.yaml]
+evaluation_interval: 15s
 tests:
-  - interval: 1m
+  - name: alerts fire for a cluster that is ill, and none for one that is well
+    interval: 1m
     input_series:
       - {series: 'carillon_shard_firing{job="well", shard="0"}', values: '1x30'}
       - {series: 'carillon_shard_firing{job="ill", shard="0"}', values: '0x30'}
@@ -40,6 +42,8 @@ tests:
       - {series: 'carillon_clock_offset_seconds{job="ill"}', values: '-0.3x30'}
       - {series: 'carillon_tls_expiry_seconds{job="well"}', values: '0x30'}
       - {series: 'carillon_tls_expiry_seconds{job="ill"}', values: '-5x30'}
+      - {series: 'carillon_tls_expires_soon{job="well"}', values: '0x30'}
+      - {series: 'carillon_tls_expires_soon{job="ill"}', values: '1x30'}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
@@ -59,3 +63,43 @@ tests:
           - {labels: '{job="ill", alertname="CarillonMemoryFills"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonClockOff"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonCertificateExpires"}', value: 1}
+
+  # Each fault begins right after the scrape at 1m. Prometheus marks the series of a target that has left service
+  # discovery as stale two scrapes later, and those of a target that fails at the next scrape.
+  - name: each outage is critical within two minutes, and a restart is not
+    interval: 15s
+    input_series:
+      - {series: 'carillon_ready{job="all gone"}', values: '1x4 _ _ stale'}
+      - {series: 'carillon_ready{job="restart"}', values: '1x4 stale _ 1x10'}
+      - {series: 'carillon_member_up{job="restart", node="n3"}', values: '1x4 0 0 0 1x10'}
+      - {series: 'carillon_build_info{job="restart", node="n3"}', values: '1x4 stale _ _ 1x10'}
+      - {series: 'carillon_member_up{job="one gone", node="n3"}', values: '1x4 0x12'}
+      - {series: 'carillon_build_info{job="one gone", node="n3"}', values: '1x4 _ _ stale'}
+      - {series: 'carillon_member_up{job="one unseen", node="n3"}', values: '1x16'}
+      - {series: 'carillon_build_info{job="one unseen", node="n3"}', values: '1x4 _ _ stale'}
+      - {series: 'carillon_shards{job="no majority"}', values: '16x16'}
+      - {series: 'carillon_shards_firing{job="no majority"}', values: '16x5 0x12'}
+      - {series: 'carillon_members{job="old version"}', values: '3x16'}
+      - {series: 'carillon_members_alive{job="old version"}', values: '3x5 2x12'}
+    promql_expr_test:
+      - expr: count by (job, alertname) (last_over_time(ALERTS{alertstate="firing", severity="critical"}[3m]))
+        eval_time: 2m45s
+        exp_samples:
+          - {labels: '{job="all gone", alertname="CarillonClusterDown"}', value: 1}
+          - {labels: '{job="one gone", alertname="CarillonNodeDown"}', value: 1}
+          - {labels: '{job="one unseen", alertname="CarillonNodeNotScraped"}', value: 1}
+          - {labels: '{job="no majority", alertname="CarillonNoLeader"}', value: 1}
+          - {labels: '{job="old version", alertname="CarillonNodeDown"}', value: 1}
+
+  - name: the first dead letter of a queue alerts for 15 minutes, although its counter was never seen at 0
+    interval: 1m
+    input_series:
+      - {series: 'carillon_queue_dead_total{job="j", namespace="n", queue="q"}', values: '_ 1x30'}
+      - {series: 'carillon_queue_last_dead_timestamp_seconds{job="j", namespace="n", queue="q"}', values: '_ 55x30'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="CarillonDeadLetters", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{}', value: 1}]
+      - expr: ALERTS{alertname="CarillonDeadLetters"}
+        eval_time: 17m
+        exp_samples: []

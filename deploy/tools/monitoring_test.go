@@ -3,16 +3,39 @@ package tools
 import (
 	"encoding/json"
 	"os"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
+	"helm.sh/helm/v3/pkg/chart/loader"
+	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v3/pkg/engine"
 	apps "k8s.io/api/apps/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestAlerts(t *testing.T) {
 	contains(t, run(t, "promtool", "check", "rules", "../monitoring/alerts.yaml"), "SUCCESS")
 	contains(t, run(t, "promtool", "test", "rules", "../monitoring/alerts_test.yaml"), "SUCCESS")
+}
+
+func TestTheChartHasTheSameRules(t *testing.T) {
+	chart := sure(loader.Load("../helm"))
+	values := sure(chartutil.ReadValues([]byte("prometheusRule: {enabled: true, labels: {release: prometheus}}")))
+	options := chartutil.ReleaseOptions{Name: "carillon", Namespace: "shop"}
+	files := sure(engine.Render(chart, sure(chartutil.ToRenderValues(chart, values, options, nil))))
+	var rule struct {
+		meta.TypeMeta
+		Metadata meta.ObjectMeta
+		Spec     map[string]any
+	}
+	var want map[string]any
+	decode(t, files["carillon/templates/prometheusrule.yaml"], &rule)
+	decode(t, string(sure(os.ReadFile("../monitoring/alerts.yaml"))), &want)
+	if rule.Kind != "PrometheusRule" || rule.Metadata.Labels["release"] != "prometheus" || !reflect.DeepEqual(rule.Spec, want) {
+		t.Errorf("the chart renders %.2000v", rule)
+	}
 }
 
 // promtool reads the queries of the dashboard and of KEDA as rules; all name only metrics that a node has.
