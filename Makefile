@@ -26,6 +26,7 @@ TESTFLAGS  ?=
 BENCHFLAGS ?=
 FOR        ?= 30m
 MODELFLAGS ?=
+ALERTFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
 ARCHES     ?= amd64 arm64
 # Debian's, which sees Debian's Selenium.
@@ -47,7 +48,7 @@ GOGC=400 nice -n 10 go test -vet=off $(1) -p 3 -parallel $(PARALLEL) $(TESTFLAGS
 wait $$clusters && exit $$failed
 endef
 
-.PHONY: lint docs clients page screenshots dist tools shipping
+.PHONY: alerts lint docs clients page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -144,6 +145,11 @@ bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL a
 
 model: build ## compare a real cluster with a plain model, on random seeds FOR (30m) so long; MODELFLAGS are in docs/internals/fault-testing.md
 	go test ./jepsen-lite/model -count=1 -v -timeout 0 -binary $(abspath $(BIN)) -for $(FOR) -seed 0 -steps 400 $(MODELFLAGS)
+
+alerts: build ## break real clusters under Prometheus, and check which alerts fire; needs .ci/tools; ALERTFLAGS are in jepsen-lite/alerts/doc.go
+	go build -o bin/clocked ./jepsen-lite/clocked
+	go test ./jepsen-lite/alerts -count=1 -v -timeout 0 -parallel 8 -binary $(abspath $(BIN)) -clocked $(abspath bin/clocked) \
+	  -prometheus $(abspath bin/tools/usr/bin/prometheus) $(ALERTFLAGS)
 
 jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
