@@ -19,6 +19,7 @@ import (
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/clustercmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/complete"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/contextcmd"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/doctorcmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exportcmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/help"
@@ -170,6 +171,7 @@ func addCommands(root *cobra.Command) {
 	addGroup(root, "Monitor and operate a cluster:",
 		clustercmd.NewTopCommand(),
 		clustercmd.NewClusterCommand(),
+		doctorcmd.NewCommand(),
 		clustercmd.NewLogLevelCommand(),
 		timercmd.NewForecastCommand(),
 		benchcmd.NewCommand(),

@@ -141,6 +141,8 @@ export interface StatusResponse {
   version: string;
   shards: number;
   shardsWithLeader: number;
+  /** Shards_firing counts the shards whose leader holds its lease and fires timers. */
+  shardsFiring: number;
   members: number;
   membersAlive: number;
   /**
@@ -208,6 +210,8 @@ export interface ReplicaTrouble {
   failed: boolean;
   /** Reason says why, in words. */
   reason: string;
+  /** Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty. */
+  topic: string;
 }
 
 /** Move is a group that is not yet as it is to be. */
@@ -393,6 +397,80 @@ export interface Activity {
   /** Half, and 99 %, of the first deliveries were at most so late. Unset if there were none. */
   latenessMedian?: Milliseconds;
   latenessP99?: Milliseconds;
+}
+
+export interface CheckupResponse {
+  nodes: NodeCheckup[];
+  /** Silent are the members that did not answer, or run a version without this call. */
+  silent: string[];
+}
+
+/** NodeCheckup is how one node is set up, and how much of its resources is left. */
+export interface NodeCheckup {
+  node: string;
+  /** Hostname is that of the node's machine or container. */
+  hostname: string;
+  /** Not_ready says why the node is not ready; empty if it is. */
+  notReady: string;
+  /** Moves_stalled is for how long the node has seen moves under way without any progress. */
+  movesStalled?: Milliseconds;
+  /** Since_scrape is the time since /metrics was last read, or since the node's start if scraped is false. */
+  sinceScrape?: Milliseconds;
+  scraped: boolean;
+  /**
+   * Bootstrap_expect and timeouts are the values of these options. Cluster_id_pinned is true with
+   * --cluster-id.
+   */
+  bootstrapExpect: number;
+  timeouts: number;
+  clusterIdPinned: boolean;
+  /** Exposed is true if the node listens beyond loopback. */
+  exposed: boolean;
+  /** Tls_mode is allow, prefer or require; empty without TLS. */
+  tlsMode: string;
+  /** Certificate_left is for how long the node's certificate is valid, and negative once it has expired. */
+  certificateLeft?: Milliseconds;
+  certificateExpiresSoon: boolean;
+  authRequired: boolean;
+  acceptsJwts: boolean;
+  /**
+   * Clock_offset is how far its clock is ahead of the median of all. Beyond clock_guard the node leads
+   * nothing.
+   */
+  clockOffset?: Milliseconds;
+  clockGuard?: Milliseconds;
+  testClock: boolean;
+  memoryUsedBytes: number;
+  /** Memory_limit_bytes is 0 if it is not known. Its source is --memory-limit, cgroup, GOMEMLIMIT or machine. */
+  memoryLimitBytes: number;
+  memoryLimitSource: string;
+  /** Memory_low is true while the node refuses new timers for lack of memory. */
+  memoryLow: boolean;
+  diskFreeBytes: number;
+  /** Disk_reserve_bytes is the free space below which the node refuses new timers. */
+  diskReserveBytes: number;
+  /**
+   * Volatile_file_system names the file system of the data directory if that does not outlive the machine or
+   * the container: tmpfs, ramfs or overlay.
+   */
+  volatileFileSystem: string;
+  /**
+   * Flushes counts the writes of log entries since the node's start. The median and the 99th percentile are
+   * of these.
+   */
+  flushes: number;
+  flushMedian?: Milliseconds;
+  flushP99?: Milliseconds;
+  /** Leader_lease is how long a leader may stall before it stops firing. */
+  leaderLease?: Milliseconds;
+  /** Open_files is 0 if the system does not tell. */
+  openFiles: number;
+  openFilesLimit: number;
+  /**
+   * Open_files_low is true if the node has refused a connection for lack of file descriptors in the last
+   * minute.
+   */
+  openFilesLow: boolean;
 }
 
 /**

@@ -177,6 +177,8 @@ class StatusResponse:
     version: str
     shards: int
     shards_with_leader: int
+    shards_firing: int
+    """Shards_firing counts the shards whose leader holds its lease and fires timers."""
     members: int
     members_alive: int
     pending: int
@@ -238,6 +240,8 @@ class ReplicaTrouble:
     """
     reason: str
     """Reason says why, in words."""
+    topic: str
+    """Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty."""
 
 
 @dataclass(frozen=True)
@@ -430,6 +434,77 @@ class Activity:
     lateness_median: timedelta | None
     """Half, and 99 %, of the first deliveries were at most so late. Unset if there were none."""
     lateness_p99: timedelta | None
+
+
+@dataclass(frozen=True)
+class CheckupResponse:
+    nodes: list[NodeCheckup]
+    silent: list[str]
+    """Silent are the members that did not answer, or run a version without this call."""
+
+
+@dataclass(frozen=True)
+class NodeCheckup:
+    """NodeCheckup is how one node is set up, and how much of its resources is left."""
+    node: str
+    hostname: str
+    """Hostname is that of the node's machine or container."""
+    not_ready: str
+    """Not_ready says why the node is not ready; empty if it is."""
+    moves_stalled: timedelta | None
+    """Moves_stalled is for how long the node has seen moves under way without any progress."""
+    since_scrape: timedelta | None
+    """Since_scrape is the time since /metrics was last read, or since the node's start if scraped is false."""
+    scraped: bool
+    bootstrap_expect: int
+    """Bootstrap_expect and timeouts are the values of these options. Cluster_id_pinned is true with
+    --cluster-id.
+    """
+    timeouts: float
+    cluster_id_pinned: bool
+    exposed: bool
+    """Exposed is true if the node listens beyond loopback."""
+    tls_mode: str
+    """Tls_mode is allow, prefer or require; empty without TLS."""
+    certificate_left: timedelta | None
+    """Certificate_left is for how long the node's certificate is valid, and negative once it has expired."""
+    certificate_expires_soon: bool
+    auth_required: bool
+    accepts_jwts: bool
+    clock_offset: timedelta | None
+    """Clock_offset is how far its clock is ahead of the median of all. Beyond clock_guard the node leads
+    nothing.
+    """
+    clock_guard: timedelta | None
+    test_clock: bool
+    memory_used_bytes: int
+    memory_limit_bytes: int
+    """Memory_limit_bytes is 0 if it is not known. Its source is --memory-limit, cgroup, GOMEMLIMIT or machine."""
+    memory_limit_source: str
+    memory_low: bool
+    """Memory_low is true while the node refuses new timers for lack of memory."""
+    disk_free_bytes: int
+    disk_reserve_bytes: int
+    """Disk_reserve_bytes is the free space below which the node refuses new timers."""
+    volatile_file_system: str
+    """Volatile_file_system names the file system of the data directory if that does not outlive the machine or
+    the container: tmpfs, ramfs or overlay.
+    """
+    flushes: int
+    """Flushes counts the writes of log entries since the node's start. The median and the 99th percentile are
+    of these.
+    """
+    flush_median: timedelta | None
+    flush_p99: timedelta | None
+    leader_lease: timedelta | None
+    """Leader_lease is how long a leader may stall before it stops firing."""
+    open_files: int
+    """Open_files is 0 if the system does not tell."""
+    open_files_limit: int
+    open_files_low: bool
+    """Open_files_low is true if the node has refused a connection for lack of file descriptors in the last
+    minute.
+    """
 
 
 @dataclass(frozen=True)

@@ -34,6 +34,8 @@ type Flags struct {
 	Timeout   time.Duration
 	// Logger receives the SDK's log lines; nil means the default logger.
 	Logger *slog.Logger
+	// Lazy is client.Config.Lazy.
+	Lazy bool
 
 	timeoutPerCall bool
 }
@@ -86,6 +88,7 @@ func (c *Flags) Dial(ctx context.Context, errs io.Writer) (*client.Client, error
 		TLS:         c.TLS,
 		Token:       settings.Token(ctx),
 		Logger:      c.Logger,
+		Lazy:        c.Lazy,
 		OnWarning:   render.WarningsOf(ctx).Print,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(watcher.dial)},
 	}

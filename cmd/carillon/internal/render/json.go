@@ -98,9 +98,16 @@ var jsonFields = map[reflect.Type]string{
 	reflect.TypeFor[client.Shard](): `
 		id leader firing epoch replicas pending overdue applied_index troubles`,
 
+	reflect.TypeFor[client.NodeCheckup](): `
+		node hostname not_ready? moves_stalled since_scrape scraped bootstrap_expect timeouts cluster_id_pinned exposed
+		tls_mode certificate_left certificate_expires_soon auth_required accepts_jwts clock_offset clock_guard
+		test_clock memory_used_bytes memory_limit_bytes memory_limit_source memory_low disk_free_bytes
+		disk_reserve_bytes volatile_file_system? flushes flush_median flush_p99 leader_lease open_files
+		open_files_limit open_files_low`,
+
 	reflect.TypeFor[client.LogLevel](): `node level`,
 
-	reflect.TypeFor[client.ReplicaTrouble](): `node shard failed reason`,
+	reflect.TypeFor[client.ReplicaTrouble](): `node shard failed reason topic?`,
 }
 
 // jsonFielder is a type of a command that is printed like those of jsonFields.
