@@ -48,7 +48,7 @@ GOGC=400 nice -n 10 go test -vet=off $(1) -p 3 -parallel $(PARALLEL) $(TESTFLAGS
 wait $$clusters && exit $$failed
 endef
 
-.PHONY: alerts lint docs clients page screenshots dist tools shipping
+.PHONY: alerts lint docs clients openapi page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -86,7 +86,7 @@ race: ## run all tests with the race detector
 race-build:
 	go build -race ./...
 
-lint: ## lint and type-check the Python, JavaScript and shell; this and the next five need what .ci/tools installs
+lint: ## lint and type-check the Python, JavaScript and shell; this and the targets up to shipping need what .ci/tools installs
 	tsc -p .ci/tsconfig.json
 	tsc -p client/js/tsconfig.json
 	flake8 --max-line-length 125 client node/web
@@ -102,6 +102,9 @@ clients: build docs ## test the three SDKs: the conformance suite, and what only
 	CARILLON_TEST_PORT=17300 timeout 300 node --test client/js/test/sdk.test.mjs || failed=1; \
 	CARILLON_TEST_PORT=17100 timeout 300 $(PYTHON) -m pytest -q -p no:cacheprovider client/python/tests || failed=1; \
 	wait $$conformance && exit $$failed
+
+openapi: build ## generate clients from /openapi.json with oapi-codegen and ogen, and run them against a cluster
+	BASE_PORT=$${BASE_PORT:-17500} deploy/with-cluster.sh $(BIN) sh -c 'cd client/openapi && go generate && go test -count=1 -vet=off -gcflags=./generated/...=-N\ -l .'
 
 page: build ## test the web page in headless Chromium
 	$(BESIDE) $(PYTHON) -m unittest discover node/web

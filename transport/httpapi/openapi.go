@@ -16,7 +16,7 @@ import (
 )
 
 // This file describes the contract as OpenAPI 3.1. It works from the descriptors and their comments, so a new method
-// appears by itself.
+// appears by itself. Generators of clients accept less than the standard allows; openapi_test.go has their rules.
 
 // methods are the unary calls of the contract, by their long path.
 var methods = sync.OnceValue(func() map[string]protoreflect.MethodDescriptor {
@@ -134,10 +134,10 @@ func describe() object {
 			"description": "Any node takes any call. Answers leave out what is empty, 0 or false.",
 		},
 		"paths":    paths,
-		"security": []object{{}, {"token": []string{}}},
+		"security": []object{{}, {"bearerAuth": []string{}}},
 		"components": object{
 			"schemas":         s,
-			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}},
+			"securitySchemes": object{"bearerAuth": object{"type": "http", "scheme": "bearer"}},
 		},
 	}
 }
@@ -202,7 +202,7 @@ func (s schemas) shortOperation(rt route) object {
 		}
 		parameters = append(parameters, object{"name": name, "in": "query", "schema": schema})
 	}
-	op["operationId"] = lowerFirst(string(m.Name()))
+	op["operationId"] = rt.operation
 	op["parameters"] = parameters
 	op["tags"] = []string{"Short routes"}
 	if rt.method == http.MethodPut {
@@ -225,13 +225,29 @@ func (s schemas) message(m protoreflect.MessageDescriptor) object {
 	case "google.protobuf.Timestamp":
 		return object{"type": "string", "examples": []string{"2030-01-31T08:00:00Z", "2030-01-31 08:00 Europe/Berlin", "2h"}}
 	}
-	name := string(m.Name())
+	name := schemaName(m)
 	if s[name] == nil {
 		schema := withComment(object{"type": "object"}, m)
 		s[name] = schema // before its fields, which may refer to it
 		schema["properties"] = s.fields(m)
 	}
 	return reference(name)
+}
+
+func (s schemas) enum(e protoreflect.EnumDescriptor) object {
+	var values []protoreflect.Name
+	for _, v := range sliceOf(e.Values()) {
+		values = append(values, v.Name())
+	}
+	name := schemaName(e)
+	s[name] = withComment(object{"type": "string", "enum": values}, e)
+	return reference(name)
+}
+
+// schemaName is the name of a message or an enum, after those of the messages that it is nested in.
+func schemaName(d protoreflect.Descriptor) string {
+	inPackage := strings.TrimPrefix(string(d.FullName()), string(d.ParentFile().Package()))
+	return strings.ReplaceAll(inPackage, ".", "")
 }
 
 func (s schemas) fields(m protoreflect.MessageDescriptor) map[string]object {
@@ -257,21 +273,17 @@ func (s schemas) value(f protoreflect.FieldDescriptor) object {
 	case protoreflect.MessageKind:
 		return s.message(f.Message())
 	case protoreflect.EnumKind:
-		var names []protoreflect.Name
-		for _, v := range sliceOf(f.Enum().Values()) {
-			names = append(names, v.Name())
-		}
-		return withComment(object{"type": "string", "enum": names}, f.Enum())
+		return s.enum(f.Enum())
 	case protoreflect.StringKind:
 		return object{"type": "string"}
 	case protoreflect.BytesKind:
-		return object{"type": "string", "contentEncoding": "base64"}
+		return object{"type": "string", "format": "byte", "contentEncoding": "base64"}
 	case protoreflect.BoolKind:
 		return object{"type": "boolean"}
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
 		return object{"type": "number"}
-	case protoreflect.Int64Kind, protoreflect.Uint64Kind: // responses have them in quotes
-		return object{"type": []string{"string", "integer"}, "format": "int64"}
+	case protoreflect.Int64Kind, protoreflect.Uint64Kind: // responses have them in quotes; a request need not
+		return object{"type": "string", "format": "int64"}
 	}
 	return object{"type": "integer"}
 }

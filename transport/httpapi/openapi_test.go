@@ -45,3 +45,53 @@ func TestOpenAPIDescribesWhatIsServed(t *testing.T) {
 		}
 	}
 }
+
+// A generator puts schemas, operations and security schemes into one package, with types of its own. The client of
+// oapi-codegen did not compile, because it calls the response of the operation "get" GetResponse. "make openapi" runs
+// the real generators.
+func TestGeneratedNamesDoNotCollide(t *testing.T) {
+	t.Parallel()
+	owners := map[string]string{}
+	claim := func(name, owner string) {
+		if other, taken := owners[strings.ToLower(name)]; taken {
+			t.Errorf("the name %s is generated for %s and for %s", name, other, owner)
+		}
+		owners[strings.ToLower(name)] = owner
+	}
+	for _, name := range strings.Fields("Client ClientOption Handler Invoker Labeler Middleware Option Route Server") {
+		claim(name, "the generator itself")
+	}
+	document := describe()
+	components := document["components"].(object)
+	for name := range components["schemas"].(schemas) {
+		claim(name, "a schema")
+	}
+	for name := range components["securitySchemes"].(object) {
+		claim(name, "a security scheme")
+	}
+	for path, operations := range document["paths"].(map[string]object) {
+		for method, operation := range operations {
+			id := operation.(object)["operationId"].(string)
+			if id == "" {
+				t.Errorf("%s %s has no operationId", method, path)
+			}
+			for _, suffix := range []string{"Response", "Params", "Req", "Operation"} {
+				claim(id+suffix, method+" "+path)
+			}
+		}
+	}
+}
+
+// ogen refused the whole file for a type that is a list, and takes bytes for text unless they have the format "byte".
+func TestSchemasAreThoseThatGeneratorsKnow(t *testing.T) {
+	t.Parallel()
+	text, err := json.Marshal(describe())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, unknown := range []string{`"type":[`, `"oneOf":`, `"anyOf":`, `:null`, `"contentEncoding":"base64","type"`} {
+		if strings.Contains(string(text), unknown) {
+			t.Errorf("the description has %s", unknown)
+		}
+	}
+}

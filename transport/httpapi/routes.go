@@ -30,6 +30,8 @@ type route struct {
 	method, pattern string
 	// longPath is the long route of the method.
 	longPath string
+	// operation is the operationId of a short route in /openapi.json.
+	operation string
 	// example is a valid request, which errors show.
 	example string
 	// query maps the names that a caller may use to dotted paths in the method's request.
@@ -54,28 +56,31 @@ const (
 
 var shortRoutes = []route{
 	{
-		method:   http.MethodPut,
-		pattern:  timerPath,
-		longPath: "/v1/timers/schedule",
-		example:  putExample,
+		method:    http.MethodPut,
+		pattern:   timerPath,
+		longPath:  "/v1/timers/schedule",
+		operation: "putTimer",
+		example:   putExample,
 		query: map[string]string{
 			"namespace": "timer.namespace",
 		},
 	},
 	{
-		method:   http.MethodGet,
-		pattern:  timerPath,
-		longPath: "/v1/timers/get",
-		example:  "GET /v1/timers/tea",
+		method:    http.MethodGet,
+		pattern:   timerPath,
+		longPath:  "/v1/timers/get",
+		operation: "getTimer",
+		example:   "GET /v1/timers/tea",
 		query: map[string]string{
 			"namespace": "namespace",
 		},
 	},
 	{
-		method:   http.MethodDelete,
-		pattern:  timerPath,
-		longPath: "/v1/timers/cancel",
-		example:  "DELETE /v1/timers/tea",
+		method:    http.MethodDelete,
+		pattern:   timerPath,
+		longPath:  "/v1/timers/cancel",
+		operation: "deleteTimer",
+		example:   "DELETE /v1/timers/tea",
 		query: map[string]string{
 			"namespace":        "namespace",
 			"requestId":        "requestId",
@@ -83,10 +88,11 @@ var shortRoutes = []route{
 		},
 	},
 	{
-		method:   http.MethodGet,
-		pattern:  timersPath,
-		longPath: "/v1/timers/list",
-		example:  "GET /v1/timers?prefix=order-&label=customer=7&dueBefore=1h&limit=10",
+		method:    http.MethodGet,
+		pattern:   timersPath,
+		longPath:  "/v1/timers/list",
+		operation: "listTimers",
+		example:   "GET /v1/timers?prefix=order-&label=customer=7&dueBefore=1h&limit=10",
 		query: map[string]string{
 			"namespace": "namespace",
 			"prefix":    "prefix",
@@ -105,19 +111,21 @@ var shortRoutes = []route{
 		},
 	},
 	{
-		method:   http.MethodGet,
-		pattern:  "/v1/runs/" + idPlaceholder,
-		longPath: "/v1/timers/listRuns",
-		example:  "GET /v1/runs/lunch",
+		method:    http.MethodGet,
+		pattern:   "/v1/runs/" + idPlaceholder,
+		longPath:  "/v1/timers/listRuns",
+		operation: "getRuns",
+		example:   "GET /v1/runs/lunch",
 		query: map[string]string{
 			"namespace": "namespace",
 		},
 	},
 	{
-		method:   http.MethodGet,
-		pattern:  "/v1/finished",
-		longPath: "/v1/timers/listFinished",
-		example:  "GET /v1/finished?queue=kitchen&state=dead&finishedFrom=-12h",
+		method:    http.MethodGet,
+		pattern:   "/v1/finished",
+		longPath:  "/v1/timers/listFinished",
+		operation: "getFinished",
+		example:   "GET /v1/finished?queue=kitchen&state=dead&finishedFrom=-12h",
 		query: map[string]string{
 			"namespace":      "namespace",
 			"prefix":         "prefix",

@@ -42,7 +42,7 @@ function operation(op, schemas) {
     update(answer, [h("p", {}, badge(String(response.status), response.ok ? "good" : "bad")), h("pre", {}, JSON.stringify(await response.json(), null, 2))]);
   }
 
-  const fields = [...(op.parameters ?? []).map((/** @type {Json} */ p) => ({ ...p.schema, name: p.in === "query" ? `?${p.name}` : `{${p.name}}` })), ...fieldsOf(json?.schema ?? {}, schemas)];
+  const fields = [...(op.parameters ?? []).map((/** @type {Json} */ p) => ({ ...resolved(p.schema, schemas), name: p.in === "query" ? `?${p.name}` : `{${p.name}}` })), ...fieldsOf(json?.schema ?? {}, schemas)];
   return h("details", { id: op.operationId }, h("summary", {}, badge(op.method, TONES[op.method]), h("code", {}, op.path), h("small", {}, op.description?.split(/[.;:] /)[0])),
     h("div.stack", {}, h("p", {}, op.description), request, answer, table(fields, {
       Field: (f) => h("code.whole", {}, f.name),
@@ -69,6 +69,12 @@ function inNamespace(example, schema, schemas) {
   return { ...(properties.namespace && { namespace: session.namespace }), ...Object.fromEntries(fields) };
 }
 
+/**
+ * A schema with what it refers to, such as the values of an enum.
+ * @param {Json} schema @param {Json} schemas @returns {Json}
+ */
+const resolved = (schema, schemas) => ({ ...schemas[schema.$ref?.split("/").pop()], ...schema });
+
 /** @param {Json} schema @param {Json} schemas @returns {Json} */
 const propertiesOf = (schema, schemas) => (schemas[(schema.items ?? schema).$ref?.split("/").pop()] ?? schema).properties ?? {};
 
@@ -77,7 +83,7 @@ const propertiesOf = (schema, schemas) => (schemas[(schema.items ?? schema).$ref
  * @param {Json} schema @param {Json} schemas @param {string[]} path @returns {Json[]}
  */
 function fieldsOf(schema, schemas, path = []) {
-  return Object.entries(path.length < 4 ? propertiesOf(schema, schemas) : {}).flatMap(([name, f]) => [{ ...f, name: [...path, name].join(".") }, ...fieldsOf(f, schemas, [...path, name])]);
+  return Object.entries(path.length < 4 ? propertiesOf(schema, schemas) : {}).flatMap(([name, f]) => [{ ...resolved(f, schemas), name: [...path, name].join(".") }, ...fieldsOf(f, schemas, [...path, name])]);
 }
 
 /** @param {string} method @param {Record<string, string>} values */
