@@ -143,10 +143,11 @@ func (p *Poster) newRequest(ctx context.Context, j *job, t target, first bool) *
 		header = timerHeaders(j.Record.Headers)
 	}
 	setEventHeaders(header, j)
+	body := eventBody(header, j.Record.Payload)
 	for name, value := range j.trace {
 		header.Set(name, value)
 	}
-	sign(header, j.id, p.config.Now(), j.Record.Payload, p.secrets.Load().forHost(j.Record.Namespace, t.url.Hostname()))
+	sign(header, j.id, p.config.Now(), body, p.secrets.Load().forHost(j.Record.Namespace, t.url.Hostname()))
 	if header.Get("User-Agent") == "" {
 		header.Set("User-Agent", p.config.UserAgent)
 	}
@@ -158,13 +159,13 @@ func (p *Poster) newRequest(ctx context.Context, j *job, t target, first bool) *
 		Proto:         "HTTP/1.1",
 		ProtoMajor:    1,
 		ProtoMinor:    1,
-		ContentLength: int64(len(j.Record.Payload)),
+		ContentLength: int64(len(body)),
 		Body:          http.NoBody,
 	}
-	if payload := j.Record.Payload; len(payload) > 0 {
+	if len(body) > 0 {
 		// For what never left, and for HTTP/2 streams that the receiver says it has not looked at.
-		request.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(payload)), nil }
-		request.Body = io.NopCloser(bytes.NewReader(payload))
+		request.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+		request.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	return request.WithContext(ctx)
 }
