@@ -33,13 +33,11 @@ func (s *Server) screen(r *http.Request) error {
 			Text:   "a client certificate is required; carillon cert --clients makes one",
 		}
 	}
-	origin := r.Header.Get("Origin")
-	_, originHost, _ := strings.Cut(origin, "://")
-	if origin != "" && !strings.EqualFold(originHost, r.Host) {
-		return &auth.Error{
-			Reason: carillonv1.ReasonOtherSite,
-			Text:   fmt.Sprintf("Origin %.100q is another site: no page of it may call this node", origin),
-		}
+	if isWebUIFile(r) {
+		return nil
+	}
+	if err := s.checkOrigin(r); err != nil {
+		return err
 	}
 	host := hostOf(r.Host)
 	if !s.isOwnHost(host) && (len(s.config.Hosts) > 0 || s.mayBeRebound(r)) {
@@ -50,6 +48,36 @@ func (s *Server) screen(r *http.Request) error {
 		}
 	}
 	return nil
+}
+
+// isWebUIFile reports whether a request is for a script or a style of the web UI. They hold no data, and the UI needs
+// them to show why its calls are refused.
+func isWebUIFile(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/page/")
+}
+
+// checkOrigin refuses a request that a page of another site has made. A proxy may replace the Host header, so an origin
+// that Config.Hosts names is the node's own too.
+func (s *Server) checkOrigin(r *http.Request) error {
+	origin := r.Header.Get("Origin")
+	_, site, _ := strings.Cut(origin, "://")
+	if origin == "" || strings.EqualFold(site, r.Host) {
+		return nil
+	}
+	// Every program on a machine serves its pages as localhost, so that name counts only with its port.
+	name := hostOf(site)
+	if name == "localhost" || net.ParseIP(name).IsLoopback() {
+		name = site
+	}
+	names := func(listed string) bool { return strings.EqualFold(listed, site) || strings.EqualFold(listed, name) }
+	if site != "" && slices.ContainsFunc(s.config.Hosts, names) {
+		return nil
+	}
+	text := fmt.Sprintf("Origin %.100q is another site: no page of it may call this node", origin)
+	if site != "" {
+		text += fmt.Sprintf("; if it is your proxy for this node, add %.100q to --http-hosts", name)
+	}
+	return &auth.Error{Reason: carillonv1.ReasonOtherSite, Text: text}
 }
 
 func (s *Server) isOwnHost(host string) bool {

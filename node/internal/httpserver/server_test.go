@@ -79,8 +79,14 @@ func TestScreeningAndRouting(t *testing.T) {
 			url:    "https://site.example/readyz",
 			want:   "not ready: stopping",
 		},
-		"an SDK on this port":   {url: "http://localhost/", want: "this is the HTTP port"},
-		"pprof is off at first": {url: "http://localhost/debug/pprof/", want: "404"},
+		"behind an unlisted proxy": {
+			url:    "http://127.0.0.1/v1/timers",
+			origin: "https://timers.example:8443",
+			want:   `add \"timers.example\" to --http-hosts`,
+		},
+		"the script that shows that": {url: "http://127.0.0.1/page/app.js", origin: "https://timers.example", want: "import "},
+		"an SDK on this port":        {url: "http://localhost/", want: "this is the HTTP port"},
+		"pprof is off at first":      {url: "http://localhost/debug/pprof/", want: "404"},
 	} {
 		request := httptest.NewRequest(http.MethodGet, c.url, nil)
 		request.Header.Set("User-Agent", "Go-http-client/1.1")
@@ -109,6 +115,14 @@ func TestABrowserIsNoWayIn(t *testing.T) {
 		{host: "other.example:7480", origin: "http://other.example:7480", refused: true},
 		{hosts: "localhost", host: "other.example", refused: true},
 		{hosts: "Timers.internal", host: "timers.internal:80", origin: "http://timers.internal:80"},
+		// A proxy has replaced the Host header, or has dropped its port.
+		{hosts: "timers.example", host: "127.0.0.1:7480", origin: "https://Timers.example"},
+		{hosts: "timers.example", host: "timers.example", origin: "https://timers.example:8443"},
+		{hosts: "timers.example:8443", host: "127.0.0.1:7480", origin: "https://timers.example:8443"},
+		{hosts: "localhost:8080", host: "127.0.0.1:7480", origin: "http://localhost:8080"},
+		{hosts: "timers.example:8443", host: "127.0.0.1:7480", origin: "https://timers.example:9000", refused: true},
+		{hosts: "timers.example", host: "127.0.0.1:7480", origin: "https://timers.example.other.example", refused: true},
+		{hosts: "localhost", host: "localhost:7480", origin: "http://localhost:3000", refused: true},
 	} {
 		request := httptest.NewRequest(http.MethodPost, "http://"+c.host+"/v1/x", nil)
 		request.Header.Set("Origin", c.origin)
