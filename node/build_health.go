@@ -140,6 +140,12 @@ func (n *Node) newClusterService() *clusterapi.Service {
 
 func (n *Node) buildTracer() error {
 	var err error
-	n.tracer, err = tracing.New(tracing.Config{URL: n.config.Traces, Node: n.config.ID, Version: n.config.Version, Logger: n.log})
+	n.tracer, err = tracing.New(tracing.Config{
+		URL:     n.config.Traces,
+		ByEnv:   n.config.TracesByEnv,
+		Node:    n.config.ID,
+		Version: n.config.Version,
+		Logger:  n.log,
+	})
 	return err
 }

@@ -65,7 +65,7 @@ type Config struct {
 	Auth AuthConfig
 	// HTTPHosts are the names by which the HTTP port may be called, beside IP addresses, localhost and the advertised
 	// name. If it is empty, other names are refused only to browsers, and only without TLS. That keeps out a web page
-	// that points its own name at this node.
+	// that points its own name at this node. A page from one of these names, such as a proxy's, may call the node.
 	HTTPHosts []string
 
 	// Cluster names the cluster; the node ignores nodes with another name. The data directory keeps the name, and refuses
@@ -145,6 +145,9 @@ type Config struct {
 	PProf bool
 	// Traces is the URL to which OpenTelemetry traces are sent, by OTLP over HTTP. Default: none.
 	Traces string
+	// TracesByEnv is TracesOverHTTP or TracesOverGRPC. If Traces is empty, it sends traces to the endpoint that
+	// OpenTelemetry's variables name, such as OTEL_EXPORTER_OTLP_ENDPOINT. Default: those variables start no tracing.
+	TracesByEnv string
 	// Version is shown to other nodes and in the status. Default "dev".
 	Version string
 }

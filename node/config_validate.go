@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -57,7 +56,7 @@ func (c Config) Validate() error {
 		c.Backups.validate(c.Dir),
 		c.TLS.validate(),
 		c.Auth.validate(),
-		validTraces(c.Traces),
+		c.validateTraces(),
 		validClusterID(c.ClusterID),
 		validHeldLevel(c.HoldFeatureLevel),
 		within("BootstrapWait", c.BootstrapWait, 0, time.Minute, "0 to 1m"),
@@ -160,17 +159,6 @@ func withPort(addr, port string) string {
 		return addr
 	}
 	return net.JoinHostPort(host, port)
-}
-
-func validTraces(address string) error {
-	if address == "" {
-		return nil
-	}
-	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return invalid("Traces", strconv.Quote(address), "an http or https URL, such as http://collector:4318")
-	}
-	return nil
 }
 
 func validMemoryLimit(bytes int64) error {

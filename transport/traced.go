@@ -2,6 +2,9 @@ package transport
 
 import (
 	"context"
+	"strings"
+
+	"google.golang.org/grpc/metadata"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/tracing"
@@ -14,7 +17,10 @@ type tracedBackend struct {
 }
 
 func (b tracedBackend) Apply(ctx context.Context, commands []*raftfsm.Command) []Outcome {
-	parent := map[string]string{"traceparent": header(ctx, "traceparent"), "tracestate": header(ctx, "tracestate")}
+	parent := map[string]string{
+		"traceparent": header(ctx, "traceparent"),
+		"tracestate":  strings.Join(metadata.ValueFromIncomingContext(ctx, "tracestate"), ","), // it may come in parts
+	}
 	endSpans := make([][]func(failure string), len(commands))
 	for i, command := range commands {
 		withItems := append([]*raftfsm.Command{command}, command.GetAtomic().GetCommands()...)

@@ -12,6 +12,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -26,10 +27,18 @@ import (
 // flushTimeout is how long a stop waits for the collector.
 const flushTimeout = time.Second
 
+// The transports of OTLP.
+const (
+	OverHTTP = "http"
+	OverGRPC = "grpc"
+)
+
 // Config says where spans go. The SDK of OpenTelemetry also reads its own variables, as OTEL_TRACES_SAMPLER.
 type Config struct {
-	// URL is that of OTLP over HTTP; without a path /v1/traces is meant. Empty is no tracing.
-	URL           string
+	// URL is that of OTLP over HTTP; without a path /v1/traces is meant.
+	URL string
+	// ByEnv is OverHTTP or OverGRPC. Without a URL, it sends spans to the endpoint that OpenTelemetry's variables name.
+	ByEnv         string
 	Node, Version string
 	Logger        *slog.Logger
 }
@@ -41,16 +50,12 @@ type Tracer struct {
 	exporter sdk.SpanExporter
 }
 
-// New returns nil if there is no URL.
+// New returns nil if the config names no destination.
 func New(c Config) (*Tracer, error) {
-	to, err := url.Parse(c.URL)
-	if c.URL == "" || err != nil {
-		return nil, err
+	if c.URL == "" && c.ByEnv == "" {
+		return nil, nil
 	}
-	if strings.Trim(to.Path, "/") == "" {
-		to.Path = "/v1/traces"
-	}
-	exporter, err := otlptracehttp.New(context.Background(), otlptracehttp.WithEndpointURL(to.String()))
+	exporter, err := newExporter(c)
 	if err != nil {
 		return nil, fmt.Errorf("create trace exporter: %w", err)
 	}
@@ -68,6 +73,24 @@ func New(c Config) (*Tracer, error) {
 		tracer:   provider.Tracer("carillon"),
 		exporter: &loggingExporter{SpanExporter: exporter, log: c.Logger},
 	}, nil
+}
+
+func newExporter(c Config) (sdk.SpanExporter, error) {
+	ctx := context.Background()
+	switch {
+	case c.URL == "" && c.ByEnv == OverGRPC:
+		return otlptracegrpc.New(ctx)
+	case c.URL == "":
+		return otlptracehttp.New(ctx)
+	}
+	to, err := url.Parse(c.URL)
+	if err != nil {
+		return nil, err
+	}
+	if strings.Trim(to.Path, "/") == "" {
+		to.Path = "/v1/traces"
+	}
+	return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.String()))
 }
 
 // Run sends spans until the context ends.
@@ -191,12 +214,41 @@ func headersOf(pairs []*logv1.Pair) map[string]string {
 	return headers
 }
 
+// carrier is the headers of a timer. W3C Trace Context lets their names have any case, and a program that injects into
+// an http.Header writes Traceparent.
+type carrier map[string]string
+
+func (c carrier) Keys() []string { return slices.Sorted(maps.Keys(c)) }
+
+// Get prefers the name in lower case, which is the one that it is given.
+func (c carrier) Get(name string) string {
+	if value, found := c[name]; found {
+		return value
+	}
+	for _, other := range c.Keys() {
+		if strings.EqualFold(other, name) {
+			return c[other]
+		}
+	}
+	return ""
+}
+
+// Set also updates the other spellings, so that a consumer finds the same span under the name that its producer used.
+func (c carrier) Set(name, value string) {
+	for other := range c {
+		if strings.EqualFold(other, name) {
+			c[other] = value
+		}
+	}
+	c[name] = value
+}
+
 func extract(ctx context.Context, headers map[string]string) context.Context {
-	return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(headers))
+	return propagation.TraceContext{}.Extract(ctx, carrier(headers))
 }
 
 func inject(ctx context.Context, headers map[string]string) {
-	propagation.TraceContext{}.Inject(ctx, propagation.MapCarrier(headers))
+	propagation.TraceContext{}.Inject(ctx, carrier(headers))
 }
 
 func endFunc(span trace.Span) func(failure string) {

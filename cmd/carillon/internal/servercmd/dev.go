@@ -126,6 +126,7 @@ func (o *devOptions) run(ctx context.Context, out, errs io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+	applyOTelEnv(&o.common, logger)
 	// When all nodes stop together, each warns that the others are gone. Only a user who has chosen a level sees that.
 	if o.logs.level == defaultDevLevel {
 		stop := context.AfterFunc(ctx, func() { level.Set(max(level.Level(), slog.LevelError)) })

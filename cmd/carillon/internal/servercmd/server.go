@@ -77,6 +77,7 @@ func (o *serverOptions) run(cmd *cobra.Command, _ []string) error {
 	if cmd.Flags().Changed("backup-encrypt-to") && len(o.config.Backups.EncryptTo) == 0 {
 		return exit.Invalid("--backup-encrypt-to", "", "a public key of age-keygen") // not plain backups in silence
 	}
+	applyOTelEnv(&o.config, logger)
 	if err := o.config.Validate(); err != nil {
 		return flagError(err)
 	}

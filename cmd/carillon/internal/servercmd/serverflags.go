@@ -174,11 +174,12 @@ func webhookAccessFlags(f *pflag.FlagSet, c *node.WebhookConfig) {
 
 func httpHostsFlag(f *pflag.FlagSet, hosts *[]string) {
 	f.StringSliceVar(hosts, "http-hosts", nil,
-		"answer HTTP requests only for these host `names`, IP addresses and localhost")
+		"answer HTTP requests only for these host `names`, IP addresses and localhost; list the name of a proxy here")
 }
 
 func tracesFlag(f *pflag.FlagSet, url *string) {
-	f.StringVar(url, "traces", "", "send OpenTelemetry traces to this OTLP/HTTP `URL`, such as http://collector:4318")
+	f.StringVar(url, "traces", "", "send OpenTelemetry traces to this OTLP/HTTP `URL`, such as http://collector:4318 "+
+		"(default $OTEL_EXPORTER_OTLP_ENDPOINT)")
 }
 
 func logStoreFlag(f *pflag.FlagSet, kind *string) {
