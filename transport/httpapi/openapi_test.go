@@ -95,3 +95,14 @@ func TestSchemasAreThoseThatGeneratorsKnow(t *testing.T) {
 		}
 	}
 }
+
+// oapi-codegen sends null for a request that has no fields. For any other request, null is more likely a mistake.
+func TestNullIsARequestWithoutFields(t *testing.T) {
+	t.Parallel()
+	for path, m := range methods() {
+		err := decodeJSON([]byte("null"), dynamicpb.NewMessage(m.Input()), clockAt(time.Now()))
+		if accepted := err == nil; accepted != (m.Input().Fields().Len() == 0) {
+			t.Errorf("%s: got %v", path, err)
+		}
+	}
+}

@@ -25,10 +25,11 @@ func Decode(body []byte, request any, clock input.Clock, zones *recur.Zones) ([]
 	}
 	descriptor := message.ProtoReflect().Descriptor()
 	expected := "a " + string(descriptor.Name()) + " in protobuf's JSON"
+	// A request without fields needs no body. A generated client has a map for it, and sends an unset one as null.
+	if descriptor.Fields().Len() == 0 && (len(body) == 0 || string(bytes.TrimSpace(body)) == "null") {
+		return nil, nil
+	}
 	if len(body) == 0 {
-		if descriptor.Fields().Len() == 0 { // such a request needs no body
-			return nil, nil
-		}
 		return nil, invalid("body", "(empty)", expected+", at least {}")
 	}
 	normalized, notes, err := normalize(body, descriptor, clock)
