@@ -10,7 +10,6 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/tenant/queues"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/shard/executor"
-	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/hub"
 )
 
@@ -64,7 +63,7 @@ func (n *Node) buildTenants() error {
 		return err
 	}
 	c := n.config.Auth
-	onlyTokensGiveAdmin := c.Required && c.AdminTokenFile == "" && c.JWTKeys == ""
+	onlyTokensGiveAdmin := c.Required && c.AdminTokenFile == "" && c.JWTIssuer == ""
 	n.admin = tenant.NewAdmin(tenant.AdminConfig{KeepLastAdmin: onlyTokensGiveAdmin}, tenant.AdminDeps{
 		Directory:     n.directory,
 		Usage:         n.limits.Usage,
@@ -103,10 +102,11 @@ func (n *Node) buildAuthenticator() error {
 	if err != nil {
 		return err
 	}
-	config := tenant.AuthConfig{Required: c.Required, AdminSecret: secret}
-	if c.JWTKeys != "" {
-		config.Provider = &auth.Provider{Keys: c.JWTKeys, Issuer: c.JWTIssuer, Audience: c.JWTAudience}
+	provider, err := c.provider(n.log)
+	if err != nil {
+		return err
 	}
+	config := tenant.AuthConfig{Required: c.Required, AdminSecret: secret, Provider: provider}
 	n.auth = tenant.NewAuthenticator(config, tenant.AuthDeps{
 		Directory:  n.directory,
 		FirstToken: n.deps.FirstToken,

@@ -143,7 +143,8 @@ func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
 	return context.WithValue(ctx, grantKey{}, grant), nil
 }
 
-// checkCaller checks the token and the role of a call. It runs before the request is read.
+// checkCaller checks the token and the role of a call. It runs before the request is read. The grant in the context
+// that it returns covers only the namespaces in which the caller has that role.
 func (s *Server) checkCaller(ctx context.Context, method string) (context.Context, error) {
 	if s.config.Authenticate == nil || isPublic(method) {
 		return ctx, nil
@@ -152,23 +153,22 @@ func (s *Server) checkCaller(ctx context.Context, method string) (context.Contex
 	if err != nil {
 		return ctx, err
 	}
-	switch need := requirementOf(method); {
+	need := requirementOf(method)
+	switch {
 	case need.role == "":
 		return ctx, nil
 	case need.scope == scopeCluster:
 		return ctx, checkClusterRole(grantOf(ctx), need.role)
-	default:
-		return ctx, grantOf(ctx).Has(need.role)
 	}
+	grant, err := grantOf(ctx).For(need.role)
+	if grant != grantOf(ctx) {
+		ctx = context.WithValue(ctx, grantKey{}, grant)
+	}
+	return ctx, err
 }
 
-// checkClusterRole refuses a grant that lacks the role, or is limited to some namespaces or IDs.
-func checkClusterRole(grant *auth.Grant, role string) error {
-	if err := grant.Has(role); err != nil {
-		return err
-	}
-	return grant.Covers(auth.All, "")
-}
+// checkClusterRole refuses a grant that lacks the role, or has it only for some namespaces or IDs.
+func checkClusterRole(grant *auth.Grant, role string) error { return grant.Allows(role, auth.All, "") }
 
 // authorize is checkCaller, followed by a check of what the decoded request is about. The items of a batch are left to
 // authorizedCommands.
@@ -181,14 +181,14 @@ func (s *Server) authorize(ctx context.Context, method string, request any) (con
 	namespace, id := subjectOf(request)
 	switch scope := requirementOf(method).scope; {
 	case scope == scopeNamespace:
-		return ctx, grant.Covers(namespace, grant.Prefix)
+		return ctx, grant.CoversSome(namespace)
 	case scope == scopeRequest && namespace != "":
 		return ctx, grant.Covers(namespace, id)
 	}
 	return ctx, nil
 }
 
-// reauthorize checks the token of a long-running call again, because it may have been revoked or have expired.
+// reauthorize checks the token of a waiting worker again. It may have been revoked, have expired or have lost its role.
 func (s *Server) reauthorize(secret, namespace string) error {
 	if s.config.Authenticate == nil {
 		return nil
@@ -197,7 +197,7 @@ func (s *Server) reauthorize(secret, namespace string) error {
 	if err != nil {
 		return err
 	}
-	return grant.Covers(namespace, "")
+	return grant.Allows(auth.Work, namespace, "")
 }
 
 // subjectOf returns what a request is about: a namespace, and an ID or a prefix of IDs. Both are empty for a request

@@ -3,7 +3,6 @@ package transport
 import (
 	"maps"
 	"regexp"
-	"slices"
 	"strings"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -16,30 +15,33 @@ import (
 // credentialName matches the names of headers and query parameters that usually hold a credential.
 var credentialName = regexp.MustCompile(`(?i)auth|cookie|token|secret|passw|key|credential|session|jwt|signature|^(sig|code)$`)
 
-// redactCredentials removes the credentials of webhooks from a response, unless the caller may schedule.
+// redactCredentials removes the credentials of webhooks from a response, unless the caller may schedule those timers.
 func redactCredentials(grant *auth.Grant, resp any) {
-	if grant == nil || slices.Contains(grant.Roles, auth.Schedule) || slices.Contains(grant.Roles, auth.Admin) {
+	if grant == nil {
 		return
 	}
 	switch m := resp.(type) {
 	case *carillonv1.GetResponse:
-		redactTimer(m.GetTimer().GetTimer())
+		redactTimer(grant, m.GetTimer().GetTimer())
 	case *carillonv1.ExplainResponse:
-		redactTimer(m.GetTimer().GetTimer())
+		redactTimer(grant, m.GetTimer().GetTimer())
 	case *carillonv1.ListRunsResponse:
-		redactTimer(m.GetTimer().GetTimer())
+		redactTimer(grant, m.GetTimer().GetTimer())
 	case *carillonv1.ListResponse:
 		for _, status := range m.GetTimers() {
-			redactTimer(status.Timer)
+			redactTimer(grant, status.Timer)
 		}
 	case *carillonv1.ListDeadLettersResponse:
 		for _, letter := range m.GetLetters() {
-			redactTimer(letter.Timer)
+			redactTimer(grant, letter.Timer)
 		}
 	}
 }
 
-func redactTimer(t *carillonv1.Timer) {
+func redactTimer(grant *auth.Grant, t *carillonv1.Timer) {
+	if t == nil || grant.Allows(auth.Schedule, convert.Namespace(t.Namespace), t.Id) == nil {
+		return
+	}
 	if strings.Contains(t.GetNotify(), "://") {
 		t.Notify = redactQuery(t.Notify)
 	}

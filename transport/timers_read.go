@@ -179,7 +179,7 @@ func (t *timerService) Count(ctx context.Context, r *carillonv1.CountRequest) (*
 // Preview is open to any token, unless it could reveal the calendars of a namespace.
 func (t *timerService) Preview(ctx context.Context, r *carillonv1.PreviewRequest) (*carillonv1.PreviewResponse, error) {
 	if grant := grantOf(ctx); grant != nil && r.Repeat.GetExcept() != "" {
-		if err := grant.Covers(convert.Namespace(r.Namespace), grant.Prefix); err != nil {
+		if err := grant.CoversSome(convert.Namespace(r.Namespace)); err != nil {
 			return nil, err
 		}
 	}

@@ -50,6 +50,11 @@ type Grant struct {
 	Prefix            string
 	Expires           time.Time // zero for never
 	Revoked           bool
+
+	// parts are set if the roles differ between namespaces; see parts.go.
+	parts []*Grant
+	// inUse is the role that For was called with.
+	inUse string
 }
 
 // Valid refuses a grant that was revoked or has expired.
@@ -86,6 +91,8 @@ func (g *Grant) Has(role string) error {
 func (g *Grant) Covers(namespace, id string) error {
 	switch {
 	case g == nil:
+	case g.parts != nil:
+		return g.anyPartCovers(namespace, id)
 	case !slices.Contains(g.Namespaces, namespace) && !slices.Contains(g.Namespaces, All):
 		asked := fmt.Sprintf("%.63q", namespace)
 		if namespace == All {
@@ -102,6 +109,19 @@ func (g *Grant) Covers(namespace, id string) error {
 		}
 	}
 	return nil
+}
+
+// CoversSome refuses a namespace unless the grant includes at least some of its timers.
+func (g *Grant) CoversSome(namespace string) error {
+	if g == nil {
+		return nil
+	}
+	for _, part := range g.parts {
+		if part.CoversSome(namespace) == nil {
+			return nil
+		}
+	}
+	return g.Covers(namespace, g.Prefix)
 }
 
 // NewSecret returns a token's secret: 130 random bits, after a prefix by which scanners can find a leaked one.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -42,7 +43,7 @@ func TestProvider(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1_900_000_000, 0)
 	public, key, _ := ed25519.GenerateKey(nil)
-	p := &Provider{Keys: filepath.Join(t.TempDir(), "keys"), Issuer: "idp", Audience: "us"}
+	p := &Provider{Keys: filepath.Join(t.TempDir(), "keys"), Issuer: "idp", Audience: "us", Logger: slog.New(slog.DiscardHandler)}
 	publish := func(key ed25519.PublicKey) {
 		text, err := json.Marshal(map[string][]any{"keys": {map[string]string{"kty": "new"}, jose.JSONWebKey{Key: key}}})
 		if err := errors.Join(err, os.WriteFile(p.Keys, append([]byte("\ufeff"), text...), 0o600), p.Refresh(t.Context())); err != nil {

@@ -1,13 +1,10 @@
 package auth
 
 import (
-	"context"
-	"encoding/json"
+	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"strings"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -20,8 +17,6 @@ import (
 )
 
 const (
-	fetchTimeout   = 10 * time.Second
-	maxKeySetBytes = 1 << 20
 	// maxVerified bounds the JWTs whose signatures need not be checked again.
 	maxVerified = 10_000
 	// leeway is how far the provider's clock may be ahead.
@@ -45,70 +40,50 @@ var algorithms = []jose.SignatureAlgorithm{
 // ErrNoKeys says that no JWT can be judged yet.
 var ErrNoKeys = errors.New("the key set of the identity provider has not been read yet")
 
-// Provider is an identity provider. Its fields are set before sharing.
+// Provider is an identity provider. Its exported fields are set before sharing.
 type Provider struct {
-	// Keys is the URL or the file of its key set (JWKS). Issuer and Audience are what its JWTs must say.
-	Keys, Issuer, Audience string
+	// Keys is the URL or the file of its key set (JWKS). If it is empty, OIDC discovery finds the URL from Issuer.
+	Keys string
+	// Issuer and Audience are what its JWTs must say.
+	Issuer, Audience string
+	// RulesFile has the rules that map claims to roles; empty for none. ReloadRules reads it.
+	RulesFile string
+	Logger    *slog.Logger
 
 	refresher refresher
 
 	mu sync.Mutex
-	// What follows is guarded by mu. missed says that a JWT has named a key that is not in the set.
-	keys     []jose.JSONWebKey
+	// What follows is guarded by mu.
+	keys      []jose.JSONWebKey
+	unusable  []unusableKey
+	rules     []rule
+	rulesText []byte
+	// verified has the JWTs that were checked with these keys and rules.
 	verified map[Hash]*Grant
-	missed   bool
+	// missed says that a JWT has named a key that is not in the set.
+	missed bool
 }
 
-// Refresh reads the key set. If that fails the last one stays.
-func (p *Provider) Refresh(ctx context.Context) error {
-	var set struct{ Keys []json.RawMessage }
-	text, err := p.fetch(ctx)
-	if err == nil {
-		text, err = input.Text(text)
+// ReloadRules reads RulesFile, and reports whether it has changed. If that fails the last rules stay.
+func (p *Provider) ReloadRules() (changed bool, err error) {
+	if p.RulesFile == "" {
+		return false, nil
 	}
+	text, err := input.ReadSettings(p.RulesFile)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if err := json.Unmarshal(text, &set); err != nil {
-		return fmt.Errorf(`invalid key set: expected a JWKS, which is JSON such as {"keys": [...]}: %w`, err)
-	}
-	var keys []jose.JSONWebKey
-	for _, raw := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && key.IsPublic() && key.Use != "enc" { // a set may have keys of kinds that are none of ours
-			keys = append(keys, key)
-		}
-	}
-	if len(keys) == 0 {
-		return errors.New(`it has no public key for signatures under "keys"`)
+	rules, err := parseRules(text)
+	if err != nil {
+		return false, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.keys, p.verified, p.missed = keys, map[Hash]*Grant{}, false
-	return nil
-}
-
-func (p *Provider) fetch(ctx context.Context) ([]byte, error) {
-	if !strings.Contains(p.Keys, "://") {
-		return input.ReadSettings(p.Keys)
+	if bytes.Equal(text, p.rulesText) {
+		return false, nil
 	}
-	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, p.Keys, nil)
-	if err != nil {
-		return nil, err
-	}
-	ask.Close = true
-	answer, err := (&http.Client{
-		Timeout:       fetchTimeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}).Do(ask)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return nil, errors.New("it answers " + answer.Status)
-	}
-	return io.ReadAll(io.LimitReader(answer.Body, maxKeySetBytes))
+	p.rules, p.rulesText, p.verified = rules, text, map[Hash]*Grant{}
+	return true, nil
 }
 
 // Stale says that the provider may have keys that are not known here.
@@ -122,7 +97,7 @@ func (p *Provider) Stale() bool {
 func (p *Provider) Grant(token string, now time.Time) (*Grant, error) {
 	hash := HashOf(token)
 	p.mu.Lock()
-	keys, verified, grant := p.keys, p.verified, p.verified[hash]
+	keys, rules, verified, grant := p.keys, p.rules, p.verified, p.verified[hash]
 	p.mu.Unlock()
 	switch {
 	case grant != nil:
@@ -130,7 +105,10 @@ func (p *Provider) Grant(token string, now time.Time) (*Grant, error) {
 	case keys == nil:
 		return nil, ErrNoKeys
 	}
-	grant, err := p.verify(token, keys, now)
+	payload, err := verify(token, keys)
+	if err == nil {
+		grant, err = p.grantOf(payload, rules, now)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
@@ -144,21 +122,14 @@ func (p *Provider) Grant(token string, now time.Time) (*Grant, error) {
 	if len(verified) >= maxVerified {
 		clear(verified)
 	}
-	verified[hash] = grant // of the keys that it was checked with
+	verified[hash] = grant // of the keys and rules that it was checked with
 	return grant, nil
 }
 
 var errOtherKey = errors.New("is signed with no key of the identity provider")
 
-// claims are those of a JWT. A list may be a single text, as an audience may.
-type claims struct {
-	jwt.Claims
-	Roles      jwt.Audience `json:"carillon_roles"`
-	Namespaces jwt.Audience `json:"carillon_namespaces"`
-	Prefix     string       `json:"carillon_prefix"`
-}
-
-func (p *Provider) verify(token string, keys []jose.JSONWebKey, now time.Time) (*Grant, error) {
+// verify returns the payload of a JWT that one of the keys has signed.
+func verify(token string, keys []jose.JSONWebKey) ([]byte, error) {
 	signed, err := jose.ParseSignedCompact(token, algorithms)
 	if err != nil {
 		return nil, errors.New("cannot be read, or is not signed with RSA, ECDSA or Ed25519")
@@ -168,31 +139,58 @@ func (p *Provider) verify(token string, keys []jose.JSONWebKey, now time.Time) (
 			continue
 		}
 		if payload, err := signed.Verify(key); err == nil {
-			return p.grantOf(payload, now)
+			return payload, nil
 		}
 	}
 	return nil, errOtherKey
 }
 
-func (p *Provider) grantOf(payload []byte, now time.Time) (*Grant, error) {
-	var c claims
-	switch err := exactjson.Unmarshal(payload, &c); { // encoding/json would take Carillon_Roles for carillon_roles
+func (p *Provider) grantOf(payload []byte, rules []rule, now time.Time) (*Grant, error) {
+	var registered jwt.Claims
+	var all claims
+	err := exactjson.Unmarshal(payload, &registered) // encoding/json would take ISS for iss
+	if err == nil {
+		err = exactjson.Unmarshal(payload, &all)
+	}
+	switch {
 	case err != nil:
 		return nil, fmt.Errorf("has claims that cannot be read: %w", err)
-	case c.Issuer != p.Issuer:
-		return nil, fmt.Errorf("is of the issuer %q, not %q", c.Issuer, p.Issuer)
-	case !c.Audience.Contains(p.Audience):
-		return nil, fmt.Errorf("is for the audience %q, not %q", c.Audience, p.Audience)
-	case c.NotBefore.Time().After(now.Add(leeway)):
+	case registered.Issuer != p.Issuer:
+		return nil, fmt.Errorf("is of the issuer %q, not %q", registered.Issuer, p.Issuer)
+	case !registered.Audience.Contains(p.Audience):
+		return nil, fmt.Errorf("is for the audience %q, not %q", registered.Audience, p.Audience)
+	case registered.NotBefore.Time().After(now.Add(leeway)):
 		return nil, errors.New("is not valid yet")
-	case c.Expiry.Time().IsZero() || c.Subject == "" || len(c.Roles) == 0 || len(c.Namespaces) == 0:
-		return nil, errors.New("needs the claims exp, sub, carillon_roles and carillon_namespaces")
+	case registered.Expiry.Time().IsZero() || registered.Subject == "":
+		return nil, errors.New("needs the claims exp and sub")
 	}
-	return &Grant{
-		Name:       "jwt:" + c.Subject,
-		Roles:      c.Roles,
-		Namespaces: c.Namespaces,
-		Prefix:     c.Prefix,
-		Expires:    c.Expiry.Time(),
-	}, nil
+	parts, err := partsOf(all, rules)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(parts) == 0 && p.RulesFile != "":
+		return nil, fmt.Errorf("of the subject %q matches no rule of --jwt-rules", registered.Subject)
+	case len(parts) == 0:
+		return nil, fmt.Errorf("needs the claims %s and %s, or the node needs --jwt-rules", rolesClaim, namespacesClaim)
+	}
+	return join("jwt:"+registered.Subject, registered.Expiry.Time(), parts), nil
+}
+
+// partsOf returns what a JWT is given by Carillon's own claims, and by each rule.
+func partsOf(c claims, rules []rule) ([]*Grant, error) {
+	prefix, isText := c[prefixClaim].(string)
+	if !isText && c[prefixClaim] != nil {
+		return nil, fmt.Errorf("has a claim %s that is no string", prefixClaim)
+	}
+	var parts []*Grant
+	own := &Grant{Roles: c.values(rolesClaim), Namespaces: c.values(namespacesClaim), Prefix: prefix}
+	if len(own.Roles) > 0 && len(own.Namespaces) > 0 {
+		parts = append(parts, own)
+	}
+	for _, r := range rules {
+		if part := r.grantOf(c); part != nil {
+			parts = append(parts, part)
+		}
+	}
+	return parts, nil
 }

@@ -27,6 +27,8 @@ const (
 	// The identity provider's keys are read every keysEvery, and after keysRetry if that failed or a key was missing.
 	keysEvery = 5 * time.Minute
 	keysRetry = 5 * time.Second
+	// rulesEvery is how often the rules for JWTs are read.
+	rulesEvery = 2 * time.Second
 )
 
 var (
@@ -76,7 +78,7 @@ func NewAuthenticator(config AuthConfig, deps AuthDeps) *Authenticator {
 	return a
 }
 
-// Run loads the tokens, and keeps the identity provider's keys fresh until the context ends.
+// Run loads the tokens, and keeps the identity provider's keys and rules fresh until the context ends.
 func (a *Authenticator) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	if a.config.Required {
@@ -84,6 +86,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	}
 	if a.config.Provider != nil {
 		loops.Go(func() { a.refreshKeys(ctx) })
+		loops.Go(func() { a.reloadRules(ctx) })
 	}
 	loops.Wait()
 	return nil
@@ -138,16 +141,12 @@ func (a *Authenticator) grantOfJWT(token string, tenancy directory.Tenancy) (*au
 // Deleting a namespace takes it out of the cluster's own tokens. A JWT cannot be changed, and its tenant would go on
 // without quotas. So the metadata remembers deleted names, and JWTs do not count for them until they are created again.
 func withoutDeleted(grant *auth.Grant, tenancy directory.Tenancy) (*auth.Grant, error) {
-	if !slices.ContainsFunc(grant.Namespaces, tenancy.IsDeleted) {
-		return grant, nil
-	}
-	narrowed := *grant
-	narrowed.Namespaces = slices.DeleteFunc(slices.Clone(grant.Namespaces), tenancy.IsDeleted)
-	if len(narrowed.Namespaces) == 0 {
+	narrowed := grant.Without(tenancy.IsDeleted)
+	if narrowed == nil {
 		text := fmt.Sprintf("the namespace %s of the token %q was deleted", strings.Join(grant.Namespaces, ", "), grant.Name)
 		return nil, &auth.Error{Reason: carillonv1.ReasonTokenRevoked, Text: text}
 	}
-	return &narrowed, nil
+	return narrowed, nil
 }
 
 // loadTokens returns when the cluster has a delivery key and an admin, and this node has its latest tokens.
@@ -210,7 +209,26 @@ func (a *Authenticator) refreshKeys(ctx context.Context) {
 			lastFailure = ""
 		case err.Error() != lastFailure && ctx.Err() == nil:
 			lastFailure = err.Error()
-			a.deps.Logger.Warn("failed to read the key set of --jwt-keys; keeping the keys in use", "error", err)
+			a.deps.Logger.Warn("failed to read the key set of the identity provider; keeping the keys in use", "error", err)
+		}
+	})
+}
+
+// reloadRules follows the file of the rules for JWTs. It logs a failure once, until the error changes.
+func (a *Authenticator) reloadRules(ctx context.Context) {
+	logger := a.deps.Logger.With("file", a.config.Provider.RulesFile)
+	var lastFailure string
+	loop.Every(ctx, rulesEvery, func() {
+		changed, err := a.config.Provider.ReloadRules()
+		if changed {
+			logger.Info("JWT rules reloaded")
+		}
+		switch {
+		case err == nil:
+			lastFailure = ""
+		case err.Error() != lastFailure:
+			lastFailure = err.Error()
+			logger.Warn("failed to reload the JWT rules; keeping the previous ones", "error", err)
 		}
 	})
 }

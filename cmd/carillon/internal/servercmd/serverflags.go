@@ -88,9 +88,12 @@ func securityFlags(f *pflag.FlagSet, c *node.Config) {
 	f.BoolVar(&c.Auth.Required, "auth", false, "require a token for every call; one node prints the first admin token")
 	f.StringVar(&c.Auth.AdminTokenFile, "admin-token-file", "",
 		"accept the secret in this `file` as an admin token, and do not print a first token")
-	f.StringVar(&c.Auth.JWTKeys, "jwt-keys", "", "also accept JWTs that are signed with the key set at this `URL|file`")
-	f.StringVar(&c.Auth.JWTIssuer, "jwt-issuer", "", "require this `issuer` in the iss claim of a JWT")
+	f.StringVar(&c.Auth.JWTIssuer, "jwt-issuer", "", "also accept JWTs that have this `issuer` in their iss claim")
 	f.StringVar(&c.Auth.JWTAudience, "jwt-audience", "", "require this `audience` in the aud claim of a JWT")
+	f.StringVar(&c.Auth.JWTKeys, "jwt-keys", "",
+		"verify JWTs with the key set at this `URL|file` (default the one that the issuer names by OIDC discovery)")
+	f.StringVar(&c.Auth.JWTRulesFile, "jwt-rules", "",
+		"map the claims of JWTs to roles and namespaces by the rules in this YAML `file`; a changed file is reloaded")
 	f.BoolVar(&c.Auth.AuditTimers, "audit-timers", false, "log who changes each timer; admin actions are always logged")
 	httpHostsFlag(f, &c.HTTPHosts)
 }
@@ -220,6 +223,8 @@ var flagOfField = map[string]string{
 	"TLS.Mode":             "tls-mode",
 	"TLS.Clients":          "tls-clients",
 	"Auth.AdminTokenFile":  "admin-token-file",
+	"Auth.JWTIssuer":       "jwt-issuer",
+	"Auth.JWTRulesFile":    "jwt-rules",
 	"Auth.JWTKeys":         "jwt-keys",
 	"Webhooks.Allow":       "webhook-allow",
 	"Webhooks.SecretsFile": "webhook-secrets",

@@ -147,7 +147,7 @@ func securityProblems(reports nodereport.Reports) []*problem {
 		if anyAuth && !report.Auth {
 			problems = append(problems, nodeProblem(node, "runs without --auth, unlike others, so it accepts any call from anyone"))
 		} else if report.Issuer != issuer {
-			reason := fmt.Sprintf("accepts no JWTs of %s, unlike others; give all nodes the same --jwt-issuer and --jwt-keys", issuer)
+			reason := fmt.Sprintf("accepts no JWTs of %s, unlike others; give all nodes the same --jwt-issuer", issuer)
 			problems = append(problems, nodeProblem(node, reason))
 		}
 		if report.Tls < strictestTLS {
