@@ -69,7 +69,7 @@ func TestCertificatesAreRenewedInPlace(t *testing.T) {
 	soon, key := time.Now().Add(50*time.Hour).Truncate(time.Second), bytes.Repeat([]byte{7}, 32)
 	must(0, os.WriteFile(filepath.Join(l.certs, "gossip.keys"), []byte("\ufeff"+base64.StdEncoding.EncodeToString(key)+"\r\n"), 0o600))
 	admin := l.client(l.first)
-	must(0, must(certs.OpenAuthority(l.certs, time.Now())).IssueNode("n1", nil, soon))
+	must(0, must(certs.OpenAuthority(l.certs, time.Now().AddDate(-1, 0, 0))).IssueNode("n1", nil, soon))
 	eventually(t, func() error {
 		conn := must(tls.Dial("tcp", l.Addrs().HTTP, l.tls("")))
 		defer conn.Close()

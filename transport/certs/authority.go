@@ -162,6 +162,9 @@ func (a *Authority) sign(t *x509.Certificate) (cert, key []byte, err error) {
 	}
 	parent, signer := a.pair.Leaf, a.pair.PrivateKey
 	t.NotBefore = a.now.Add(-backdate)
+	if lifetime := t.NotAfter.Sub(a.now); lifetime > 0 && lifetime < backdate {
+		t.NotBefore = a.now.Add(-lifetime) // or most of its life would seem to be over
+	}
 	if t.IsCA {
 		parent, signer = t, private
 	}

@@ -8,7 +8,9 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +25,11 @@ const (
 	// gossipFile has keys of gossipKeyBytes in base64, one a line: the first encrypts, all decrypt.
 	gossipFile     = "gossip.keys"
 	gossipKeyBytes = 32
+
+	// A certificate must be renewed in its last maxRenewalPeriod, or in its last 1/renewalShare if that is shorter.
+	// Tools that renew short-lived certificates do it earlier, usually when a third is left.
+	maxRenewalPeriod = 14 * 24 * time.Hour
+	renewalShare     = 4
 )
 
 // Store holds a node's certificates and keys as they were last read from their directory.
@@ -37,7 +44,8 @@ type credentials struct {
 	certificate tls.Certificate
 	roots       *x509.CertPool
 	gossip      [][]byte
-	expires     time.Time
+	// chain leads from the node's certificate to its root.
+	chain []*x509.Certificate
 }
 
 // Indexes of credentials.raw, in the order in which Reload reads the files.
@@ -77,6 +85,9 @@ func (s *Store) Reload() (changed bool, err error) {
 
 func readText(dir, name string) ([]byte, error) {
 	raw, err := input.ReadSettings(filepath.Join(dir, name))
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w; let the user %d or one of its groups read it", err, os.Getuid())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +108,7 @@ func (f *credentials) parse() (err error) {
 		return fmt.Errorf("%s: %w", carillonv1.CertificateFile, err)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		f.expires, err = carillonv1.VerifyNode(chain, f.roots, usage)
+		f.chain, err = carillonv1.NodeChain(chain, f.roots, usage)
 		if err != nil {
 			return fmt.Errorf("%s is no node's certificate under %s: %w", carillonv1.CertificateFile, carillonv1.AuthorityFile, err)
 		}
@@ -116,7 +127,21 @@ func (f *credentials) parse() (err error) {
 }
 
 // Expires returns when the node's certificate, or one above it in the chain, expires.
-func (s *Store) Expires() time.Time { return s.current.Load().expires }
+func (s *Store) Expires() time.Time {
+	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	return slices.MinFunc(s.current.Load().chain, byEnd).NotAfter
+}
+
+// NeedsRenewal returns the certificate of the chain that should have been renewed by now; nil if there is none.
+func (s *Store) NeedsRenewal(now time.Time) *x509.Certificate {
+	for _, c := range s.current.Load().chain {
+		period := min(maxRenewalPeriod, c.NotAfter.Sub(c.NotBefore)/renewalShare)
+		if c.NotAfter.Sub(now) <= period {
+			return c
+		}
+	}
+	return nil
+}
 
 // GossipKeys are those of memberlist's keyring, the primary one first.
 func (s *Store) GossipKeys() [][]byte { return s.current.Load().gossip }

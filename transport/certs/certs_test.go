@@ -100,3 +100,34 @@ func TestHalfOpenConnections(t *testing.T) {
 		}
 	})
 }
+
+// A certificate for 24 hours was reported as expiring from its first second.
+func TestRenewalFollowsTheLifetime(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	a, s := nodeOf(t)
+	for _, c := range []struct{ lifetime, fineWith, dueWith time.Duration }{
+		{lifetime: 10 * time.Minute, fineWith: 6 * time.Minute, dueWith: 4 * time.Minute},
+		{lifetime: day, fineWith: 8 * time.Hour, dueWith: 6 * time.Hour},
+		{lifetime: 365 * day, fineWith: 15 * day, dueWith: 13 * day},
+	} {
+		end := a.now.Add(c.lifetime)
+		check(t, a.IssueNode("n1", nil, end))
+		_, err := s.Reload()
+		check(t, err)
+		if s.NeedsRenewal(end.Add(-c.fineWith)) != nil || s.NeedsRenewal(end.Add(-c.dueWith)) == nil {
+			t.Errorf("%+v does not hold", c)
+		}
+	}
+
+	// Short-lived certificates of the nodes must not hide that their CA is about to expire.
+	old, err := OpenAuthority(t.TempDir(), time.Now().AddDate(-authorityYears, 0, 10))
+	check(t, err)
+	old.now = time.Now()
+	check(t, old.IssueNode("n1", nil, old.now.Add(day)))
+	s, err = Open(filepath.Join(old.dir, "n1"))
+	check(t, err)
+	if c := s.NeedsRenewal(old.now); c == nil || !c.IsCA {
+		t.Error("the CA is not reported ten days before its end")
+	}
+}

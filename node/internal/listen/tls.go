@@ -19,8 +19,6 @@ import (
 const (
 	reloadEvery = 2 * time.Second
 	day         = 24 * time.Hour
-	// expiryWarning is how long before its end a certificate is reported as a problem.
-	expiryWarning = 14 * day
 )
 
 const (
@@ -141,7 +139,7 @@ func (p *Ports) Run(ctx context.Context) error {
 		case err != nil:
 			logger.Warn("failed to reload certificates; keeping the previous ones", "error", err)
 		default:
-			logger.Warn("certificate expires soon; renew it", "expires", p.certs.Expires())
+			logger.Warn("certificate expires soon; renew it", "expires", p.certs.Expires(), "problem", problem)
 		}
 		logged = problem
 	})
@@ -177,10 +175,21 @@ func (p *Ports) CertLeft() time.Duration {
 
 // CertProblem says that the certificate expires soon. It is empty if it does not.
 func (p *Ports) CertProblem() string {
-	left := p.CertLeft()
-	if p.certs == nil || left > expiryWarning {
+	if p.certs == nil {
 		return ""
 	}
-	until := p.certs.Expires().UTC().Format(time.RFC3339)
-	return fmt.Sprintf("its certificate is valid until %s, %d more days: renew it", until, max(0, left/day))
+	now := p.deps.Now()
+	c := p.certs.NeedsRenewal(now)
+	if c == nil {
+		return ""
+	}
+	which := "its certificate"
+	if c.IsCA {
+		which = "the certificate of its CA"
+	}
+	until := c.NotAfter.UTC().Format(time.RFC3339)
+	if days := c.NotAfter.Sub(now) / day; days > 0 {
+		until += fmt.Sprintf(", %d more days", days)
+	}
+	return fmt.Sprintf("%s is valid until %s: renew it", which, until)
 }

@@ -28,6 +28,15 @@ func CheckNodeName(c *x509.Certificate) error {
 
 // VerifyNode checks that a certificate, which its intermediates follow, is a node's, and says until when it is.
 func VerifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (time.Time, error) {
+	verified, err := NodeChain(chain, roots, usage)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return slices.MinFunc(verified, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter, nil
+}
+
+// NodeChain checks a certificate as VerifyNode does, and returns its chain up to the root.
+func NodeChain(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) ([]*x509.Certificate, error) {
 	between := x509.NewCertPool()
 	for _, c := range chain[1:] {
 		between.AddCert(c)
@@ -43,7 +52,7 @@ func VerifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtK
 		err = CheckNodeName(chain[0])
 	}
 	if err != nil {
-		return time.Time{}, err
+		return nil, err
 	}
-	return slices.MinFunc(chains[0], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter, nil
+	return chains[0], nil
 }
