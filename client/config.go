@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,6 +24,9 @@ const (
 type Config struct {
 	// Addrs are the client addresses (host:port) of one or more nodes. The client discovers the other nodes through
 	// them. It keeps using them if it cannot reach the addresses that the nodes advertise.
+	//
+	// https://HOST or https://HOST:PORT is a proxy or an ingress with a certificate for HOST. The client verifies it by
+	// the system's roots, or by the ca.crt of TLS, and then connects to no other addresses than these.
 	Addrs []string
 	// Namespace is the tenant of all this client's timers: 1 to 63 bytes of [a-z0-9-]. The default is "default".
 	Namespace string
@@ -94,10 +95,8 @@ func (c Config) Validate() error {
 		return &InvalidError{Field: "address", Limit: "expected at least one"}
 	}
 	for _, addr := range c.Addrs {
-		_, port, err := net.SplitHostPort(addr)
-		number, portErr := strconv.ParseUint(port, 10, 16)
-		if err != nil || portErr != nil || number == 0 {
-			return invalid("address", quote(addr), "expected host:port, with a port of 1 to 65535")
+		if _, err := parseAddress(addr); err != nil {
+			return err
 		}
 	}
 	if c.Namespace != "" {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -50,19 +51,40 @@ func (f tlsDir) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate
 	return &pair, err
 }
 
-func (f tlsDir) credentials() credentials.TransportCredentials {
-	return credentials.NewTLS(&tls.Config{
-		GetClientCertificate:        f.clientCertificate,
-		DynamicRecordSizingDisabled: true,
-		InsecureSkipVerify:          true, // VerifyConnection verifies instead, against the current ca.crt
-		VerifyConnection: func(state tls.ConnectionState) error {
-			roots, err := f.roots()
-			if err == nil {
-				_, err = carillonv1.VerifyNode(state.PeerCertificates, roots, x509.ExtKeyUsageServerAuth)
-			}
-			return err
-		},
-	})
+// verify checks a server's chain against the current ca.crt. A node is known by its name at any address, and a proxy by
+// its host name.
+func (f tlsDir) verify(server address, chain []*x509.Certificate) error {
+	roots, err := f.roots()
+	if err != nil {
+		return err
+	}
+	if !server.proxy {
+		_, err = carillonv1.VerifyNode(chain, roots, x509.ExtKeyUsageServerAuth)
+		return err
+	}
+	intermediates := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		intermediates.AddCert(c)
+	}
+	_, err = chain[0].Verify(x509.VerifyOptions{DNSName: server.host, Roots: roots, Intermediates: intermediates})
+	return err
+}
+
+func (c *Config) credentialsFor(server address) credentials.TransportCredentials {
+	switch dir := tlsDir(c.TLS); {
+	case c.Credentials != nil:
+		return c.Credentials
+	case dir != "":
+		return credentials.NewTLS(&tls.Config{
+			GetClientCertificate:        dir.clientCertificate,
+			DynamicRecordSizingDisabled: true,
+			InsecureSkipVerify:          true, // VerifyConnection verifies instead
+			VerifyConnection:            func(state tls.ConnectionState) error { return dir.verify(server, state.PeerCertificates) },
+		})
+	case server.proxy:
+		return credentials.NewTLS(&tls.Config{DynamicRecordSizingDisabled: true})
+	}
+	return insecure.NewCredentials()
 }
 
 // checkCredentials validates the token and the TLS directory. Its errors never contain the token.
@@ -91,6 +113,13 @@ func (c Config) checkCredentials() error {
 // handshakeError explains a TLS handshake that either side has refused, and would refuse again. It returns nil for any
 // other error. gRPC passes on only the text of the cause, so the text is searched.
 func handshakeError(addr string, err error) error {
+	switch text := err.Error(); {
+	case strings.Contains(text, "no application protocol"), strings.Contains(text, "missing selected ALPN"):
+		return invalid("address", addr, "it does not speak HTTP/2: expected a node's client port, or a proxy for gRPC")
+	case strings.Contains(text, "x509: ") && strings.Contains(text, carillonv1.NodeName) && !isProxy(addr):
+		_, detail, _ := strings.Cut(text, "x509: ")
+		return invalid("address", addr, "its certificate is not a node's; for a proxy, write https://"+addr+": "+detail)
+	}
 	for _, known := range []struct{ marker, explanation string }{
 		{marker: "x509: ", explanation: "its certificate is not trusted: "},
 		{marker: "remote error: tls: ", explanation: "it refuses this client: "},

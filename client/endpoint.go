@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -9,7 +10,6 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials/insecure"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
@@ -46,14 +46,12 @@ type endpoint struct {
 }
 
 func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
-	creds := c.Credentials
-	if c.TLS != "" {
-		creds = tlsDir(c.TLS).credentials()
-	} else if creds == nil {
-		creds = insecure.NewCredentials()
+	to, err := parseAddress(addr)
+	if err != nil {
+		return nil, err
 	}
 	options := append([]grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+		grpc.WithTransportCredentials(c.credentialsFor(to)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:                keepaliveTime,
 			Timeout:             keepaliveTimeout,
@@ -87,7 +85,7 @@ func (c *Config) dial(addr string) (*grpc.ClientConn, error) {
 	if c.TokenSource != nil {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(c.TokenSource)))
 	}
-	return grpc.NewClient("passthrough:///"+addr, options...)
+	return grpc.NewClient("passthrough:///"+net.JoinHostPort(to.host, to.port), options...)
 }
 
 // openEndpoint creates the endpoint for an address and starts connecting.

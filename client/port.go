@@ -19,7 +19,7 @@ const (
 // identifyPort explains an address that accepted a connection but did not speak gRPC. Users often give a node's HTTP or
 // peer port by mistake; those ports say so, and name the client port. It returns nil if it finds no explanation.
 func (c *Client) identifyPort(ctx context.Context, addr string, err error) error {
-	if c.cfg.TLS != "" {
+	if c.cfg.TLS != "" || isProxy(addr) {
 		return handshakeError(addr, err)
 	}
 	if !strings.Contains(err.Error(), "server preface") || c.cfg.Credentials != nil {

@@ -25,6 +25,7 @@ type router struct {
 	open      func(addr string) (*endpoint, error) // set once
 	now       func() time.Time                     // set once
 	namespace string                               // the namespace of all calls; set once
+	proxied   bool                                 // only configured addresses are dialled; set once
 	noLeader  [256]atomic.Bool                     // see leaderless
 
 	mu        sync.Mutex
@@ -45,6 +46,7 @@ func newRouter(open func(addr string) (*endpoint, error), cfg *Config) *router {
 		open:      open,
 		now:       cfg.Now,
 		namespace: cfg.Namespace,
+		proxied:   cfg.usesProxy(),
 		endpoints: make(map[string]*endpoint),
 		members:   make(map[string]Member),
 		changed:   make(chan struct{}),
@@ -77,7 +79,7 @@ func (r *router) add(addr string, configured bool) error {
 }
 
 func (r *router) addLocked(addr string, configured bool) error {
-	if addr == "" || r.endpoints[addr] != nil {
+	if addr == "" || r.endpoints[addr] != nil || r.proxied && !configured {
 		return nil
 	}
 	e, err := r.open(addr)

@@ -45,7 +45,7 @@ func (c *Flags) Register(f *pflag.FlagSet) {
 	c.Timeout = defaultTimeout
 	cliflag.Section(f, cliflag.ConnectionSection, func(f *pflag.FlagSet) {
 		f.StringVar(&c.Addr, "addr", DefaultAddr,
-			"client `addresses` of one or more nodes, separated by commas; also $CARILLON_ADDR")
+			"client `addresses` of one or more nodes, separated by commas, or https://HOST for a proxy; also $CARILLON_ADDR")
 		cliflag.PositiveDurationVar(f, &c.Timeout, "timeout", "give up after this `duration`, including retries")
 		f.StringVar(&c.TLS, "tls", "",
 			"connect with TLS, using ca.crt and any client certificate in this `directory` (default $CARILLON_TLS)")

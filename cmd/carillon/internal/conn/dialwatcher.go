@@ -1,11 +1,13 @@
 package conn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"strings"
 	"sync"
 	"syscall"
@@ -38,7 +40,7 @@ func (w *dialWatcher) dial(ctx context.Context, addr string) (net.Conn, error) {
 func (w *dialWatcher) waiting() string {
 	var list []string
 	for _, addr := range w.addrs {
-		failure, known := w.failures.Load(addr)
+		failure, known := w.failures.Load(dialled(addr))
 		switch {
 		case !known:
 			failure = "no answer"
@@ -48,6 +50,15 @@ func (w *dialWatcher) waiting() string {
 		list = append(list, fmt.Sprintf("%s: %s", addr, failure))
 	}
 	return "waiting for " + strings.Join(list, ", ")
+}
+
+// dialled returns the host:port that the SDK dials for an address, which may be the URL of a proxy.
+func dialled(addr string) string {
+	u, err := url.Parse(addr)
+	if err != nil || u.Scheme != "https" || u.Host == "" {
+		return addr
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
 }
 
 // dialFailure returns the cause of a dial error, without the operation and the address that the user already knows.
