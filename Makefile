@@ -48,7 +48,7 @@ GOGC=400 nice -n 10 go test -vet=off $(1) -p 3 -parallel $(PARALLEL) $(TESTFLAGS
 wait $$clusters && exit $$failed
 endef
 
-.PHONY: alerts lint docs clients openapi page screenshots dist tools shipping
+.PHONY: alerts lint docs clients openapi proxies page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -105,6 +105,9 @@ clients: build docs ## test the three SDKs: the conformance suite, and what only
 
 openapi: build ## generate clients from /openapi.json with oapi-codegen and ogen, and run them against a cluster
 	BASE_PORT=$${BASE_PORT:-17500} deploy/with-cluster.sh $(BIN) sh -c 'cd client/openapi && go generate && go test -count=1 -vet=off -gcflags=./generated/...=-N\ -l .'
+
+proxies: build ## run the examples for nginx and HAProxy before a real cluster
+	CARILLON_BIN=$(abspath $(BIN)) PATH=$$PATH:/usr/sbin:$(CURDIR)/bin/tools/usr/sbin go test -count=1 ./deploy/proxy
 
 page: build ## test the web page in headless Chromium
 	$(BESIDE) $(PYTHON) -m unittest discover node/web
