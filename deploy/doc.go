@@ -5,6 +5,7 @@
 //	roots                       writes the binary's built-in root certificates to a file, and reports when they are old
 //	compose.yaml                three nodes on a private network, published on loopback
 //	carillon.service            a systemd unit; the settings of each machine are in /etc/carillon/node.env
+//	proxy                       examples for nginx and HAProxy
 //	package                     the deb, rpm and tar.gz packages
 //	helm, keda.yaml             Kubernetes
 //	monitoring                  alert rules and a Grafana dashboard
@@ -29,5 +30,6 @@
 // root to certificates issued before some date.
 //
 // The unit runs as a dynamic user that can write only its state directory. The cost is that reading that directory
-// needs root.
+// needs root, and that the user can own no keys. So the packages add a group through which it reads /etc/carillon.
+// systemd's credentials would be copied once at the start, and a renewed certificate would need a restart.
 package deploy

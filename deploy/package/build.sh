@@ -22,7 +22,7 @@ cp bin/tools/nfpm "$work"
 bin/carillon man "$files/man"
 gzip -9n "$files"/man/*
 for shell in bash zsh fish; do bin/carillon completion $shell >"$files/completions/carillon.$shell"; done
-cp README.md deploy/package/node.env "$files"
+cp README.md deploy/package/{node.env,secrets.conf,sysusers.conf,share-secrets.sh} "$files"
 cp -r client/python/carillon client/js/{carillon.{mjs,cjs,d.mts,d.cts},lib} deploy/monitoring/{alerts.yaml,dashboard.json} "$files/extras"
 find "$files/extras" -name __pycache__ -prune -exec rm -r {} +
 deploy/package/sdks.sh "$out"

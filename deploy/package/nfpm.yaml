@@ -12,6 +12,9 @@ description: |-
 contents:
   - {src: carillon, dst: /usr/bin/carillon}
   - {src: carillon.service, dst: /usr/lib/systemd/system/carillon.service}
+  - {src: secrets.conf, dst: /usr/lib/systemd/system/carillon.service.d/secrets.conf}
+  - {src: sysusers.conf, dst: /usr/lib/sysusers.d/carillon.conf}
+  - {src: share-secrets.sh, dst: /usr/lib/carillon/share-secrets}
   - {src: node.env, dst: /etc/carillon/node.env, type: config|noreplace}
   - {src: man/*, dst: /usr/share/man/man1/}
   - {src: extras/*, dst: /usr/share/carillon} # a slash at the end would flatten the folders of the SDKs
