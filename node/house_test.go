@@ -179,6 +179,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},
 	"deploy":                   {"client"},
+	"deploy/proxy":             {},
 	"deploy/roots":             {},
 	"docs":                     {},
 }

@@ -100,7 +100,7 @@ func TestSchemasAreThoseThatGeneratorsKnow(t *testing.T) {
 func TestNullIsARequestWithoutFields(t *testing.T) {
 	t.Parallel()
 	for path, m := range methods() {
-		err := decodeJSON([]byte("null"), dynamicpb.NewMessage(m.Input()), clockAt(time.Now()))
+		_, err := jsonreq.Decode([]byte("null"), dynamicpb.NewMessage(m.Input()), input.Clock{}, nil)
 		if accepted := err == nil; accepted != (m.Input().Fields().Len() == 0) {
 			t.Errorf("%s: got %v", path, err)
 		}
