@@ -137,6 +137,8 @@ func (r rule) check() error {
 		return errors.New("expected roles or roles-from")
 	case len(r.namespaces) == 0 && r.namespacesFrom == "":
 		return errors.New("expected namespaces or namespaces-from")
+	case r.prefix != "" && (slices.Contains(r.roles, Admin) || slices.Contains(r.roles, Work)):
+		return errors.New("a prefix goes only with the roles schedule and read")
 	case len(r.when) == 0 && len(r.roles) > 0:
 		return errors.New(`expected when; to give the roles to every JWT, write when: {sub: "*"}`)
 	}

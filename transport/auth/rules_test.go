@@ -20,6 +20,7 @@ func TestBadRulesAreRefusedAndTheLastOnesStay(t *testing.T) {
 		"\n- {if: {sub: s}}": `rule at line 2: invalid key "if"`,
 		"- {when: {sub: s}, roles: reader, namespaces: shop}":           `invalid role "reader"`,
 		"- {when: {sub: s}, roles: read, namespaces: Shop}":             `invalid namespace "Shop"`,
+		"- {when: {sub: s}, roles: work, namespaces: a, prefix: b}":     "a prefix goes only with",
 		"- {when: {sub: s}, roles: read}":                               "expected namespaces",
 		"- {when: {sub: s}, namespaces: shop}":                          "expected roles",
 		"- {roles: admin, namespaces: shop}":                            "expected when",
