@@ -46,6 +46,7 @@ replicas. See docs/operations/replace-grow-recover.md and docs/operations/troubl
 		conn.ClusterCommand(status, conn.Show((*client.Client).Status, clusterview.PrintStatus)),
 		conn.ClusterCommand(members, showMembers),
 		conn.ClusterCommand(shards, conn.Show((*client.Client).Shards, clusterview.PrintShards)),
+		newOKToStopCommand(),
 		newDrainCommand(),
 		newRemoveCommand(),
 		newReplaceCommand(),
