@@ -27,6 +27,8 @@ const (
 	remindEvery = time.Minute
 )
 
+const beingReplaced = "is being replaced"
+
 // absence is what the leader remembers of a member that is down.
 type absence struct {
 	since time.Time
@@ -68,30 +70,43 @@ func (w *deadNodeWatch) look(ctx context.Context, state *directory.State) (dead 
 	w.trackAbsences(state)
 	w.logEndedReplacements(state)
 	for _, node := range state.MemberIDs() {
-		down := w.absences[node]
-		if down == nil {
-			if state.Departures[node] == directory.Replacing && !w.deps.Liveness.Running(node) {
-				dead = append(dead, &logv1.DeadNodeReport{Node: node, Reason: beingReplaced})
-			}
-			continue
-		}
-		report := &logv1.DeadNodeReport{Node: node, Reason: beingReplaced}
-		dead = append(dead, report)
-		downFor := w.deps.Monotonic().Sub(down.since)
-		if left := w.config.ReplaceDeadAfter - downFor; left > 0 {
-			report.Reason = fmt.Sprintf("is replaced in %v, unless it returns", left.Round(time.Second))
-			continue
-		}
-		if obstacle := w.replace(ctx, node, downFor); obstacle != "" {
-			report.Reason = "is not replaced yet: " + obstacle
-			report.Blocked = true
-			w.logObstacle(node, down, obstacle)
+		if down := w.absences[node]; down != nil {
+			dead = append(dead, w.replaceIfDue(ctx, node, down))
+		} else if state.Departures[node] == directory.Replacing && !w.deps.Liveness.Running(node) {
+			dead = append(dead, w.replacementUnderWay(state, node))
 		}
 	}
 	return dead
 }
 
-const beingReplaced = "is being replaced"
+func (w *deadNodeWatch) replaceIfDue(ctx context.Context, node string, down *absence) *logv1.DeadNodeReport {
+	downFor := w.deps.Monotonic().Sub(down.since)
+	if left := w.config.ReplaceDeadAfter - downFor; left > 0 {
+		reason := fmt.Sprintf("is replaced in %v, unless it returns", left.Round(time.Second))
+		return &logv1.DeadNodeReport{Node: node, Reason: reason}
+	}
+	if obstacle := w.replace(ctx, node, downFor); obstacle != "" {
+		w.logObstacle(node, down, obstacle)
+		return blockedReport(node, obstacle)
+	}
+	return &logv1.DeadNodeReport{Node: node, Reason: beingReplaced}
+}
+
+// replacementUnderWay describes a departure that is recorded. An operator may have asked for it before there is a spare.
+func (w *deadNodeWatch) replacementUnderWay(state *directory.State, node string) *logv1.DeadNodeReport {
+	if slices.Contains(w.ExpectedHosts(state), node) {
+		return blockedReport(node, noSpare(state, node))
+	}
+	return &logv1.DeadNodeReport{Node: node, Reason: beingReplaced}
+}
+
+func blockedReport(node, obstacle string) *logv1.DeadNodeReport {
+	return &logv1.DeadNodeReport{Node: node, Reason: "is not replaced yet: " + obstacle, Blocked: true}
+}
+
+func noSpare(state *directory.State, node string) string {
+	return "there is no spare node; " + successorAdvice(state, node)
+}
 
 // trackAbsences notes since when members are down. A process that only lacks its disk runs, and is about to be rebuilt.
 func (w *deadNodeWatch) trackAbsences(state *directory.State) {
@@ -106,7 +121,8 @@ func (w *deadNodeWatch) trackAbsences(state *directory.State) {
 			w.deps.Logger.Info("node is back, and will not be replaced", "node", node)
 		case !running && !wasDown && state.Departures[node] == directory.Staying && state.HasReplicas(node):
 			w.absences[node] = &absence{since: w.deps.Monotonic()}
-			w.deps.Logger.Warn("node is down, and will be replaced unless it returns", "node", node, "after", w.config.ReplaceDeadAfter)
+			w.deps.Logger.Warn("node is down, and will be replaced unless it returns",
+				"node", node, "after", w.config.ReplaceDeadAfter)
 		}
 	}
 }
@@ -146,7 +162,7 @@ func (r *Rebalancer) obstacleTo(state, next *directory.State, reports nodereport
 	down := r.deps.Liveness.DownMembers(state)
 	hosts := r.ExpectedHosts(next)
 	if slices.Contains(hosts, node) || len(stringset.Minus(hosts, down)) < state.ReplicationFactor {
-		return "there is no spare node; " + successorAdvice(state, node)
+		return noSpare(state, node)
 	}
 	if planned := replan(next, hosts, down, anyShard); planned != nil {
 		return unfitSuccessor(state, planned, reports, node)

@@ -83,6 +83,10 @@ func TestThreeNodesHaveNoSpare(t *testing.T) {
 		c.kill("c")
 		c.expectDead(t, 2*deadAfter, "c is not replaced yet: there is no spare node; start one with --join")
 		c.expectMembers(t, "abc")
+		if _, err := c.Remove(t.Context(), &carillonv1.RemoveRequest{Node: "c", Replace: true}); err != nil {
+			t.Fatal(err)
+		}
+		c.expectDead(t, deadAfter, "c is not replaced yet: there is no spare node")
 	})
 }
 

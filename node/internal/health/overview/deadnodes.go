@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -14,7 +15,7 @@ import (
 
 // addDeadNodes adds to a status what the metadata leader does about dead nodes. That leader's setting alone counts, so a
 // node with another setting is a problem: the cluster would change its ways at an election.
-func addDeadNodes(status *carillonv1.StatusResponse, reports nodereport.Reports) {
+func addDeadNodes(status *carillonv1.StatusResponse, state *directory.State, reports nodereport.Reports) {
 	leader := reports[status.DirectoryLeader]
 	if leader == nil {
 		return
@@ -23,7 +24,11 @@ func addDeadNodes(status *carillonv1.StatusResponse, reports nodereport.Reports)
 		status.ReplaceDeadAfter = durationpb.New(replaceDeadAfter(leader))
 	}
 	for _, dead := range leader.DeadNodes {
-		status.DeadNodes = append(status.DeadNodes, &carillonv1.DeadNode{Node: dead.Node, Reason: dead.Reason, Blocked: dead.Blocked})
+		// The leader's list may be a second old.
+		if _, isMember := state.Members[dead.Node]; isMember && reports[dead.Node] == nil {
+			shown := &carillonv1.DeadNode{Node: dead.Node, Reason: dead.Reason, Blocked: dead.Blocked}
+			status.DeadNodes = append(status.DeadNodes, shown)
+		}
 	}
 	for _, node := range stringset.Keys(reports) {
 		if own := replaceDeadAfter(reports[node]); own != replaceDeadAfter(leader) {

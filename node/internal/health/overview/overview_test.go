@@ -213,9 +213,9 @@ func TestAHeldRestoreIsNotReadyOnPurpose(t *testing.T) {
 func TestTheMetadataLeaderSpeaksOfDeadNodes(t *testing.T) {
 	t.Parallel()
 	status := &carillonv1.StatusResponse{DirectoryLeader: "n2"}
-	addDeadNodes(status, nodereport.Reports{
+	addDeadNodes(status, directorytest.State(1, "n1", "n2", "n3"), nodereport.Reports{
 		"n1": {DeadNodes: []*logv1.DeadNodeReport{{Node: "n2"}}}, // a leader of the past
-		"n2": {ReplaceDeadAfterMs: 60_000, DeadNodes: []*logv1.DeadNodeReport{{Node: "n3", Blocked: true}}},
+		"n2": {ReplaceDeadAfterMs: 60_000, DeadNodes: []*logv1.DeadNodeReport{{Node: "n1"}, {Node: "n3", Blocked: true}, {Node: "gone"}}},
 	})
 	dead := status.DeadNodes
 	if status.ReplaceDeadAfter.AsDuration() != time.Minute || len(dead) != 1 || dead[0].Node != "n3" || !dead[0].Blocked {

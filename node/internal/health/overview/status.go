@@ -66,7 +66,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		status.DirectoryLeader = metadata.Leader()
 	}
 	status.Copies, status.CopiesWhole = v.countReplicas(state, status.Troubles)
-	addDeadNodes(status, reports)
+	addDeadNodes(status, state, reports)
 	status.RestoringLeft = restoringLeft(reports)
 	return status
 }
