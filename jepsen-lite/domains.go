@@ -92,7 +92,9 @@ func replaceByItself(o *operator) {
 	}
 	o.addIn(zone)
 	o.strike()
-	o.until(dead.Name+" is no member", func(s client.ClusterStatus) bool { return s.Members == len(o.cluster.Nodes) && len(s.DeadNodes) == 0 })
+	o.until(dead.Name+" is no member", func(s client.ClusterStatus) bool {
+		return s.Members == len(o.cluster.Nodes) && len(s.DeadNodes) == 0
+	})
 	o.awaitSpread()
 	o.do(dead.Start)
 	o.ends(dead)

@@ -128,17 +128,19 @@ func TestJoinAndWipedDisk(t *testing.T) {
 func TestConfigNamesWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	for field, change := range map[string]func(*Config){
-		"ID":              func(c *Config) { c.ID = "a b" },
-		"Dir":             func(c *Config) { c.Dir = "" },
-		"ClientAddr":      func(c *Config) { c.ClientAddr = "7400" },
-		"Join":            func(c *Config) { c.Join = []string{"h:x:y"} },
-		"BootstrapExpect": func(c *Config) { c.BootstrapExpect = -1 },
-		"Shards":          func(c *Config) { c.Shards = 257 },
-		"Loops":           func(c *Config) { c.Loops = 0 },
-		"LeaseTimeout":    func(c *Config) { c.LeaseTimeout = c.HeartbeatTimeout },
-		"ElectionTimeout": func(c *Config) { c.ElectionTimeout = c.HeartbeatTimeout - 1 },
-		"BalanceAfter":    func(c *Config) { c.BalanceAfter = c.ElectionTimeout },
-		"StopTimeout":     func(c *Config) { c.StopTimeout = time.Millisecond },
+		"ID":               func(c *Config) { c.ID = "a b" },
+		"Dir":              func(c *Config) { c.Dir = "" },
+		"FailureDomain":    func(c *Config) { c.FailureDomain = "eu/west" },
+		"ReplaceDeadAfter": func(c *Config) { c.ReplaceDeadAfter = time.Second },
+		"ClientAddr":       func(c *Config) { c.ClientAddr = "7400" },
+		"Join":             func(c *Config) { c.Join = []string{"h:x:y"} },
+		"BootstrapExpect":  func(c *Config) { c.BootstrapExpect = -1 },
+		"Shards":           func(c *Config) { c.Shards = 257 },
+		"Loops":            func(c *Config) { c.Loops = 0 },
+		"LeaseTimeout":     func(c *Config) { c.LeaseTimeout = c.HeartbeatTimeout },
+		"ElectionTimeout":  func(c *Config) { c.ElectionTimeout = c.HeartbeatTimeout - 1 },
+		"BalanceAfter":     func(c *Config) { c.BalanceAfter = c.ElectionTimeout },
+		"StopTimeout":      func(c *Config) { c.StopTimeout = time.Millisecond },
 	} {
 		c := DefaultConfig()
 		c.ID, c.Dir = "n1", "d"

@@ -435,6 +435,7 @@ class PageTest(unittest.TestCase):
     def test_nodes_shards_and_moves(self) -> None:
         self.b.open("cluster")
         self.assertEqual(self.b.texts("[data-name=Node]"), ["n1", "n2", "n3"])
+        self.b.sees("Survives any one node; no failure domains are set.")
         self.assertEqual(len(self.b.texts(".shards > div")), 16)
         self.c.call("cluster/remove", node="n3", replace=True)  # it waits for a fourth node
         self.b.sees("n3", ".card:last-child td")

@@ -55,7 +55,7 @@ func warnOfDownNodes(ctx context.Context, s *conn.Session) {
 func leaveFlags(cmd *cobra.Command) *client.LeaveOptions {
 	o := new(client.LeaveOptions)
 	cmd.Flags().BoolVar(&o.FewerCopies, "fewer-copies", false,
-		"continue even if too few nodes remain to hold all replicas")
+		"continue even if too few nodes remain to hold all replicas, or too few failure domains to survive the loss of one")
 	return o
 }
 
