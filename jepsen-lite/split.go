@@ -20,7 +20,7 @@ func splitShards(o *operator) {
 	o.carillon("cluster", "split", "--no-wait")
 	for attempt := 0; o.round%3 > 0 && o.err == nil; attempt++ {
 		s := o.until("timers are copied", func(s client.ClusterStatus) bool {
-			return s.Shards == want || len(s.Moves) > 0 && strings.HasPrefix(s.Moves[0].Reason, "half of it")
+			return s.Shards == want || len(s.Moves) > 0 && strings.HasPrefix(s.Moves[0].Reason, "moves half of its timers")
 		})
 		shards, _ := o.nemesis.Client.Shards(o.ctx)
 		if s.Shards == want || o.err != nil {
