@@ -17,8 +17,13 @@ type Clock struct {
 
 // Clock returns the time of the client's namespace.
 func (c *Client) Clock(ctx context.Context) (Clock, error) {
+	return c.NamespaceClock(ctx, c.cfg.Namespace)
+}
+
+// NamespaceClock returns the time of any namespace.
+func (c *Client) NamespaceClock(ctx context.Context, namespace string) (Clock, error) {
 	method := onService(carillonv1.NewClockClient, carillonv1.ClockClient.Get)
-	pb, err := read(ctx, c, "clock", "", method, &carillonv1.GetClockRequest{Namespace: c.cfg.Namespace})
+	pb, err := read(ctx, c, "clock", "", method, &carillonv1.GetClockRequest{Namespace: namespace})
 	return Clock{Now: timeOf(pb.GetNow()), Test: pb.GetTest()}, err
 }
 

@@ -19,6 +19,7 @@ import (
 // call, or for a worker's stream to one node. Only the caller's goroutine touches it, except where noted.
 type op struct {
 	id        string // the timer's ID; empty if any node can serve the call
+	namespace string // the timer's, if it is not the client's
 	aboutNode bool   // the response is the serving node's own view; see configuredNode
 	writes    bool
 	stream    bool // it is a worker's stream

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -218,7 +219,7 @@ func (p *picker) assign(o *op) {
 	case o.id == "" || p.shards == 0:
 		o.shard = anyNode
 	default:
-		o.shard = carillonv1.ShardOf(p.r.namespace, o.id, p.shards)
+		o.shard = carillonv1.ShardOf(cmp.Or(o.namespace, p.r.namespace), o.id, p.shards)
 	}
 	if o.shard < 0 || p.picked == nil {
 		o.via = p.r.pick(o.shard)

@@ -197,11 +197,14 @@ func (c *Client) Cancel(ctx context.Context, id string) (bool, error) {
 // CancelDetail cancels a timer and says how far it had come. Errors: ErrNotFound, ErrNotPending (it is dead or
 // expired), *RevisionError, *InvalidError, *OverloadedError, ErrUnavailable, ErrUnknown, ErrClosed.
 func (c *Client) CancelDetail(ctx context.Context, x Cancellation) (CancelResult, error) {
-	o := c.newOps(1).cancel(&x)
+	return c.runCancel(ctx, c.newOps(1).cancel(&x))
+}
+
+func (c *Client) runCancel(ctx context.Context, o *op) (CancelResult, error) {
 	c.runBatched(ctx, []*op{o})
 	r := o.cancelled()
 	if r.Err != nil {
-		r.Err = wrap("cancel", x.ID, r.Err)
+		r.Err = wrap("cancel", o.id, r.Err)
 	}
 	return r, r.Err
 }
