@@ -62,6 +62,17 @@ func (c *Flags) RegisterWithNamespace(f *pflag.FlagSet) {
 	})
 }
 
+// RegisterWithoutTimeout is RegisterWithNamespace for a command that never gives up.
+func (c *Flags) RegisterWithoutTimeout(f *pflag.FlagSet) {
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.RegisterWithNamespace(all)
+	all.VisitAll(func(flag *pflag.Flag) {
+		if flag.Name != "timeout" {
+			f.AddFlag(flag)
+		}
+	})
+}
+
 // WithTimeout bounds a context by --timeout.
 func (c *Flags) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, c.Timeout, &TimeoutError{After: c.Timeout})
@@ -79,18 +90,15 @@ func (c *Flags) Do(cmd *cobra.Command, f func(context.Context, *client.Client) e
 	return f(ctx, cl)
 }
 
-// Dial connects before the context ends. If that takes long, it says on errs what it is waiting for.
-func (c *Flags) Dial(ctx context.Context, errs io.Writer) (*client.Client, error) {
-	watcher := &dialWatcher{addrs: splitAddrs(c.Addr)}
+// Config returns the SDK's configuration.
+func (c *Flags) Config(ctx context.Context) (client.Config, error) {
 	config := client.Config{
-		Addrs:       watcher.addrs,
-		Namespace:   c.Namespace,
-		TLS:         c.TLS,
-		Token:       settings.Token(ctx),
-		Logger:      c.Logger,
-		Lazy:        c.Lazy,
-		OnWarning:   render.WarningsOf(ctx).Print,
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(watcher.dial)},
+		Addrs:     splitAddrs(c.Addr),
+		Namespace: c.Namespace,
+		TLS:       c.TLS,
+		Token:     settings.Token(ctx),
+		Logger:    c.Logger,
+		Lazy:      c.Lazy,
 	}
 	if c.timeoutPerCall {
 		config.CallTimeout = c.Timeout
@@ -99,11 +107,23 @@ func (c *Flags) Dial(ctx context.Context, errs io.Writer) (*client.Client, error
 		file := &tokenFile{path: c.TokenFile}
 		token, err := file.read(ctx)
 		if err != nil {
-			return nil, exit.Usagef("read --token-file: %w", err)
+			return config, exit.Usagef("read --token-file: %w", err)
 		}
 		config.Token = token
 		config.TokenSource = file.read
 	}
+	return config, nil
+}
+
+// Dial connects before the context ends. If that takes long, it says on errs what it is waiting for.
+func (c *Flags) Dial(ctx context.Context, errs io.Writer) (*client.Client, error) {
+	config, err := c.Config(ctx)
+	if err != nil {
+		return nil, err
+	}
+	watcher := &dialWatcher{addrs: config.Addrs}
+	config.OnWarning = render.WarningsOf(ctx).Print
+	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(watcher.dial)}
 
 	stop := watcher.reportIfSlow(errs)
 	defer stop()

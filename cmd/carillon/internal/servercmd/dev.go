@@ -68,7 +68,7 @@ type devOptions struct {
 	host  string
 	dir   string
 	clock string
-	logs  logFlags
+	logs  cliflag.LogFlags
 	// common is the part of the config that all nodes share.
 	common node.Config
 }
@@ -114,7 +114,7 @@ func (o *devOptions) register(f *pflag.FlagSet) {
 	httpHostsFlag(f, &o.common.HTTPHosts)
 	zoneInfoFlag(f, &o.common.ZoneInfo)
 	cliflag.Section(f, "Webhooks", func(f *pflag.FlagSet) { webhookAccessFlags(f, &o.common.Webhooks) })
-	o.logs.register(f, defaultDevLevel)
+	o.logs.Register(f, defaultDevLevel)
 	cliflag.Section(f, loggingSection, func(f *pflag.FlagSet) { tracesFlag(f, &o.common.Traces) })
 }
 
@@ -122,13 +122,13 @@ func (o *devOptions) run(ctx context.Context, out, errs io.Writer) (err error) {
 	if err := o.check(); err != nil {
 		return err
 	}
-	logger, level, err := o.logs.logger(errs)
+	logger, level, err := o.logs.Logger(errs)
 	if err != nil {
 		return err
 	}
 	applyOTelEnv(&o.common, logger)
 	// When all nodes stop together, each warns that the others are gone. Only a user who has chosen a level sees that.
-	if o.logs.level == defaultDevLevel {
+	if o.logs.Level == defaultDevLevel {
 		stop := context.AfterFunc(ctx, func() { level.Set(max(level.Level(), slog.LevelError)) })
 		defer stop()
 	}

@@ -37,7 +37,7 @@ See docs/operations/install.md and docs/operations/production-checklist.md.`
 
 type serverOptions struct {
 	config    node.Config
-	logs      logFlags
+	logs      cliflag.LogFlags
 	hugePages bool
 }
 
@@ -59,12 +59,12 @@ func NewServerCommand(version string) *cobra.Command {
 		f.BoolVar(&o.hugePages, "huge-pages", true,
 			"ask Linux for transparent huge pages; ignored if --memory-limit, GOMEMLIMIT or a cgroup limits memory")
 	})
-	o.logs.register(cmd.Flags(), "info")
+	o.logs.Register(cmd.Flags(), "info")
 	return cmd
 }
 
 func (o *serverOptions) run(cmd *cobra.Command, _ []string) error {
-	logger, level, err := o.logs.logger(cmd.ErrOrStderr())
+	logger, level, err := o.logs.Logger(cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 
 const (
 	tuningSection  = "Tuning"
-	loggingSection = "Logs and diagnostics"
+	loggingSection = cliflag.LoggingSection
 )
 
 func clusterFlags(f *pflag.FlagSet, c *node.Config) {
