@@ -42,13 +42,16 @@ type Touch struct {
 	Slack time.Duration
 }
 
+// addTo makes a request a touch.
+func (how Touch) addTo(r *carillonv1.ScheduleRequest) {
+	r.IfExists = carillonv1.IfExists_IF_EXISTS_TOUCH
+	r.MaxWait = optional(how.MaxWait)
+	r.KeepFirst = how.KeepFirst
+	r.Slack = optional(how.Slack)
+}
+
 func (how Touch) op(b *ops, t *Timer) *op {
-	o := b.scheduleAs(t, func(r *carillonv1.ScheduleRequest) {
-		r.IfExists = carillonv1.IfExists_IF_EXISTS_TOUCH
-		r.MaxWait = optional(how.MaxWait)
-		r.KeepFirst = how.KeepFirst
-		r.Slack = optional(how.Slack)
-	})
+	o := b.scheduleAs(t, how.addTo)
 	// A retry keeps the full delay. A shortened one could bring forward a timer that others have touched meanwhile.
 	o.delay = 0
 	return o

@@ -12,10 +12,11 @@ const {
   WrongStateError,
 } = require("./lib/errors.cjs");
 const { parseNotice } = require("./lib/notices.cjs");
+const { Outbox } = require("./lib/outbox.cjs");
 const { verifyWebhook } = require("./lib/webhooks.cjs");
 
 module.exports = {
-  Client, parseNotice, startDevServer, verifyWebhook,
+  Client, Outbox, parseNotice, startDevServer, verifyWebhook,
   AlreadyExistsError, CarillonError, GatewayError, InvalidArgumentError, LimitReachedError, NotFoundError,
   NotSupportedError, OutcomeUnknownError, PermissionDeniedError, QuotaExceededError, Refuse, RetryAfter,
   RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, WebhookVerificationError,

@@ -5,7 +5,7 @@
 //   await c.work("orders", (d) => console.log(d.id, d.json()));
 
 export {
-  Client, parseNotice, startDevServer, verifyWebhook,
+  Client, Outbox, parseNotice, startDevServer, verifyWebhook,
   AlreadyExistsError, CarillonError, GatewayError, InvalidArgumentError, LimitReachedError, NotFoundError,
   NotSupportedError, OutcomeUnknownError, PermissionDeniedError, QuotaExceededError, Refuse, RetryAfter,
   RevisionMismatchError, StillWaitingError, UnauthenticatedError, UnavailableError, WebhookVerificationError,

@@ -424,6 +424,30 @@ export interface Notice {
 /** Reads the payload of a Delivery or a Webhook. It throws InvalidArgumentError if that is not a notice. */
 export function parseNotice(payload: string | Uint8Array): Notice;
 
+/** A connection on which a transaction has begun, such as a client of node-postgres. A pool is none. */
+export interface Transaction {
+  query(sql: string, values: string[]): Promise<unknown>;
+}
+
+export interface OutboxOptions {
+  /** It defaults to $CARILLON_NAMESPACE, and then to the default of the database. */
+  namespace?: string | undefined;
+}
+
+/**
+ * Schedules and cancels timers in a PostgreSQL transaction. An operation takes effect if and only if the transaction
+ * commits. No Client is needed: "carillon outbox" relays the operations.
+ */
+export class Outbox {
+  constructor(transaction: Transaction, options?: OutboxOptions);
+  /** Unless ifExists says otherwise, it replaces a pending timer with the ID. */
+  schedule(id: string, timer: NewTimer): Promise<void>;
+  /** Makes a timer, or moves it to after from now. */
+  touch(id: string, timer: NewTimer & TouchOptions): Promise<void>;
+  /** Cancels a timer, if it is still pending when the operation arrives. */
+  cancel(id: string): Promise<void>;
+}
+
 export interface DevServerOptions {
   /** Where the clock of each namespace starts. By default at the moment of the start. */
   clock?: Instant;

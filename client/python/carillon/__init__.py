@@ -18,16 +18,17 @@ from .errors import (
     WebhookVerificationError, WrongStateError,
 )
 from .notices import Notice, parse_notice
+from .outbox import AsyncOutbox, Outbox
 from .records import CancelOutcome, DeadLetter, DeadLetterResult, Delivery, Explanation, Scheduled, Timer
 from .webhooks import Webhook, verify_webhook
 from .worker import AsyncWorker, Worker
 
 __all__ = [
-    "AlreadyExistsError", "AsyncClient", "AsyncWorker", "CancelOutcome", "CarillonError", "Client", "DeadLetter",
-    "DeadLetterResult", "Delivery", "Explanation", "GatewayError", "Handler", "Instant", "InvalidArgumentError",
-    "LimitReachedError", "NaiveDatetimeWarning", "NewTimer", "NotFoundError", "NotSupportedError", "Notice",
-    "OutcomeUnknownError", "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter", "RevisionMismatchError",
-    "Scheduled", "Span", "StillWaitingError", "Timer", "UnauthenticatedError", "UnavailableError",
-    "UnitlessDurationWarning", "Webhook", "WebhookVerificationError", "Worker", "WrongStateError", "models",
-    "parse_notice", "verify_webhook",
+    "AlreadyExistsError", "AsyncClient", "AsyncOutbox", "AsyncWorker", "CancelOutcome", "CarillonError", "Client",
+    "DeadLetter", "DeadLetterResult", "Delivery", "Explanation", "GatewayError", "Handler", "Instant",
+    "InvalidArgumentError", "LimitReachedError", "NaiveDatetimeWarning", "NewTimer", "NotFoundError", "NotSupportedError",
+    "Notice", "Outbox", "OutcomeUnknownError", "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter",
+    "RevisionMismatchError", "Scheduled", "Span", "StillWaitingError", "Timer", "UnauthenticatedError",
+    "UnavailableError", "UnitlessDurationWarning", "Webhook", "WebhookVerificationError", "Worker", "WrongStateError",
+    "models", "parse_notice", "verify_webhook",
 ]
