@@ -77,12 +77,16 @@ var mayImport = map[string][]string{
 	cli + "servercmd": {
 		cli + "cliflag", cli + "exit", cli + "instant", cli + "render", cli + "roots", cli + "tune", "node", "proto/input",
 	},
-	"cmd/carillon/bench": {"client"},
+	cli + "outboxcmd": {"cmd/carillon/outbox", cli + "cliflag", cli + "conn", cli + "exit"},
+	// the relay is a client; it shares the gateway's parser, which reads local times by the rules of shard/recur
+	"cmd/carillon/outbox": {"client", "proto/carillon/v1", "proto/input", "shard/recur", "transport/jsonreq"},
+	"cmd/carillon/bench":  {"client"},
 	"cmd/carillon": {
 		cli + "backupcmd", cli + "benchcmd", cli + "cliflag", cli + "clustercmd", cli + "complete",
 		cli + "contextcmd", cli + "exit", cli + "exportcmd", cli + "help", cli + "render", cli + "servercmd",
 		cli + "settings", cli + "tenantcmd", cli + "timercmd", cli + "tune", cli + "workcmd", "node",
 		cli + "doctorcmd",
+		cli + "outboxcmd",
 	},
 
 	"client": {"proto/carillon/v1", "proto/codec", "proto/input", "wheel/backoff"},
@@ -173,6 +177,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite":              {"client", "jepsen-lite/local"},
 	"jepsen-lite/local":        {},
 	"jepsen-lite/alerts":       {},
+	"jepsen-lite/outbox":       {},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
 	"jepsen-lite/clocked":      {"node"},
@@ -190,6 +195,9 @@ var mayNotReach = []struct{ from, to, why string }{
 	{"client", "go.etcd.io/bbolt", "users link the SDK: it must not bring a database along"},
 	{"client", "github.com/hashicorp/memberlist", "users link the SDK: it must not bring a gossip library along"},
 	{"client", module + "/shard", "the SDK knows the contract alone"},
+	{"client", "github.com/jackc/pgx", "users link the SDK: its outbox takes their own driver's transaction"},
+	{"node", "github.com/jackc/pgx", "the servers never see the database"},
+	{"cmd/carillon/outbox", module + "/raftfsm", "the relay knows the contract alone"},
 	{"raftfsm", "github.com/hashicorp/raft", "the core is tested without a cluster"},
 	{"raftfsm", "google.golang.org/grpc", "Apply must be deterministic: nothing that talks"},
 	{"raftfsm", module + "/transport", "imports only go down"},

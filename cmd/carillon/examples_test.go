@@ -211,7 +211,7 @@ func TestOptionsAreUsed(t *testing.T) {
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
-		if c.HasSubCommands() || c.Flags().Lookup("addr") == nil || strings.HasPrefix(c.CommandPath(), "carillon bench") {
+		if !needsOnlyACluster(c) {
 			return
 		}
 		c.Flags().VisitAll(func(f *pflag.Flag) {
@@ -222,6 +222,13 @@ func TestOptionsAreUsed(t *testing.T) {
 		})
 	}
 	walk(newRootCommand())
+}
+
+// needsOnlyACluster reports whether the examples of a command can be run here. A benchmark takes too long, and the outbox
+// needs PostgreSQL.
+func needsOnlyACluster(c *cobra.Command) bool {
+	elsewhere := strings.HasPrefix(c.CommandPath(), "carillon bench") || c.Name() == "outbox"
+	return !c.HasSubCommands() && c.Flags().Lookup("addr") != nil && !elsewhere
 }
 
 var commandPath = regexp.MustCompile(
@@ -239,7 +246,7 @@ func TestHelpExamples(t *testing.T) {
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
-		if c.HasSubCommands() || c.Flags().Lookup("addr") == nil || strings.HasPrefix(c.CommandPath(), "carillon bench") {
+		if !needsOnlyACluster(c) {
 			return
 		}
 		for _, line := range strings.Split(c.Example, "\n") {

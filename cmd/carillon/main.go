@@ -23,6 +23,7 @@ import (
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exportcmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/help"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/outboxcmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/servercmd"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/settings"
@@ -148,6 +149,7 @@ func addCommands(root *cobra.Command) {
 		timercmd.NewCountCommand(),
 		timercmd.NewFinishedCommand(),
 		workcmd.NewCommand(),
+		outboxcmd.NewCommand(),
 		timercmd.NewDeadCommand(),
 	)
 	addGroup(root, "Manage many timers:",

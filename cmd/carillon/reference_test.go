@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/outboxcmd"
 	"github.com/carillon-timers/carillon/node"
 )
 
@@ -65,6 +66,14 @@ func TestMetricsTables(t *testing.T) {
 			help += " (histogram)"
 		}
 		fmt.Fprintf(&b, "`%s` | %s\n", name, help)
+	}
+	b.WriteString("\nThe [outbox relay](../guides/outbox.md#run-the-relay) has metrics of its own:\n\nmetric | meaning\n---|---\n")
+	for _, m := range outboxcmd.Metrics {
+		name := m.Name
+		if len(m.Labels) > 0 {
+			name += "{" + strings.Join(m.Labels, ",") + "}"
+		}
+		fmt.Fprintf(&b, "`%s` | %s\n", name, strings.TrimSuffix(m.Help, "."))
 	}
 	checkTables(t, "../../docs/reference/metrics.md", b.String()+"\n")
 }

@@ -3,8 +3,10 @@ package input
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -62,6 +64,9 @@ var units = map[string]unit{
 	"d": {"h", 24}, "day": {"h", 24}, "days": {"h", 24},
 	"w": {"h", 7 * 24}, "week": {"h", 7 * 24}, "weeks": {"h", 7 * 24},
 }
+
+// SpanUnits lists the units that Span reads, in order. The first is empty: a number alone.
+func SpanUnits() []string { return slices.Sorted(maps.Keys(units)) }
 
 // unitDuration reads numbers with units, or a number of seconds alone.
 func unitDuration(text string) (time.Duration, error) {

@@ -1,0 +1,3 @@
+// Package outboxcmd is carillon outbox. It prints the schema of package outbox, or runs its relay and serves the relay's
+// health checks and metrics.
+package outboxcmd

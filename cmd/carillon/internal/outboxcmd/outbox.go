@@ -1,0 +1,119 @@
+package outboxcmd
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
+	"github.com/carillon-timers/carillon/cmd/carillon/outbox"
+)
+
+const help = `Schedule timers inside your own PostgreSQL transactions.
+
+The application calls carillon.schedule, carillon.touch or carillon.cancel in SQL, which write a row.
+This command is the relay that carries committed rows to the cluster, in commit order for each ID.
+Run two or more: one is active, and another takes over within seconds.
+
+--print-sql prints the schema for your migrations. With --namespace, that schema makes the namespace
+the default of calls that name none.
+
+Keep the password off the command line: use $PGPASSWORD, ~/.pgpass or $CARILLON_OUTBOX_POSTGRES.`
+
+type options struct {
+	cluster  conn.Flags
+	log      cliflag.LogFlags
+	printSQL bool
+	postgres string
+	poll     time.Duration
+	http     string
+}
+
+// NewCommand returns carillon outbox.
+func NewCommand() *cobra.Command {
+	o := &options{poll: outbox.DefaultPoll}
+	cmd := &cobra.Command{
+		Use:   "outbox",
+		Short: "Relay timers from a PostgreSQL outbox, or print its schema",
+		Long:  help,
+		Example: `  carillon outbox --print-sql | psql shop
+  carillon outbox --postgres postgres://relay@localhost/shop --http 127.0.0.1:7490`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 { // it is not repeated, because it may have a password
+				return exit.Usagef("unexpected argument; give the database as --postgres URL")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.printSQL {
+				return o.printSchema(cmd)
+			}
+			return o.relay(cmd)
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&o.printSQL, "print-sql", false, "print the SQL that creates or renews the schema, and exit")
+	f.StringVar(&o.postgres, "postgres", "", "relay from the database at this `URL`; keyword=value settings work too")
+	cliflag.PositiveDurationVar(f, &o.poll, "poll", "look for new rows once in this `duration`")
+	f.StringVar(&o.http, "http", "", "serve /livez, /readyz and /metrics at this `address`, such as 127.0.0.1:7490")
+	o.log.Register(f, "info")
+	o.cluster.RegisterWithoutTimeout(f)
+	return cmd
+}
+
+// namespace returns --namespace, or "" if it was not given.
+func (o *options) namespace(cmd *cobra.Command) string {
+	if !cmd.Flags().Changed("namespace") {
+		return ""
+	}
+	return o.cluster.Namespace
+}
+
+func (o *options) printSchema(cmd *cobra.Command) error {
+	if cliflag.OnCommandLine(cmd.Flags(), "postgres") {
+		return exit.Conflict("--print-sql", "--postgres")
+	}
+	sql, err := outbox.Schema(o.namespace(cmd))
+	if err != nil {
+		return &exit.UsageError{Err: err}
+	}
+	_, err = io.WriteString(cmd.OutOrStdout(), sql)
+	return err
+}
+
+func (o *options) relay(cmd *cobra.Command) error {
+	if o.postgres == "" {
+		return exit.Missing("--postgres or --print-sql")
+	}
+	logger, _, err := o.log.Logger(cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	o.cluster.Logger = logger
+	cluster, err := o.cluster.Config(cmd.Context())
+	if err != nil {
+		return err
+	}
+	relay, err := outbox.New(outbox.Config{
+		Postgres:  o.postgres,
+		Cluster:   cluster,
+		Namespace: o.namespace(cmd),
+		Poll:      o.poll,
+		Logger:    logger,
+	})
+	if err != nil {
+		return &exit.UsageError{Err: err}
+	}
+	if o.http != "" {
+		stop, err := serve(o.http, relay.Status, logger)
+		if err != nil {
+			return fmt.Errorf("serve --http: %w", err)
+		}
+		defer stop()
+	}
+	return relay.Run(cmd.Context())
+}

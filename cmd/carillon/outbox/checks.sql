@@ -1,0 +1,207 @@
+-- The next functions check a body, so that a mistake fails the caller's transaction. Carillon checks the rest.
+
+CREATE OR REPLACE FUNCTION carillon.invalid(field text, value jsonb, expected text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    shown text := coalesce(value::text, '(unset)');
+BEGIN
+    IF length(shown) > 60 THEN
+        shown := left(shown, 60) || '...';
+    END IF;
+    RAISE invalid_parameter_value USING MESSAGE = 'carillon: invalid ' || field || ' ' || shown || ': expected ' || expected;
+END
+$$;
+
+-- known_fields describes the fields of a body. It is generated from Carillon's contract.
+CREATE OR REPLACE FUNCTION carillon.known_fields() RETURNS jsonb
+LANGUAGE sql IMMUTABLE AS $$ SELECT '{
+{{.Fields}}
+}'::jsonb $$;
+
+-- camel_case spells max_attempts and max-attempts as maxAttempts.
+CREATE OR REPLACE FUNCTION carillon.camel_case(name text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT string_agg(CASE WHEN n = 1 THEN word ELSE upper(left(word, 1) COLLATE "C") || substr(word, 2) END, '' ORDER BY n)
+    FROM regexp_split_to_table(btrim(name, '_-'), '[_-]+') WITH ORDINALITY AS words (word, n)
+$$;
+
+-- expectation says what is expected of a value that does not suit its field. It is NULL for a value that does.
+CREATE OR REPLACE FUNCTION carillon.expectation(field jsonb, value jsonb) RETURNS text
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    type text := jsonb_typeof(value);
+    content text := value #>> '{}';
+    low numeric := field -> 'min';
+    high numeric := field -> 'max';
+BEGIN
+    CASE field ->> 'kind'
+    WHEN 'text' THEN
+        IF type <> 'string' THEN
+            RETURN 'a text in quotes';
+        ELSIF octet_length(convert_to(content, 'UTF8')) NOT BETWEEN coalesce(low, 0) AND high THEN
+            RETURN coalesce(low || ' to ', 'at most ') || high || ' bytes';
+        END IF;
+    WHEN 'duration' THEN
+        IF content !~ {{.DurationPattern}} THEN
+            RETURN 'a duration such as 180s, 1500ms, 30m, 1h30m, 2d, 1w, PT5M or 0:05:00';
+        ELSIF content ~ '^-[1-9][0-9]*[smhdw]?$' THEN
+            RETURN 'a duration that is not negative';
+        END IF;
+    WHEN 'timestamp' THEN
+        IF content !~ '^\s*[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])'
+            AND (content !~ {{.DurationPattern}} OR content ~ ':') THEN
+            RETURN 'a time such as 2030-01-31T08:00:00Z, "2030-01-31 08:00 Europe/Berlin", Unix seconds, or 2h from now';
+        END IF;
+    WHEN 'json' THEN
+        -- Its size as it was written is not known here, but is at least that without spaces.
+        IF octet_length(convert_to(replace(content, ' ', ''), 'UTF8')) > high AND content !~ '[0-9]{20}' THEN
+            RETURN 'at most ' || high || ' bytes';
+        END IF;
+    WHEN 'base64' THEN
+        IF content !~ '^[A-Za-z0-9+/_=\s-]*$' OR length(translate(content, E'= \t\r\n', '')) * 3 / 4 > high THEN
+            RETURN 'base64 of at most ' || high || ' bytes; a text goes into the field text';
+        END IF;
+    WHEN 'url' THEN
+        IF content !~* '^https?://.' OR octet_length(convert_to(content, 'UTF8')) > high THEN
+            RETURN 'an http or https URL of at most ' || high || ' bytes';
+        END IF;
+    WHEN 'integer', 'number' THEN
+        IF content !~ '^-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?$' THEN
+            RETURN 'a number';
+        ELSIF content::numeric NOT BETWEEN low AND high THEN
+            RETURN low || ' to ' || high;
+        ELSIF field ->> 'kind' = 'integer' AND content::numeric <> trunc(content::numeric) THEN
+            RETURN 'a whole number';
+        END IF;
+    WHEN 'boolean' THEN
+        IF type <> 'boolean' THEN
+            RETURN 'true or false';
+        END IF;
+    WHEN 'choice' THEN
+        IF type <> 'number' AND carillon.choice(field, value) <> ALL (string_to_array(field ->> 'of', ', ') || '{unspecified}') THEN
+            RETURN 'one of ' || (field ->> 'of');
+        END IF;
+    WHEN 'map' THEN
+        IF type <> 'object' OR jsonb_path_exists(value, 'strict $.keyvalue() ? (@.key == "" || @.value.type() != "string")') THEN
+            RETURN 'an object of texts, such as {"customer": "7"}';
+        END IF;
+    WHEN 'days' THEN
+        IF type NOT IN ('string', 'array') THEN
+            RETURN 'a text or a list of texts';
+        END IF;
+    WHEN 'object' THEN
+        IF type <> 'object' THEN
+            RETURN 'an object';
+        END IF;
+    ELSE
+        NULL;
+    END CASE;
+    RETURN NULL;
+END
+$$;
+
+-- choice spells at-most-once and GUARANTEE_AT_MOST_ONCE as at_most_once.
+CREATE OR REPLACE FUNCTION carillon.choice(field jsonb, value jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT regexp_replace(lower(replace(value #>> '{}', '-', '_') COLLATE "C"), '^' || (field ->> 'prefix'), '')
+$$;
+
+-- read_fields checks each field of an object, and adds it to the fields under its path in the contract: "in" as timer.delay.
+CREATE OR REPLACE FUNCTION carillon.read_fields(fields jsonb, object jsonb, prefix text) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    name text;
+    value jsonb;
+    field jsonb;
+    expected text;
+BEGIN
+    FOR name, value IN SELECT * FROM jsonb_each(object) LOOP
+        CONTINUE WHEN value = 'null';
+        field := carillon.known_fields() -> (prefix || name);
+        IF field IS NULL THEN
+            field := carillon.known_fields() -> (prefix || carillon.camel_case(name));
+        END IF;
+        IF field IS NULL THEN
+            SELECT string_agg(substr(known, length(prefix) + 1), ', ' ORDER BY known) INTO expected
+            FROM jsonb_object_keys(carillon.known_fields()) AS known
+            WHERE starts_with(known, prefix) AND strpos(substr(known, length(prefix) + 1), '.') = 0;
+            PERFORM carillon.invalid('field', to_jsonb(prefix || name), 'one of ' || expected);
+        END IF;
+        expected := carillon.expectation(field, value);
+        IF expected IS NULL AND fields -> (field ->> 'path') <> value THEN
+            expected := 'only one value for ' || (field ->> 'path');
+        ELSIF expected IS NULL AND field ->> 'kind' = 'timestamp' AND value #>> '{}' ~ '^[0-9-]{10}([T ][0-9:.]*)?$'
+            AND value #>> '{}' ~ '-' AND (prefix <> '' OR object ->> 'zone' IS NULL) THEN
+            expected := 'a time with its zone, such as a timestamptz, 2030-01-31T08:00:00Z or "2030-01-31 08:00 Europe/Berlin"';
+        END IF;
+        IF expected IS NOT NULL THEN
+            PERFORM carillon.invalid(prefix || name, value, expected);
+        END IF;
+        IF field ->> 'kind' = 'object' THEN
+            fields := carillon.read_fields(fields, value, prefix || carillon.camel_case(name) || '.');
+        END IF;
+        fields := jsonb_set(fields, ARRAY[field ->> 'path'], value);
+    END LOOP;
+    RETURN fields;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION carillon.read_body(body text) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    object jsonb;
+BEGIN
+    IF octet_length(convert_to(body, 'UTF8')) > {{.MaxBodyBytes}} THEN
+        PERFORM carillon.invalid('body', to_jsonb(body), 'at most {{.MaxBodyBytes}} bytes');
+    END IF;
+    object := replace(body, '\u0000', '\u0020'); -- a payload may have a NUL, which jsonb cannot hold
+    IF jsonb_typeof(object) IS DISTINCT FROM 'object' THEN
+        PERFORM carillon.invalid('body', object, 'a JSON object such as {"in": "30m", "queue": "orders"}');
+    END IF;
+    RETURN carillon.read_fields('{}', object, '');
+END
+$$;
+
+-- check_timer checks what concerns several fields, and returns the fields.
+CREATE OR REPLACE FUNCTION carillon.check_timer(fields jsonb, operation text) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    if_exists text := carillon.choice(carillon.known_fields() -> 'ifExists', fields -> 'ifExists');
+    touches boolean := operation = 'touch' OR coalesce(if_exists IN ('touch', '4'), false);
+    rules integer := num_nonnulls(
+        fields -> 'timer.repeat.every', fields -> 'timer.repeat.cron', fields -> 'timer.repeat.period');
+    times integer := num_nonnulls(
+        fields -> 'timer.delay', coalesce(fields -> 'timer.due', nullif(fields -> 'timer.local', '""')));
+    attribute_bytes bigint;
+BEGIN
+    IF num_nonnulls(fields -> 'timer.queue', fields -> 'timer.webhook') <> 1 THEN
+        PERFORM carillon.invalid('queue', fields -> 'timer.queue', 'either a queue or a webhook');
+    ELSIF times > 1 THEN
+        PERFORM carillon.invalid('in', fields -> 'timer.delay', 'only one of in and at');
+    ELSIF times + rules = 0 THEN
+        PERFORM carillon.invalid('in', NULL, 'one of in, at, every, cron and period');
+    ELSIF rules > 1 THEN
+        PERFORM carillon.invalid('repeat', fields -> 'timer.repeat', 'only one of every, cron and period');
+    ELSIF fields -> 'plan' = 'true' THEN
+        PERFORM carillon.invalid('plan', 'true', 'no plan, because the outbox returns no answer');
+    ELSIF operation = 'touch' AND if_exists NOT IN ('touch', '4') THEN
+        PERFORM carillon.invalid('ifExists', fields -> 'ifExists', 'no ifExists in a touch');
+    ELSIF touches AND (fields -> 'timer.delay' IS NULL OR rules > 0
+        OR num_nonnulls(fields -> 'timer.window', fields -> 'timer.expiry') > 0) THEN
+        PERFORM carillon.invalid('in', fields -> 'timer.delay', 'a touch with in, and without a rule, a window or an expiry');
+    ELSIF NOT touches AND (num_nonnulls(fields -> 'maxWait', fields -> 'slack') > 0 OR fields -> 'keepFirst' = 'true') THEN
+        PERFORM carillon.invalid('ifExists', fields -> 'ifExists', 'a touch, because of maxWait, slack or keepFirst');
+    ELSIF if_exists = 'apply' AND rules = 0 THEN
+        PERFORM carillon.invalid('ifExists', fields -> 'ifExists', 'every, cron or period in an apply');
+    END IF;
+    IF num_nonnulls(fields -> 'timer.headers', fields -> 'timer.labels') > 0 THEN
+        SELECT sum(octet_length(convert_to(key || value, 'UTF8'))) INTO attribute_bytes
+        FROM (SELECT * FROM jsonb_each_text(fields -> 'timer.headers')
+              UNION ALL SELECT * FROM jsonb_each_text(fields -> 'timer.labels')) AS pairs;
+        IF attribute_bytes > {{.MaxAttributeBytes}} THEN
+            PERFORM carillon.invalid('size of headers and labels', to_jsonb(attribute_bytes), 'at most {{.MaxAttributeBytes}} bytes');
+        END IF;
+    END IF;
+    RETURN fields;
+END
+$$;

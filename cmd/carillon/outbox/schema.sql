@@ -1,0 +1,114 @@
+-- The Carillon outbox, as printed by: carillon outbox --print-sql
+--
+-- It needs PostgreSQL 13 or later. Running it again keeps all rows and grants, and renews the functions. Run it again after
+-- an upgrade of Carillon, so that the checks know the new fields of a timer.
+--
+-- Nobody but the owner has any access until you grant it:
+--
+--   GRANT USAGE ON SCHEMA carillon TO app, relay;
+--   GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA carillon TO app;
+--   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA carillon TO relay;
+
+CREATE SCHEMA IF NOT EXISTS carillon;
+
+CREATE TABLE IF NOT EXISTS carillon.settings (
+    only_row          boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+    version           integer NOT NULL, -- of the tables; a relay refuses a version that it does not know
+    default_namespace text NOT NULL DEFAULT 'default'
+);
+INSERT INTO carillon.settings (version) VALUES ({{.Version}}) ON CONFLICT DO NOTHING;
+{{- if .Namespace}}
+UPDATE carillon.settings SET default_namespace = '{{.Namespace}}';
+{{- end}}
+
+-- The operations that have not reached Carillon yet.
+CREATE TABLE IF NOT EXISTS carillon.outbox (
+    seq        bigint GENERATED ALWAYS AS IDENTITY, -- for one key, the order of the commits
+    key        bigint NOT NULL,                     -- a hash of namespace and ID
+    namespace  text NOT NULL,
+    id         text NOT NULL,
+    operation  text NOT NULL,                       -- schedule, touch or cancel
+    body       text,
+    created_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+    request_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    attempts   integer NOT NULL DEFAULT 0,
+    retry_at   timestamptz,                         -- set while the row waits
+    last_error text,
+    PRIMARY KEY (key, seq)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0,
+    autovacuum_vacuum_threshold = 10000,
+    vacuum_truncate = false -- truncating would lock out the application for a moment
+);
+CREATE INDEX IF NOT EXISTS outbox_new ON carillon.outbox (seq) WHERE retry_at IS NULL;
+CREATE INDEX IF NOT EXISTS outbox_waiting ON carillon.outbox (namespace, retry_at) WHERE retry_at IS NOT NULL;
+
+-- The operations that Carillon has refused. They stay until you delete them.
+CREATE TABLE IF NOT EXISTS carillon.refusals (
+    request_id uuid PRIMARY KEY,
+    namespace  text NOT NULL,
+    id         text NOT NULL,
+    operation  text NOT NULL,
+    body       text,
+    created_at timestamptz NOT NULL,
+    refused_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+    reason     text NOT NULL, -- stable, such as INVALID_FIELD
+    message    text NOT NULL
+);
+
+-- Which relay is active.
+CREATE TABLE IF NOT EXISTS carillon.lease (
+    only_row   boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+    holder     text NOT NULL DEFAULT '',
+    expires_at timestamptz NOT NULL DEFAULT '-infinity'
+);
+INSERT INTO carillon.lease DEFAULT VALUES ON CONFLICT DO NOTHING;
+
+{{template "checks.sql" .}}
+-- enqueue checks an operation and writes its row.
+CREATE OR REPLACE FUNCTION carillon.enqueue(operation text, id text, body text, namespace text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    fields jsonb;
+    key bigint;
+BEGIN
+    IF id IS NULL OR octet_length(convert_to(id, 'UTF8')) NOT BETWEEN 1 AND {{.MaxNameBytes}} THEN
+        PERFORM carillon.invalid('id', to_jsonb(id), '1 to {{.MaxNameBytes}} bytes');
+    END IF;
+    IF operation <> 'cancel' THEN
+        fields := carillon.read_body(body);
+        fields := carillon.check_timer(fields, operation);
+    END IF;
+    IF fields ->> 'timer.id' <> id THEN
+        PERFORM carillon.invalid('id', fields -> 'timer.id', 'no other ID in the body than in the call');
+    END IF;
+    IF fields ->> 'timer.namespace' <> nullif(namespace, '') THEN
+        PERFORM carillon.invalid('namespace', fields -> 'timer.namespace', 'no other namespace in the body than in the call');
+    END IF;
+    namespace := coalesce(nullif(namespace, ''), nullif(fields ->> 'timer.namespace', ''));
+    IF namespace IS NULL THEN
+        SELECT default_namespace INTO STRICT namespace FROM carillon.settings;
+    END IF;
+    IF namespace !~ '{{.NamespacePattern}}' THEN
+        PERFORM carillon.invalid('namespace', to_jsonb(namespace), '1 to 63 characters of a-z, 0-9 and -');
+    END IF;
+
+    -- The lock lasts until the commit, and the row gets its number under the lock. So the numbers of one timer's rows are
+    -- in the order of their commits.
+    key := hashtextextended(namespace || '/' || id, 0);
+    PERFORM pg_advisory_xact_lock(key);
+    INSERT INTO carillon.outbox (key, namespace, id, operation, body) VALUES (key, namespace, id, operation, body);
+END
+$$;
+
+-- These are for the application. They run with their owner's rights, so a caller needs none on the tables.
+{{range $operation := .Writes}}{{range $type := $.BodyTypes}}
+CREATE OR REPLACE FUNCTION carillon.{{$operation}}(id text, body {{$type}}, namespace text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN PERFORM carillon.enqueue('{{$operation}}', id, body::text, namespace); END $$;
+{{end}}{{end}}
+CREATE OR REPLACE FUNCTION carillon.cancel(id text, namespace text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN PERFORM carillon.enqueue('cancel', id, NULL, namespace); END $$;
+
+REVOKE ALL ON ALL FUNCTIONS IN SCHEMA carillon FROM PUBLIC;

@@ -1,0 +1,104 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+// Every relay, active or not, checks the database and the cluster. So a standby that could not take over says so in time.
+
+const (
+	checkPause = time.Second
+	// checkShare stretches the pause after a slow check, so that counting a huge backlog takes at most one part in so many
+	// of the time.
+	checkShare = 20
+	// clusterTimeout is longer than the SDK takes to give up on a silent node.
+	clusterTimeout = 3 * time.Second
+)
+
+// dependency is something that a relay needs.
+type dependency struct {
+	name  string
+	check func(context.Context) error
+	// isMistake reports whether an error comes from the setup rather than from an outage.
+	isMistake func(error) bool
+	setUp     func(*Status, bool)
+}
+
+func (r *Relay) watchDatabase(ctx context.Context) error {
+	db := &database{config: r.postgres, namespace: r.config.Namespace}
+	defer db.close()
+	return r.watch(ctx, dependency{
+		name: "database",
+		check: func(ctx context.Context) error {
+			backlog, err := db.backlog(ctx)
+			if err == nil {
+				r.update(func(s *Status) { s.Backlog = backlog })
+			}
+			return err
+		},
+		isMistake: isDatabaseMistake,
+		setUp:     func(s *Status, up bool) { s.DatabaseUp = up },
+	})
+}
+
+func (r *Relay) watchCluster(ctx context.Context) error {
+	var cluster *client.Client
+	defer func() {
+		if cluster != nil {
+			cluster.Close()
+		}
+	}()
+	return r.watch(ctx, dependency{
+		name: "cluster",
+		check: func(ctx context.Context) (err error) {
+			ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+			defer cancel()
+			if cluster == nil {
+				cluster, err = client.Dial(ctx, r.config.Cluster)
+				return err
+			}
+			_, err = cluster.Members(ctx)
+			return err
+		},
+		isMistake: func(err error) bool {
+			_, denied := errors.AsType[*client.DeniedError](err)
+			_, invalid := errors.AsType[*client.InvalidError](err)
+			return denied || invalid
+		},
+		setUp: func(s *Status, up bool) { s.ClusterUp = up },
+	})
+}
+
+// watch checks a dependency until the context ends. It gives up only at a mistake before the first success. After that
+// even a wrong password is waited out, because somebody may be changing it.
+func (r *Relay) watch(ctx context.Context, d dependency) error {
+	everUp, up := false, false
+	for {
+		began := time.Now()
+		err := d.check(ctx)
+		pause := checkPause
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && !everUp && d.isMistake(err):
+			return fmt.Errorf("check the %s: %w", d.name, err)
+		case err != nil:
+			r.warn(d.name+" unavailable", "error", err)
+		case !up:
+			r.config.Logger.Info(d.name + " available")
+		default:
+			pause = min(max(pause, checkShare*time.Since(began)), 30*time.Second)
+		}
+		up = err == nil
+		everUp = everUp || up
+		r.update(func(s *Status) { d.setUp(s, up) })
+		if !sleep(ctx, pause) {
+			return nil
+		}
+	}
+}
