@@ -26,6 +26,7 @@ TESTFLAGS  ?=
 BENCHFLAGS ?=
 FOR        ?= 30m
 MODELFLAGS ?=
+OUTBOXFLAGS ?=
 ALERTFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
 ARCHES     ?= amd64 arm64
@@ -48,7 +49,7 @@ GOGC=400 nice -n 10 go test -vet=off $(1) -p 3 -parallel $(PARALLEL) $(TESTFLAGS
 wait $$clusters && exit $$failed
 endef
 
-.PHONY: alerts lint docs clients openapi proxies page screenshots dist tools shipping
+.PHONY: alerts lint docs clients openapi outbox bench-outbox proxies page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -112,6 +113,9 @@ proxies: build ## run the examples for nginx and HAProxy before a real cluster
 page: build ## test the web page in headless Chromium
 	$(BESIDE) $(PYTHON) -m unittest discover node/web
 
+outbox: build ## test the PostgreSQL outbox, with one round of faults; OUTBOXFLAGS='-for 10m' repeats them
+	go test ./jepsen-lite/outbox -count=1 -timeout 0 -parallel 8 -binary $(abspath $(BIN)) -python $(PYTHON) $(OUTBOXFLAGS)
+
 screenshots: build ## take the pictures of the README anew
 	$(BESIDE) $(PYTHON) node/web/screenshots.py node/web
 
@@ -145,6 +149,9 @@ bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against
 
 bench-sdks: build ## measure a worker of the Python and JavaScript SDKs beside Celery (1 min); needs Debian's redis-server, python3-celery and python3-redis
 	PYTHONPATH=$(CURDIR)/client/python $(PYTHON) client/benchmark/run.py $(BIN)
+
+bench-outbox: build ## measure the PostgreSQL outbox: rows a second, and the time from commit to scheduled (2 min)
+	go test ./jepsen-lite/outbox -run '^$$' -bench . -benchtime 1x -binary $(abspath $(BIN)) $(OUTBOXFLAGS)
 
 bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, in one table (15 min)
 	cd jepsen-lite/compare && go run . -binary ../../$(BIN) -json ../out/bench-compare.json $(BENCHFLAGS)

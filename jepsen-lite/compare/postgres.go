@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -30,8 +26,7 @@ const (
 // postgres is a primary with two standbys; a commit waits until one of them has it on disk too, so that it is on two of
 // three as with the other systems. A worker polls with SELECT ... FOR UPDATE SKIP LOCKED and deletes what it has handled.
 type postgres struct {
-	bin     string
-	account *syscall.Credential // nil: as this user
+	tools   local.PostgresTools
 	version string
 	servers []*local.Process
 	pool    *pgxpool.Pool
@@ -43,41 +38,9 @@ func (p *postgres) Title() string {
 
 func (p *postgres) Servers() []*local.Process { return p.servers }
 
-// find finds the tools, and the user to run as: PostgreSQL refuses to run as root.
-func (p *postgres) find(dir string) error {
-	found, err := exec.LookPath("initdb")
+func (p *postgres) Start(ctx context.Context, dir string) (err error) {
+	p.tools, err = local.FindPostgres(dir)
 	if err != nil {
-		all, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-		if len(all) == 0 {
-			return err
-		}
-		found = all[len(all)-1]
-	}
-	if found, err = filepath.EvalSymlinks(found); err != nil {
-		return err
-	}
-	p.bin = filepath.Dir(found)
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	u, err := user.Lookup("postgres")
-	if err != nil {
-		return fmt.Errorf("PostgreSQL does not run as root: %w", err)
-	}
-	uid, err := strconv.ParseUint(u.Uid, 10, 32)
-	if err != nil {
-		return err
-	}
-	gid, err := strconv.ParseUint(u.Gid, 10, 32)
-	if err != nil {
-		return err
-	}
-	p.account = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	return os.Chown(dir, int(uid), int(gid))
-}
-
-func (p *postgres) Start(ctx context.Context, dir string) error {
-	if err := p.find(dir); err != nil {
 		return err
 	}
 	ports, err := local.FreePorts(3)
@@ -85,7 +48,7 @@ func (p *postgres) Start(ctx context.Context, dir string) error {
 		return err
 	}
 	primary := filepath.Join(dir, "primary")
-	if err := p.tool(ctx, dir, "initdb", "-D", primary, "-U", "postgres", "--auth=trust", "-E", "UTF8", "--no-locale"); err != nil {
+	if err := p.tools.Run(ctx, dir, "initdb", "-D", primary, "-U", "postgres", "--auth=trust", "-E", "UTF8", "--no-locale"); err != nil {
 		return err
 	}
 	if err := p.serve(dir, "primary", ports[0]); err != nil {
@@ -96,7 +59,7 @@ func (p *postgres) Start(ctx context.Context, dir string) error {
 		return err
 	}
 	for i, name := range []string{"s1", "s2"} {
-		if err := p.tool(ctx, dir, "pg_basebackup", "-h", "127.0.0.1", "-p", fmt.Sprint(ports[0]), "-U", "postgres",
+		if err := p.tools.Run(ctx, dir, "pg_basebackup", "-h", "127.0.0.1", "-p", fmt.Sprint(ports[0]), "-U", "postgres",
 			"-D", filepath.Join(dir, name), "-R", "-X", "stream",
 			"-c", "fast"); err != nil {
 			return err
@@ -108,24 +71,12 @@ func (p *postgres) Start(ctx context.Context, dir string) error {
 	return p.setUp(ctx)
 }
 
-// tool runs one of PostgreSQL's programs to its end.
-func (p *postgres) tool(ctx context.Context, dir, name string, args ...string) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(p.bin, name), args...)
-	cmd.Dir = dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.account}
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, out)
-	}
-	return nil
-}
-
 func (p *postgres) serve(dir, name string, port int) error {
 	s := &local.Process{
 		Name: name,
-		Path: filepath.Join(p.bin, "postgres"),
+		Path: filepath.Join(p.tools.Bin, "postgres"),
 		Log:  filepath.Join(dir, name+".log"),
-		User: p.account,
+		User: p.tools.User,
 		Args: []string{
 			"-D", filepath.Join(dir, name),
 			"-p", fmt.Sprint(port),
