@@ -19,6 +19,7 @@
 //	go        A whole program is run as it is. In a fragment, ctx and a *client.Client named c are defined, imports are
 //	          added, and "return err" fails the test. A fragment's functions and types are visible to the whole page,
 //	          and its Test functions are run.
+//	sql       psql runs it, on a page with the directive postgres.
 //	others    text, json, yaml, mermaid and the like are not run. A block without a language is an error.
 //
 // Output is compared loosely. Runs of spaces count as one, "..." matches any text, and a shown line may be the start of
@@ -46,6 +47,7 @@
 // These stand alone:
 //
 //	server OPTIONS    Give the page's "carillon dev" these options too. With "server none" the page starts its own.
+//	postgres          Start a PostgreSQL for the page, and put its address into $DATABASE_URL.
 //	skip-page REASON  Treat every block of the page as skipped.
 //	interrupt         Press Ctrl-C in the newest background sample.
 //	setup             The following lines of the comment are shell commands that the reader need not see.

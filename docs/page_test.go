@@ -32,6 +32,7 @@ func (s sample) has(directive string) bool {
 // The languages of steps that stand in a comment.
 const (
 	interruptStep = "interrupt"
+	postgresStep  = "postgres"
 	goPrelude     = "go-prelude"
 )
 
@@ -91,6 +92,8 @@ func (p *pageParser) directive(line int, name, argument, body string) error {
 		p.skipReason = argument
 	case name == "interrupt":
 		p.add(sample{line: line, language: interruptStep})
+	case name == "postgres":
+		p.add(sample{line: line, language: postgresStep})
 	case name == "setup":
 		p.add(sample{line: line + 1, language: "sh", code: argument + "\n" + body})
 	case name == "prelude" && argument == "go":

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 const (
@@ -87,6 +89,7 @@ type reader struct {
 	help    *commandHelp
 
 	serverStarted bool
+	hasPostgres   bool
 	previous      *process
 	background    []*process
 }
@@ -106,6 +109,10 @@ func (r *reader) follow(s sample) {
 		r.awaitOutput(s)
 	case s.language == interruptStep:
 		r.interrupt(s)
+	case s.language == postgresStep:
+		r.startPostgres()
+	case s.language == "sql" && r.hasPostgres:
+		r.run(s, exchange{command: `psql "$DATABASE_URL" -v ON_ERROR_STOP=1 -f ` + r.save(s, ".sql")})
 	case s.language == "console":
 		for _, e := range exchangesOf(s.code) {
 			r.run(s, e)
@@ -172,6 +179,16 @@ func (r *reader) startServer(s sample) {
 	if !p.waitForText("Carillon runs") {
 		r.fail(s, p, "the page's server did not start")
 	}
+}
+
+func (r *reader) startPostgres() {
+	postgres, err := local.StartPostgres(r.t.Context(), "fsync=off")
+	r.must(err)
+	r.t.Cleanup(postgres.Remove)
+	r.hasPostgres = true
+	modules := absolute(r.t, "bin/tools/usr/share/nodejs") // where .ci/tools puts node-postgres
+	r.link("node_modules/pg", filepath.Join(modules, "pg"))
+	r.env = append(r.env, "DATABASE_URL="+postgres.URL("postgres"), "NODE_PATH="+modules)
 }
 
 func (r *reader) run(s sample, e exchange) {
