@@ -124,6 +124,8 @@ func (c *cluster) start(id string) *node {
 	carillonv1.RegisterDeliveriesServer(n.server, n)
 	carillonv1.RegisterClusterServer(n.server, n)
 	carillonv1.RegisterClockServer(n.server, fakeClock{c: c})
+	carillonv1.RegisterQueuesServer(n.server, olderQueues{})
+	carillonv1.RegisterAdminServer(n.server, olderAdmin{})
 	server, listener := n.server, n.listener
 	go server.Serve(listener)
 	return n

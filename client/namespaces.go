@@ -105,13 +105,27 @@ func namespaceOf(pb *carillonv1.Namespace) Namespace {
 // CreateNamespace creates a namespace with settings. It also succeeds if the namespace already has timers, or the same
 // settings.
 func (c *Client) CreateNamespace(ctx context.Context, name string, s NamespaceSettings) (Namespace, error) {
-	pb, err := write(ctx, c, "create namespace", "", (*endpoint).CreateNamespace, s.request(name))
-	return namespaceOf(pb), err
+	return s.store(ctx, c, "create namespace", (*endpoint).CreateNamespace, name)
 }
 
 // UpdateNamespace changes the settings that are not nil.
 func (c *Client) UpdateNamespace(ctx context.Context, name string, s NamespaceSettings) (Namespace, error) {
-	pb, err := write(ctx, c, "update namespace", "", (*endpoint).UpdateNamespace, s.request(name))
+	return s.store(ctx, c, "update namespace", (*endpoint).UpdateNamespace, name)
+}
+
+// store sends the settings. It fails if a node has dropped one that it does not know, as older versions do without an error.
+func (s NamespaceSettings) store(
+	ctx context.Context, c *Client, call string, method unary[carillonv1.NamespaceRequest, carillonv1.Namespace], name string,
+) (Namespace, error) {
+	request := s.request(name)
+	pb, err := write(ctx, c, call, "", method, request)
+	switch sent, kept := request.Settings, pb.GetSettings(); {
+	case err != nil:
+	case sent.GetMaxAttempts() != 0 && kept.GetMaxAttempts() == 0:
+		err = wrap(call, name, &NotSupportedError{Field: "max_attempts"})
+	case sent.GetNotify() != "" && sent.GetNotify() != "none" && kept.GetNotify() == "":
+		err = wrap(call, name, &NotSupportedError{Field: "notify"})
+	}
 	return namespaceOf(pb), err
 }
 

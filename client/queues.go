@@ -5,6 +5,7 @@ import (
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 )
 
 // QueueSettings limit a queue's deliveries. Timers beyond a limit wait in order. A nil field is not set, or is left
@@ -102,7 +103,22 @@ func (c *Client) SetQueue(ctx context.Context, name string, s QueueSettings) (Qu
 			Rate:              s.Rate,
 		},
 	})
-	return queueOf(pb), err
+	queue := queueOf(pb)
+	if err == nil {
+		err = s.checkKept(queue)
+	}
+	return queue, err
+}
+
+// checkKept fails if a node has dropped a setting that it does not know, as older versions do without an error.
+func (s QueueSettings) checkKept(queue Queue) error {
+	if s.Rate == nil || *s.Rate == "" || queue.Rate != nil {
+		return nil
+	}
+	if gap, err := input.Rate(*s.Rate); err == nil && gap == 0 {
+		return nil // the limit was to be removed
+	}
+	return wrap("set queue", queue.Name, &NotSupportedError{Field: "rate"})
 }
 
 // PauseQueue stops a queue's deliveries for d, or with 0 until ResumeQueue. Its timers do not change, and new ones are
