@@ -144,6 +144,9 @@ func (f *FSM) List(q ListQuery) ListPage {
 // listByID is List in the order in which the table is indexed.
 func (f *FSM) listByID(q ListQuery) ListPage {
 	namespace, prefix := q.indexRange()
+	if q.readsErrors() {
+		q.ScanLimit = min(q.ScanLimit, maxErrorScan)
+	}
 	start, size, looked := prefix, 0, 0
 	if q.After >= start && q.After != "" {
 		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte

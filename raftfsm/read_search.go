@@ -19,6 +19,14 @@ const (
 	finishedQueueField = 9
 )
 
+// maxErrorScan is MaxScan for a list that holds the lock while it reads errors, each of which may have 1 KiB.
+const maxErrorScan = 500
+
+// readsErrors reports whether a query looks into the last error of each dead letter.
+func (q ListQuery) readsErrors() bool {
+	return q.Dead && (q.Filter.GetSearch() != "" || q.Filter.GetErrorGroup() != "")
+}
+
 // search is a text to look for, in lower case. The empty one finds everything.
 type search string
 
