@@ -36,7 +36,8 @@ type Notice struct {
 	At       time.Time `json:"at"`
 	Due      time.Time `json:"due,omitzero"`
 	Attempts int       `json:"attempts"`
-	// FailuresInARow and LastSuccess are as in Health. Error is the beginning of the last error, unless a success has followed.
+	// FailuresInARow and LastSuccess are as in Health, and Error is its LastFailureError if there are such failures. In
+	// NoticeRecovered all three are those from before the success.
 	FailuresInARow int64     `json:"failures_in_a_row"`
 	LastSuccess    time.Time `json:"last_success,omitzero"`
 	Error          string    `json:"error,omitempty"`

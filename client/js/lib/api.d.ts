@@ -411,9 +411,10 @@ export interface Notice {
   /** due and attempts are those of the run that caused the change. */
   due: Date | undefined;
   attempts: number;
+  /** In "recovered", this, lastSuccess and error are those from before the success. */
   failuresInARow: number;
   lastSuccess: Date | undefined;
-  /** The beginning of the last error, unless a success has followed. */
+  /** The beginning of the last error, if failuresInARow is not 0. */
   error: string;
   /** Why a run was missed. */
   reason: string;

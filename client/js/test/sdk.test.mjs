@@ -99,6 +99,18 @@ test("a worker takes from several queues, a handler extends its lease, and its f
   assert.match(log, /attempt 1 of "a" has failed/);
 });
 
+test("a result is a note if it is a text or plain data", async () => {
+  const c = server.client();
+  /** @type {Record<string, unknown>} */
+  const results = { json: { n: [1, "ü"] }, zero: 0, none: null, instance: new Map(), bigint: 1n, surrogate: "a\ud800" };
+  for (const id of Object.keys(results)) await c.schedule(id, { after: 0, queue: "q", keepRuns: 1 });
+  const worker = c.worker("q", ({ id }) => results[id]);
+  await c.advanceClock(0).finally(() => worker.stop());
+  const runs = (await Promise.all(Object.keys(results).map((id) => c.runs(id)))).flat();
+  assert.ok(runs.every(({ outcome }) => outcome === "succeeded"));
+  assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "", "a\ufffd"]);
+});
+
 test("the drain time-out aborts a handler's signal", async () => {
   const [c, stop] = [server.client({ warn: () => {} }), new AbortController()];
   await c.schedule("x", { after: 0, queue: "q" });

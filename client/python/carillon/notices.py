@@ -27,9 +27,10 @@ class Notice:
     """due and attempts are those of the run that caused the change."""
     attempts: int
     failures_in_a_row: int
+    """In "recovered", this, last_success and error are those from before the success."""
     last_success: datetime | None
     error: str
-    """The beginning of the last error, unless a success has followed."""
+    """The beginning of the last error, if failures_in_a_row is not 0."""
     reason: str
     """Why a run was missed."""
     replaces: str

@@ -40,6 +40,18 @@ def test_a_worker_takes_from_several_queues_and_a_handler_extends_its_lease(cari
     assert extended == {"a": True, "b": True}
 
 
+def test_a_result_is_a_note_if_it_has_a_text_form(carillon_client: Client) -> None:
+    c = carillon_client
+    results = {"json": {"n": [1, "ü"]}, "zero": 0, "none": None, "object": object(), "surrogate": "a\ud800"}
+    for name in results:
+        c.schedule(name, after=0, queue="q", keep_runs=1)
+    with c.worker("q", lambda d: results[d.id]):
+        c.advance_clock(0)
+    runs = [run for name in results for run in c.runs(name)]
+    assert {run.outcome for run in runs} == {"succeeded"}
+    assert [run.note for run in runs] == ['{"n":[1,"ü"]}', "0", "", "", "a?"]
+
+
 def test_a_handler_that_exits_has_failed(carillon_client: Client, caplog: pytest.LogCaptureFixture) -> None:
     c = carillon_client
     c.schedule("x", after=0, queue="q", max_attempts=1)
