@@ -11,6 +11,7 @@ import (
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/instant"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -70,6 +71,9 @@ func (o *finishedOptions) read(cmd *cobra.Command, _ []string) (err error) {
 	o.query.Before, err = pastTime(times, "--until", o.until)
 	if err != nil {
 		return err
+	}
+	if o.since != "" && o.until != "" && o.query.Before.Before(o.query.From) {
+		return exit.Invalid("--until", o.until, "a time after --since")
 	}
 	return o.limit.check(cmd.Flags())
 }
