@@ -19,7 +19,7 @@ CLUSTERS   := ./node ./deploy ./jepsen-lite/model ./cmd/carillon
 KILLS      ?= 20
 SCENARIO   ?= kills replace wipe
 SCENARIOS  ?= kills terms rolling freezes slow cuts guards clock rot disks walls busiest all memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs)
-DRILLS     ?= grow replace copies wipe backup split majority besieged travel refound deleted pair domain autoreplace
+DRILLS     ?= grow replace copies wipe backup split majority besieged travel refound deleted pair domain autoreplace upgrade total-loss
 TRAPS      ?= lag-wipe-kill old-disk mid-move there-and-back log-gap preferred split-unanswered split-frozen old-acks old-binary
 LANES      ?= 2
 TESTFLAGS  ?=
@@ -164,17 +164,20 @@ alerts: build ## break real clusters under Prometheus, and check which alerts fi
 	go test ./jepsen-lite/alerts -count=1 -v -timeout 0 -parallel 8 -binary $(abspath $(BIN)) -clocked $(abspath bin/clocked) \
 	  -prometheus $(abspath bin/tools/usr/bin/prometheus) $(ALERTFLAGS)
 
-jepsen: build ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
+jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build bin/carillon-first ## every scenario, LANES (2) at a time, under 300 timers a second (half an hour); those of disks that fill or hang only as root
+jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (half an hour); those of disks that fill or hang only as root
 	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(TRAPS))
 
 scenario-%:
 	go run ./jepsen-lite -binary $(BIN) -scenario $* -kills 8 -rate 300
 
-bin/carillon-first: # the first release, for the scenario old-binary
-	dir=$$(mktemp -d) && git archive 2de8481 | tar -x -C $$dir && CGO_ENABLED=0 go build -C $$dir -trimpath -o $(abspath $@) ./cmd/carillon && rm -r $$dir
+# The first and the last release, for the scenarios old-binary and upgrade.
+bin/carillon-first: RELEASE_COMMIT := 2de8481
+bin/carillon-previous: RELEASE_COMMIT := 083086d
+bin/carillon-first bin/carillon-previous:
+	dir=$$(mktemp -d) && git archive $(RELEASE_COMMIT) | tar -x -C $$dir && CGO_ENABLED=0 go build -C $$dir -trimpath -o $(abspath $@) ./cmd/carillon && rm -r $$dir
 
 cluster: build ## start three server processes on loopback, stop them with Ctrl-C
 	deploy/local-cluster.sh $(BIN)

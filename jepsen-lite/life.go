@@ -23,6 +23,7 @@ var drills = map[string]drill{
 	"besieged": besiege, "ailing": ail, "travel": travel,
 	"refound": refound, "deleted": deleteDirectories, "pair": cutAPair,
 	"domain": loseDomain, "autoreplace": replaceByItself,
+	"upgrade": upgrade, "total-loss": totalLoss,
 }
 
 // operator is one round of a drill. After its first error it does nothing.

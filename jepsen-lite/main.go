@@ -24,6 +24,7 @@ func main() {
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
 	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for the scenario clock; built if empty")
 	flag.StringVar(&o.Older, "older", "bin/carillon-first", "the `carillon` of an earlier feature level, for the scenario old-binary")
+	flag.StringVar(&o.Previous, "previous", "bin/carillon-previous", "the `carillon` of the last release, for the scenario upgrade")
 	flag.BoolVar(&o.Mix, "mix", true, "touches, keys, applies, calendars and bulk jobs beside the workload")
 	flag.StringVar(&o.Scenario, "scenario", "kills", "one of those in docs/internals/fault-testing.md: "+scenarios())
 	flag.IntVar(&o.Rounds, "rounds", 3, "how often a drill is done")

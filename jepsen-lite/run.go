@@ -20,13 +20,14 @@ import (
 
 // Options of a run.
 type Options struct {
-	Binary, Older, Clocked, Scenario, Out, Pages string
-	Kills, Rounds, Rate, Timers, Shards          int
-	MemoryMiB                                    int
-	Seed                                         uint64
-	Timeout                                      time.Duration
-	Mix                                          bool
-	Random                                       *rand.Rand
+	Binary, Older, Previous, Clocked    string
+	Scenario, Out, Pages                string
+	Kills, Rounds, Rate, Timers, Shards int
+	MemoryMiB                           int
+	Seed                                uint64
+	Timeout                             time.Duration
+	Mix                                 bool
+	Random                              *rand.Rand
 }
 
 // leaderFaults are the scenarios that hit leaders again and again.
@@ -59,6 +60,7 @@ type run struct {
 	started  time.Time
 	wall     local.Wall // between the clients and the nodes
 	mixed    []Violation
+	losses   []loss // of all disks
 }
 
 func (r *run) log(format string, args ...any) {
@@ -130,7 +132,13 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	if r.Scenario == "memory" {
 		extra = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
 	}
+	if r.Scenario == "total-loss" {
+		extra = append(extra, r.backupFlags()...)
+	}
 	binary := r.Binary
+	if r.Scenario == "upgrade" {
+		binary = r.Previous
+	}
 	if _, ok := traps[r.Scenario]; ok {
 		binary, extra = r.setTrap()
 	}
@@ -218,9 +226,9 @@ func (r *run) load(ctx context.Context) error {
 	return errors.Join(err, <-worked, <-watched)
 }
 
-// attackMixed is attack with the mix beside it, where the clocks are right and all servers know of it.
+// attackMixed is attack with the mix beside it, where the clocks are right, all servers know of it, and no timer is lost.
 func (r *run) attackMixed(ctx context.Context) error {
-	if !r.Mix || r.Scenario == "clock" || r.Scenario == "old-binary" {
+	if !r.Mix || slices.Contains([]string{"clock", "old-binary", "upgrade", "total-loss"}, r.Scenario) {
 		return r.attack(ctx)
 	}
 	end, err := r.startMix(ctx)
@@ -281,6 +289,7 @@ func (r *run) drain(ctx context.Context) error {
 
 func (r *run) judge() bool {
 	report := Judge(r.history.Events())
+	report.Violations = withoutExcused(report.Violations, r.losses)
 	r.judgeLateness(&report)
 	report.Violations = append(report.Violations, r.mixed...)
 	fmt.Println(report.Table())

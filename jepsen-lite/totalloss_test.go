@@ -1,0 +1,27 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+// A total loss excuses only the timers that were accepted between the backup and the loss.
+func TestOnlyTimersAfterTheBackupMayBeLost(t *testing.T) {
+	t.Parallel()
+	const second = int64(time.Second)
+	losses := []loss{{backup: 10 * second, dead: 20 * second}}
+	for name, c := range map[string]struct {
+		start, end int64
+		mayBeLost  bool
+	}{
+		"in the backup":            {start: 8, end: 9},
+		"after the backup":         {start: 11, end: 12, mayBeLost: true},
+		"retried across the loss":  {start: 19, end: 25},
+		"in the new cluster alone": {start: 21, end: 25},
+	} {
+		report := Judge([]Event{{Kind: Schedule, ID: "t1", Outcome: OK, Start: c.start * second, End: c.end * second}})
+		if left := withoutExcused(report.Violations, losses); (len(left) == 0) != c.mayBeLost {
+			t.Errorf("a timer %s that never fires: %v", name, left)
+		}
+	}
+}
