@@ -74,7 +74,7 @@ def main(folder: str, *views: str) -> None:
     queues = ["orders", "mail", "reminders", "invoices", "jobs", "ops"]
     threading.Thread(target=lambda: c.work(queues, handle, stop=stop)).start()
     try:
-        time.sleep(300)  # the graphs and the runs fill
+        time.sleep(310)  # the runs fill, and the loading leaves the graphs
         b = Browser()
         with b.driver:
             for view, size in [*itertools.product(views, SIZES)] or MANUAL:

@@ -51,7 +51,7 @@ class Browser:
         self.find("main:has(h1):not(:has([aria-busy]))")
 
     def lists(self, ids: list[str]) -> None:
-        script = "return [...document.querySelectorAll('td:first-child .name')].map((e) => e.textContent)"
+        script = "return [...document.querySelectorAll('tbody tr')].map((row) => row.querySelector('.name').textContent)"
         self.wait.until(lambda d: d.execute_script(script) == ids, f"the list {ids}")
 
     def sees(self, text: str, selector: str = "body") -> None:
@@ -230,7 +230,7 @@ class PageTest(unittest.TestCase):
         self.c.call("deliveries/ack", tokens=[self.receive()[0]["token"]], notes=["<b>17 rows</b>"])
         self.c.fire(MARKUP)
         self.nack(MARKUP, delay="1h")
-        for view, text in {"timers": "1 failure in a row", "queues": "mail 1 0 0 0 – 1", "schedules": "failed"}.items():
+        for view, text in {"timers": "1 failure in a row", "queues": "mail 1 0 0 1 – 1", "schedules": "failed"}.items():
             self.b.open(view)
             self.b.sees(text, "tbody")
         self.assertEqual(self.b.texts(".badges .badge"), ["failing", "retrying"])

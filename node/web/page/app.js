@@ -2,7 +2,7 @@
 
 import { address, call, listQueues, session } from "./api.js";
 import { h, update } from "./dom.js";
-import { short, sum } from "./format.js";
+import { count, short, sum } from "./format.js";
 import { button, card, field, form, heading, notices, to } from "./parts.js";
 import bulk from "./views/bulk.js";
 import calendars from "./views/calendars.js";
@@ -30,7 +30,7 @@ import { warnings } from "./warnings.js";
  * @property {(params: Record<string, string>) => import("./dom.js").Child} show
  * @property {string} [key] A view with a key is in the menu.
  * @property {string} [under] The entry of the menu that a view without a key belongs to.
- * @property {[string, string]} [alarm] The field of a queue that the menu adds up, and the words for it.
+ * @property {string[]} [alarms] Fields of a queue. The menu shows the first whose sum over all queues is not 0.
  */
 
 /**
@@ -40,10 +40,10 @@ import { warnings } from "./warnings.js";
 const VIEWS = {
   overview: { title: "Overview", key: "o", show: overview },
   schedules: { title: "Schedules", key: "s", show: schedules },
-  timers: { title: "Timers", key: "t", show: timers, alarm: ["failing", "failing timers"] },
+  timers: { title: "Timers", key: "t", show: timers, alarms: ["failing", "missed"] },
   finished: { title: "Finished timers", under: "timers", show: finished },
   timer: { title: "Timer", under: "timers", show: timer },
-  dead: { title: "Dead letters", key: "d", show: dead, alarm: ["dead", "dead letters"] },
+  dead: { title: "Dead letters", key: "d", show: dead, alarms: ["dead"] },
   queues: { title: "Queues", key: "q", show: queues },
   queue: { title: "Queue", under: "queues", show: queue },
   workers: { title: "Workers", key: "w", show: workers },
@@ -78,6 +78,7 @@ function show() {
   brand.setAttribute("href", to("overview"));
   chooser.lastElementChild?.setAttribute("placeholder", session.namespace);
   showMenu();
+  menu.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); // on a phone the menu scrolls
   main.replaceChildren(h("div.stack", {}, clockBar(show), view.show(params)));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
@@ -85,15 +86,15 @@ function show() {
 }
 
 function showMenu() {
-  update(menu, Object.entries(VIEWS).map(([name, { title, key, alarm }]) => key &&
+  update(menu, Object.entries(VIEWS).map(([name, { title, key, alarms = [] }]) => key &&
     h("a", { href: to(name), "aria-current": name === menuEntry() && "page", "aria-keyshortcuts": key },
-      h("span", {}, title), alarm && alarmBadge(...alarm), h("kbd", { "aria-hidden": true }, key))));
+      h("span", {}, title), alarms.map(alarmBadge).find(Boolean), h("kbd", { "aria-hidden": true }, key))));
 }
 
-/** @param {string} field @param {string} words */
-function alarmBadge(field, words) {
+/** @param {string} field */
+function alarmBadge(field) {
   const total = listed.namespace === session.namespace ? sum(listed.queues.map((q) => q[field])) : 0;
-  return total > 0 && h("b.badge.bad", { title: words, "aria-label": `${total} ${words}` }, short(total));
+  return total > 0 && h("b.badge.bad", { title: `${count(total)} ${field}` }, short(total));
 }
 
 function countAlarms() {

@@ -40,16 +40,16 @@ export const tabs = (links, current) =>
 export const badge = (text, tone = "") => h(`span.badge.${tone}`, {}, text);
 
 /** @param {string} id */
-export const timerLink = (id) => h("a.name", { href: to("timer", { id }) }, id);
+export const timerLink = (id) => h("a.name", { href: to("timer", { id }), title: id }, id);
 
 /** @param {string} name */
-export const queueLink = (name) => h("a.name", { href: to("queue", { name }) }, name);
+export const queueLink = (name) => h("a.name", { href: to("queue", { name }), title: name }, name);
 
 /**
- * The first two lines of an error, which take no width from the other columns of a table.
+ * The first two lines of an error or a note, which take no width from the other columns of a table. A click shows it all.
  * @param {string} [text] @param {string} kind its class
  */
-export const excerpt = (text, kind = "error") => text && h(`code.excerpt.${kind}`, { title: text }, text);
+export const excerpt = (text, kind = "error") => text && h(`code.excerpt.${kind}`, { title: text, tabindex: -1 }, text);
 
 /** @param {Record<string, string>} pairs */
 export const tags = (pairs = {}) => Object.entries(pairs).map(([key, value]) => h("code.tag", {}, `${key}=${value}`));
@@ -105,7 +105,7 @@ export const form = (kind, submit, ...content) => h(`form.${kind}`, { onsubmit: 
 export function searchForm(view, refresh, ...fields) {
   /** @param {Record<string, string>} values */
   const search = (values) => (location.hash === to(view, values) ? refresh() : location.assign(to(view, values)));
-  return card("", form("filters", search, fields, h("button.primary", {}, "Find")));
+  return card("", form("search", search, fields, h("button.primary", {}, "Find")));
 }
 
 /** @param {string} text @param {() => unknown} click @param {string} kind */

@@ -1,7 +1,7 @@
 // How a timer stands. All views show it with these parts, so that a failing timer looks the same everywhere.
 
 import { h } from "./dom.js";
-import { counted, exactSpan, indented, word } from "./format.js";
+import { counted, exactSpan, indented, now, word } from "./format.js";
 import { badge, excerpt, queueLink } from "./parts.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -12,8 +12,11 @@ import { badge, excerpt, queueLink } from "./parts.js";
  */
 const TONES = {
   pending: "info", firing: "warn", fired: "good", dead: "bad", expired: "bad", failing: "bad", missed: "bad",
-  succeeded: "good", sent: "good", failed: "bad", retrying: "warn", waiting: "info", running: "info",
+  succeeded: "good", sent: "good", failed: "bad", retrying: "warn", overdue: "warn", waiting: "info", running: "info",
 };
+
+/** A timer is marked as overdue after so long, which leaves room for a browser's clock that is a little off. */
+const OVERDUE_MS = 10000;
 
 /** @param {string} name a word, or a value of the contract such as RUN_OUTCOME_FAILED */
 export const outcomeBadge = (name) => badge(word(name), TONES[word(name)]);
@@ -22,11 +25,12 @@ export const outcomeBadge = (name) => badge(word(name), TONES[word(name)]);
  * A timer that has failed is not shown as merely pending.
  * @param {Json} status
  */
-export function stateBadges({ state, failing, retrying, missed }) {
+export function stateBadges({ state, failing, retrying, missed, nextDue }) {
   const words = [failing && "failing", missed && "missed"];
   if (word(state) !== "pending") words.push(word(state));
   else if (retrying) words.push("retrying");
   else if (!failing && !missed) words.push("pending");
+  if (word(state) === "pending" && now() - Date.parse(nextDue) > OVERDUE_MS) words.push("overdue");
   return h("span.badges", {}, words.filter(Boolean).map(outcomeBadge));
 }
 
@@ -46,7 +50,7 @@ export const cause = (status) => excerpt((status.failing && errorOf(status)) || 
 export const failureCount = ({ failuresInARow }) => failuresInARow && `${counted(failuresInARow, "failure")} in a row`;
 
 /** @param {Json} timer */
-export const target = ({ queue, webhook }) => (queue ? queueLink(queue) : h("span.name", {}, webhook));
+export const target = ({ queue, webhook }) => (queue ? queueLink(queue) : h("span.name", { title: webhook }, webhook));
 
 /** @param {Json} repeat */
 export function rule({ every, fixedDelay, period, cron, zone = "UTC" }) {

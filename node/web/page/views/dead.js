@@ -4,7 +4,7 @@ import { ask, listQueues, session, sortsByTime } from "../api.js";
 import { h, live, update } from "../dom.js";
 import { count, counted, relative, sum } from "../format.js";
 import { PAGE_ROWS, pager } from "../pager.js";
-import { button, card, cardWith, excerpt, heading, searchForm, sure, table, tell, time, timerLink, to } from "../parts.js";
+import { button, card, cardWith, excerpt, heading, searchForm, sure, table, tell, time, to } from "../parts.js";
 import { target } from "../status.js";
 import { filterField } from "./timers.js";
 
@@ -37,7 +37,7 @@ export default function dead(params) {
     heading("Dead letters", "Timers that ran out of attempts, or that a worker refused. Redrive retries them; purge deletes them.",
       button("Redrive all", () => changeAll("redrive")), button("Purge all", () => changeAll("purge"), "danger")),
     searchForm("dead", list.refresh,
-      filterField(params, "ID or error has", "search", "timeout"), filterField(params, "Queue", "queue", "any")),
+      filterField(params, "ID or error", "search", "timeout"), filterField(params, "Queue", "queue", "any")),
     list,
   ];
 }
@@ -87,7 +87,8 @@ async function find(params, change) {
     (groups || group) && cardWith("By error", allErrors, h("div.scroll.low", {}, errorGroups(groups ?? [], params))),
     pages(),
     card("", letters.length > 0 && selectionBar(change), table(letters, {
-      Timer: (l) => h("label", {}, h("input", { type: "checkbox", value: l.key, "aria-label": `Select ${l.timer.id}` }), timerLink(l.timer.id)),
+      Timer: ({ key, timer: { id } }) => h("label", {}, h("input", { type: "checkbox", value: key, "aria-label": `Select ${id}` }),
+        h("a.name", { href: to("timer", { id, letter: key }), title: id }, id)),
       "Last error": (l) => excerpt(l.lastError),
       Target: (l) => target(l.timer),
       "#Attempts": (l) => count(l.attempts),
@@ -104,7 +105,7 @@ async function find(params, change) {
  */
 export const errorGroups = (groups, { queue, search, group }) => h("div.groups", {}, groups.map((g) =>
   h("a", { href: to("dead", { queue, search, group: g.name }), "aria-current": g.name === group },
-    h("b", {}, count(g.count)), excerpt(g.name), h("small.whole", {}, relative(g.lastDied)))));
+    h("b", {}, count(g.count)), h("code.excerpt.error", { title: g.name }, g.name), h("small.whole", {}, relative(g.lastDied)))));
 
 /** @param {Element} view */
 const boxesOf = (view) => /** @type {HTMLInputElement[]} */ ([...view.querySelectorAll("td [type=checkbox]")]);

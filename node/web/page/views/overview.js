@@ -9,7 +9,7 @@ import { cause, stateBadges } from "../status.js";
 import { health } from "./cluster.js";
 import { errorGroups } from "./dead.js";
 import { dueChart, forecast } from "./due.js";
-import { lacksWorker, queueTable } from "./queues.js";
+import { lacksWorker, queuesWithWorkers, queueTable } from "./queues.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -19,7 +19,7 @@ import { lacksWorker, queueTable } from "./queues.js";
  */
 const PERIODS = { "5m": "5s", "1h": "60s" };
 const MOST_FAILING = 3;
-const MOST_GROUPS = 5;
+const MOST_GROUPS = 4;
 
 /** @param {Record<string, string>} params */
 export default function overview(params) {
@@ -47,14 +47,14 @@ export default function overview(params) {
       return health(status, nodes);
     }),
     live(async () => {
-      const queues = await listQueues();
+      const queues = await queuesWithWorkers();
       followFailures(queues);
       return figures(queues);
     }),
     failures,
     live(() => graphs(PERIODS[period]), 2500),
     live(async () => card("Due in the next hour", dueChart(await forecast("minute"))), 10000),
-    live(async () => card("Queues with the longest backlog", queueTable(await listQueues(), 5)), 5000),
+    live(async () => card("Queues with the longest backlog", queueTable(await queuesWithWorkers(), 5)), 5000),
   ];
 }
 
@@ -77,8 +77,8 @@ function figures(queues) {
 }
 
 async function failureCards() {
-  const [queues, sorted] = await Promise.all([listQueues(), sortsByTime()]);
-  if (!sorted) return false;
+  const queues = await listQueues().catch(() => []); // the figures above tell why
+  if (!queues.length || !await sortsByTime()) return false;
   const [timers, letters] = await Promise.all([
     failingTimers(queues),
     total(queues, "dead") > 0 && ask("deliveries/listDeadLetters", { newestFirst: true, groupErrors: true, limit: 1 }),

@@ -1,11 +1,11 @@
 // One queue: its depth, its failures, its workers, its limits and its pause.
 
-import { ask, listQueues, session } from "../api.js";
+import { ask, session } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, span } from "../format.js";
 import { badge, button, card, field, figure, form, heading, time, to } from "../parts.js";
 import { settingsForm } from "../settings.js";
-import { isWebhook, lacksWorker } from "./queues.js";
+import { isWebhook, lacksWorker, queuesWithWorkers } from "./queues.js";
 import { workerTable } from "./workers.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -21,7 +21,7 @@ const LIMITS = {
 /** @param {Record<string, string>} params */
 export default function queue({ name }) {
   /** @returns {Promise<Json>} */
-  const read = async () => (await listQueues()).find((/** @type {Json} */ q) => q.name === name) ?? {};
+  const read = async () => (await queuesWithWorkers()).find((/** @type {Json} */ q) => q.name === name) ?? {};
   /** @param {string} call @param {Json} request @returns {Promise<void>} */
   const change = (call, request = {}) => ask(call, { queue: name, ...request }).then(state.refresh);
   const state = live(async () => {

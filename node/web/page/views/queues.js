@@ -1,6 +1,6 @@
 // The queues of the namespace.
 
-import { listQueues } from "../api.js";
+import { ask, listQueues } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, span, sum } from "../format.js";
 import { badge, card, heading, queueLink, table, to } from "../parts.js";
@@ -8,7 +8,16 @@ import { badge, card, heading, queueLink, table, to } from "../parts.js";
 /** @typedef {import("../api.js").Json} Json */
 
 export default function queues() {
-  return [heading("Queues", "A ready timer is due and waiting for a worker. A timer in flight has been delivered, but not yet acked."), live(async () => card("", queueTable(await listQueues(), 500)))];
+  const about = "A ready timer is due and waiting for a worker. A timer in flight has been delivered, but not yet acked.";
+  return [heading("Queues", about), live(async () => card("", queueTable(await queuesWithWorkers(), 500)))];
+}
+
+/** A queue's own count of consumers misses the workers that are between two polls, so it is raised to those that are listed. */
+export async function queuesWithWorkers() {
+  const [queues, connected] = await Promise.all([listQueues(), ask("queues/listWorkers")]);
+  const listed = new Map();
+  for (const { queue } of connected.workers ?? []) listed.set(queue, (listed.get(queue) ?? 0) + 1);
+  return queues.map((q) => /** @type {Json} */ ({ ...q, consumers: Math.max(q.consumers ?? 0, listed.get(q.name) ?? 0) }));
 }
 
 /**

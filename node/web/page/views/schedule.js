@@ -22,7 +22,7 @@ const EXAMPLES = { in: "5s", at: `${new Date().getFullYear() + 1}-01-31 08:00`, 
 
 /** The label and an example of each field of the retry policy. */
 const RETRY = {
-  maxAttempts: ["Most attempts", "5"],
+  maxAttempts: ["Most attempts", "such as 5"],
   lease: ["Lease", "30s"],
   initialBackoff: ["First back-off", "1s"],
   maxBackoff: ["Longest back-off", "5m"],
@@ -34,7 +34,7 @@ const RETRY = {
  */
 export const monitoringFields = ({ keepRuns, succeedWithin, notify } = {}) => [
   field("Runs to keep", "keepRuns", { type: "number", min: 0, max: 100, value: keepRuns, placeholder: "0 to 100" }),
-  field("Succeed within", "succeedWithin", { value: exactSpan(succeedWithin), placeholder: "1h" }),
+  field("Succeed within", "succeedWithin", { value: exactSpan(succeedWithin), placeholder: "such as 1h" }),
   field("Notify", "notify", { value: notify, placeholder: "queue or URL" }),
 ];
 

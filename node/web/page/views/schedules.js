@@ -33,10 +33,9 @@ async function find(params) {
   const pages = () => pager("schedules", params, { noun: "schedule", rows: timers.length, total, nextCursor });
   const none = Object.keys(params).length ? "No schedules match." : ["No schedules yet. ", h("a", { href: to("schedule") }, "Create one.")];
   return [pages(), card("", table(timers, {
-    Schedule: (t) => [timerLink(t.timer.id), h("small.block", {}, rule(t.timer.repeat))],
+    Schedule: (t) => [timerLink(t.timer.id), h("small.block", {}, rule(t.timer.repeat)), h("small.target", {}, h("span.whole", {}, "to"), target(t.timer))],
     State: stateBadges,
     "Next run": (t) => [time(t.nextDue), t.retrying && h("small.block", {}, "next attempt")],
-    Target: (t) => target(t.timer),
     "Last result": (t) => [lastResult(t), cause(t)],
     "Recent runs": recentRuns,
   }, none)), timers.length > 10 && pages()];

@@ -1,4 +1,4 @@
-// The dead letters and the notices on a timer's page.
+// The dead letter and the notices on a timer's page.
 
 import { ask, sortsByTime } from "../api.js";
 import { h } from "../dom.js";
@@ -32,16 +32,15 @@ function throttled(search) {
 }
 
 /**
- * The newest dead letter with exactly this ID. A search also finds longer IDs, so it may not be on the first page.
- * @param {string} id @param {Json} status @returns {Promise<Json | undefined>}
+ * The dead letter with a key, or else the newest with an ID. A search also finds longer IDs, so it may take several pages.
+ * @param {{id: string, key?: string}} wanted @returns {Promise<Json | undefined>}
  */
-async function findLetter(id, { state, deadRuns }) {
+async function findLetter({ id, key }) {
   const request = await sortsByTime() ? { search: id, newestFirst: true } : {};
-  const pages = word(state) === "dead" || deadRuns ? MOST_PAGES : 1; // else only an earlier timer with this ID can have one
   let cursor = "";
-  for (let page = 0; page < pages && (cursor || !page); page++) {
-    const { letters = [], nextCursor } = await ask("deliveries/listDeadLetters", { ...request, cursor, limit: pages > 1 ? 1000 : 100 });
-    const letter = letters.find((/** @type {Json} */ l) => l.timer.id === id);
+  for (let page = 0; page < MOST_PAGES && (cursor || !page); page++) {
+    const { letters = [], nextCursor } = await ask("deliveries/listDeadLetters", { ...request, cursor, limit: 1000 });
+    const letter = letters.find((/** @type {Json} */ l) => l.timer.id === id && (!key || l.key === key));
     if (letter) return letter;
     cursor = nextCursor;
   }
@@ -49,30 +48,35 @@ async function findLetter(id, { state, deadRuns }) {
 }
 
 /**
- * Returns what shows the timer's dead letter.
- * @param {string} id @param {HTMLElement} view @param {() => unknown} changed
+ * Returns what shows a dead letter: the one that the address names, or that of a timer that is dead.
+ * @param {{id: string, key?: string}} wanted @param {HTMLElement} view @param {() => unknown} changed
  */
-export function deadLetters(id, view, changed) {
-  const search = throttled((status) => findLetter(id, status).catch(() => undefined)); // a token for a prefix may not list them
-  /** @param {import("./dead.js").Verb} verb @param {string} key */
-  async function change(verb, key) {
-    await changeLetters(verb, { keys: [key] }, view);
+export function deadLetter({ id, key }, view, changed) {
+  const search = throttled(() => findLetter({ id, key }).catch(() => undefined)); // a token for a prefix may not list them
+  /** @param {import("./dead.js").Verb} verb @param {Json} letter */
+  async function change(verb, letter) {
+    if (verb === "purge" && !await confirmChange(verb, `this dead letter of ${id}`)) return;
+    await changeLetters(verb, { keys: [letter.key] }, view);
+    key = undefined; // if the timer dies again, its new letter is shown
     search.forget();
     changed();
   }
   return async (/** @type {Json} */ status) => {
-    const letter = await search.find(status);
     const isDead = word(status.state) === "dead";
-    const all = h("a", { href: to("dead", { search: id }) }, "Search the dead letters");
-    if (!letter) return isDead && h("section.health.bad", {}, h("strong", {}, "Dead"), all, status.lastError && h("pre.error", {}, status.lastError));
-    const purge = async () => await confirmChange("purge", `the dead letter of ${id}`) && change("purge", letter.key);
-    const buttons = h("div.row", {}, !isDead && all, button("Redrive", () => change("redrive", letter.key), "primary"), button("Purge", purge, "danger"));
+    const letter = (isDead || key) && await search.find(status);
+    if (!letter) {
+      return isDead && h("section.health.bad", {}, h("strong", {}, "Dead"), h("a", { href: to("dead", { search: id }) }, "Search the dead letters"),
+        status.lastError && h("pre.error", {}, status.lastError));
+    }
     const why = word(letter.reason) === "refused" ? "its consumer refused it" : "it ran out of attempts";
-    return cardWith(isDead ? "Dead letter" : "Newest dead letter with this ID", buttons, facts({
-      Died: [time(letter.died), h("small.block", {}, `after ${counted(letter.attempts, "attempt")}: ${why}`)],
-      "Last error": letter.lastError && h("pre.error", {}, letter.lastError),
-      Payload: isDead && payload(letter),
-    }));
+    return cardWith("Dead letter",
+      h("div.row", {}, button("Redrive", () => change("redrive", letter), "primary"), button("Purge", () => change("purge", letter), "danger")),
+      facts({
+        Died: [time(letter.died), h("small.block", {}, `after ${counted(letter.attempts, "attempt")}: ${why}`)],
+        "Was due": time(letter.timer.due),
+        "Last error": letter.lastError && h("pre.error", {}, letter.lastError),
+        Payload: payload(letter),
+      }));
   };
 }
 
@@ -108,7 +112,7 @@ export function notices(id) {
     const { found, retention, problem } = await search.find(status);
     if (problem) return card("Notices", empty(problem));
     return card("Notices",
-      h("ul.entries", {}, found.slice(0, MOST_NOTICES).map((notice) => h("li", {}, h("div.row.spread", {},
+      h("ul.entries", {}, found.slice(0, MOST_NOTICES).map((notice) => h("li", {}, h("div.notice", {},
         h("a", { href: to("timer", { id: notice.timer.id }) }, badge(noticeKind(notice) ?? "", noticeKind(notice) === "recovered" ? "good" : "bad")),
         time(notice.timer.due), word(notice.state) === "fired" ? badge("delivered") : stateBadges(notice))))),
       !found.length && h("p.quiet", {}, retention ? "None so far." : "None is waiting."),

@@ -3,7 +3,7 @@
 import { ask } from "../api.js";
 import { h } from "../dom.js";
 import { count, now, span, sum, word } from "../format.js";
-import { card, cardWith, empty, table, time } from "../parts.js";
+import { card, cardWith, empty, excerpt, table, time } from "../parts.js";
 import { outcomeBadge, strip } from "../status.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -23,7 +23,7 @@ export async function pastRuns(status) {
     "#Started after": (r) => r.started && span(Math.max(Date.parse(r.started) - Date.parse(r.due), 0) / 1000),
     "#Duration": (r) => r.duration && span(r.duration),
     "#Attempts": (r) => r.attempts,
-    Note: (r) => r.note && h(`code.note.${["failed", "retrying"].includes(word(r.outcome)) ? "error" : ""}`, {}, r.note),
+    Note: (r) => excerpt(r.note, ["failed", "retrying"].includes(word(r.outcome)) ? "note.error" : "note"),
   }, "No run has been due yet.")));
 }
 
@@ -33,7 +33,7 @@ export async function nextRuns(status) {
   if (!repeat || status.finished) return false;
   if (word(status.state) === "paused") return card("Next runs", empty("None until it is resumed."));
   const isAhead = Date.parse(due) > now();
-  const { times = [], description } = repeat.fixedDelay ? /** @type {Json} */ ({}) : await previewAfter(status, isAhead ? due : now());
+  const { times = [], description } = repeat.fixedDelay ? /** @type {Json} */ ({}) : await previewAfter(repeat, isAhead ? due : now());
   const left = repeat.maxCount ? repeat.maxCount - sum([status.fired, status.deadRuns]) - 1 : Infinity; // after the present run
   /** @type {Json[]} */
   const later = times.slice(0, Math.max(left, 0)).filter((/** @type {Json} */ t) => !expiry || Date.parse(t.due) < Date.parse(expiry));
@@ -48,11 +48,8 @@ export async function nextRuns(status) {
 }
 
 /**
- * A rule without a start has the grid of its present run.
- * @param {Json} status @param {string | number} from
+ * A preview would count maxCount from its own beginning, so that is left out.
+ * @param {Json} repeat @param {string | number} from
  */
-function previewAfter({ timer, ruleDue }, from) {
-  const start = timer.repeat.start ?? (timer.repeat.cron ? undefined : ruleDue ?? timer.due);
-  const repeat = { ...timer.repeat, start, maxCount: undefined };
-  return ask("timers/preview", { repeat, from: new Date(from).toISOString(), count: NEXT_RUNS });
-}
+const previewAfter = (repeat, from) =>
+  ask("timers/preview", { repeat: { ...repeat, maxCount: undefined }, from: new Date(from).toISOString(), count: NEXT_RUNS });

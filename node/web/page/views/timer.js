@@ -3,12 +3,12 @@
 import { ask, session } from "../api.js";
 import { h, live, update } from "../dom.js";
 import { count, counted, exactSpan, local, relative, span, word } from "../format.js";
-import { badge, card, facts, heading, queueLink, tags, time } from "../parts.js";
+import { badge, card, facts, heading, queueLink, tags, time, to } from "../parts.js";
 import { errorOf, failureCount, payload, rule, stateBadges, target } from "../status.js";
 import { consumer } from "./consumer.js";
 import { isWebhook } from "./queues.js";
 import { actions } from "./timer-actions.js";
-import { deadLetters, notices } from "./timer-related.js";
+import { deadLetter, notices } from "./timer-related.js";
 import { nextRuns, pastRuns } from "./timer-runs.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -16,22 +16,25 @@ import { nextRuns, pastRuns } from "./timer-runs.js";
 /** @type {Record<string, string>} */
 const TONES = { acked: "good", failed: "bad", lapsed: "bad", dead: "bad", expired: "bad", waits: "warn" };
 
-/** @param {Record<string, string>} params */
-export default function timer({ id }) {
+/**
+ * The parameter letter is the key of a dead letter to show. A schedule has many, and so may an ID that is used again.
+ * @param {Record<string, string>} params
+ */
+export default function timer({ id, letter }) {
   const [tools, ear] = [h("div.row"), h("div")];
   /** @returns {Promise<void>} */
   const refresh = () => view.refresh();
-  const lettersOf = deadLetters(id, tools, refresh);
+  const letterOf = deadLetter({ id, key: letter }, tools, refresh);
   const noticesOf = notices(id);
   const view = live(async () => {
     const { timer: status, events = [] } = await ask("timers/explain", { id });
-    const [letters, sent, past, next] = await Promise.all([lettersOf(status), noticesOf(status), pastRuns(status), nextRuns(status)]);
+    const [dead, sent, past, next] = await Promise.all([letterOf(status), noticesOf(status), pastRuns(status), nextRuns(status)]);
     update(tools, actions(status, refresh));
     if (status.timer.queue && status.nextDue && !ear.firstChild) ear.append(consumer(status.timer.queue));
     const history = card("History", h("div.scroll", {}, h("ol.story", {}, events.map(storyLine))));
     return [ // each part has a place of its own, so that one that appears does not turn into the next
       h("div.stack", {}, problems(status)),
-      h("div.stack", {}, letters),
+      h("div.stack", {}, dead),
       h("div.stack", {}, past),
       h("div.halves.top", {},
         h("div.stack", {}, card("Details", details(status)), status.timer.payload && !status.finished && card("Payload", payload(status))),
@@ -78,7 +81,7 @@ function details(status) {
     "Succeed within": exactSpan(timer.succeedWithin),
     Notify: notify && (notify === "none" || isWebhook(notify) ? notify : queueLink(notify)),
     "Times fired": status.fired && count(status.fired),
-    "Dead runs": status.deadRuns && count(status.deadRuns),
+    "Dead runs": status.deadRuns && h("a", { href: to("dead", { search: timer.id }) }, count(status.deadRuns)),
     "Last success": time(status.lastSuccess),
     "Last failure": time(status.lastFailure),
     "Failed attempts": status.attempt,

@@ -18,7 +18,7 @@ export default function timers(params) {
   const found = live(() => find(params), 0);
   const { cursor: _cursor, skipped: _skipped, sort, ...selection } = params;
   return [
-    heading("Timers", `Sorted by ${sort === "id" ? "ID" : "due time"}. A complete ID also finds a timer that finished recently.`,
+    heading("Timers", `Sorted by ${sort === "id" ? "ID" : "due time"}.`,
       timerTabs(params.state === "failing" ? "Failing" : "Unfinished"),
       h("a.button", { href: to("timers", { ...selection, sort: sort === "id" ? "" : "id" }) }, `Sort by ${sort === "id" ? "due time" : "ID"}`),
       h("a.button", { href: to("bulk", selection) }, "Change all matches")),
@@ -94,7 +94,8 @@ async function find(params) {
   /** @type {Json[]} */
   const rows = [...finished, ...timers];
   const pages = () => pager("timers", params, { noun: "timer", rows: timers.length, total: Number(total) + finished.length, nextCursor });
-  const none = CONDITIONS.includes(state) ? `No ${state} timers match.` : "No timers match.";
+  const none = CONDITIONS.includes(state) ? `No ${state} timers match.`
+    : "No timers match. A complete ID also finds a timer that finished recently.";
   return [pages(), card("", table(rows, {
     ID: (t) => [timerLink(t.timer.id), h("div", {}, tags(t.timer.labels))],
     State: (t) => [stateBadges(t), t.failing && h("small.block", {}, failureCount(t))],

@@ -1,17 +1,17 @@
 // The workers that are connected, and the queues that wait for one.
 
-import { ask, listQueues } from "../api.js";
+import { ask } from "../api.js";
 import { h, live } from "../dom.js";
 import { count, counted, span } from "../format.js";
 import { card, heading, queueLink, table } from "../parts.js";
-import { lacksWorker } from "./queues.js";
+import { lacksWorker, queuesWithWorkers } from "./queues.js";
 
 const MOST_UNATTENDED = 20;
 
 export default function workers() {
   const about = "One line for each queue of a worker. A worker that polls stays listed for 30 seconds after its last call.";
   return [heading("Workers", about), live(async () => {
-    const [queues, connected] = await Promise.all([listQueues(), workerTable()]);
+    const [queues, connected] = await Promise.all([queuesWithWorkers(), workerTable()]);
     const unattended = queues.filter(lacksWorker);
     return [
       unattended.length > 0 && h("section.health.warn", {}, h("strong", {}, `${counted(unattended.length, "queue")} without a worker`),
