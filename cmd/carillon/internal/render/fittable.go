@@ -19,7 +19,7 @@ const (
 // droppable are the columns that may be dropped, in that order. The first column of a table never is.
 var droppable = []string{
 	"GOSSIP", "PEER", "VOTER", "BYTES", "EPOCH", "APPLIED", "DUE", "DIED", "HTTP", "FAILED", "LABELS", "VERSION",
-	"ATTEMPTS",
+	"STARTED", "ATTEMPTS", "IN FLIGHT", "FAILURES", "LAST SUCCESS", "REPEAT",
 }
 
 // stateStyles colour the cells that name a state.
@@ -38,8 +38,20 @@ var stateStyles = map[string]Style{
 	"lapsed":    Red,
 	"not ready": Red,
 	"silent":    Red,
+	"succeeded": Green,
+	"retrying":  Red,
+	"skipped":   Faint,
 	"cancelled": Faint,
 	"-":         Faint,
+}
+
+// styleOfCell colours a state. One that is followed by a problem, as in "pending (retrying)", is red.
+func styleOfCell(cell string) Style {
+	state, _, hasRemark := strings.Cut(cell, " (")
+	if hasRemark && (state == "pending" || state == "firing") {
+		return Red
+	}
+	return stateStyles[cell]
 }
 
 func (t *Terminal) printTable(header []string, rows [][]string) error {
@@ -55,7 +67,7 @@ func (t *Terminal) printTable(header []string, rows [][]string) error {
 			if isTitle {
 				return Bold
 			}
-			return stateStyles[cells[column]]
+			return styleOfCell(cells[column])
 		})
 	}
 	if len(dropped) > 0 {
