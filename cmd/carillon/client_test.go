@@ -271,7 +271,7 @@ var wrongUsage = map[string]string{
 	"work q --concurrency 0":          `invalid --concurrency "0": expected 1 to 10,000`,
 	"work q --concurrency 10001":      `invalid --concurrency "10001": expected 1 to 10,000`,
 	"cluster": "missing subcommand: expected status, members, " +
-		"shards, drain, remove, replace, copies or split",
+		"shards, ok-to-stop, drain, remove, replace, copies, split or finalize",
 	"cluster frob": `invalid subcommand "frob": expected status, members, shards`,
 }
 
