@@ -245,7 +245,7 @@ var wrongUsage = map[string]string{
 	"resume a b":                                                    "unexpected argument",
 	"fire":                                                          "missing ID",
 	"explain":                                                       "missing ID",
-	"dead": "missing subcommand: expected list, redrive or " +
+	"dead": "missing subcommand: expected list, groups, redrive or " +
 		"purge",
 	"dead frob":                       `invalid subcommand "frob": expected list, groups, redrive or purge`,
 	"dead list --limit 0":             `invalid --limit "0"`,
