@@ -232,7 +232,8 @@ func (p *picker) assign(o *op) {
 }
 
 // node returns a connected endpoint of the node itself: its advertised address, or a configured address that is known
-// to lead to it. It returns nil if there is none.
+// to lead to it. A proxy leads to every node, because the node that gets a call passes it on. It returns nil if there
+// is none.
 func (r *router) node(id string) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -246,6 +247,11 @@ func (r *router) nodeLocked(id string) *endpoint {
 	}
 	if e := r.endpoints[m.ClientAddr]; e != nil && e.ready() {
 		return e
+	}
+	if r.proxied {
+		if best := r.listLocked()[0]; best.ready() {
+			return best
+		}
 	}
 	for _, e := range r.endpoints {
 		if e.node == id && e.ready() {

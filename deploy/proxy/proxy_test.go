@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -101,12 +102,14 @@ func (s *site) testWorker(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
+	logFile := must(os.Create(filepath.Join(s.dir, "worker.log")))
+	defer logFile.Close()
 	c := must(client.Dial(ctx, client.Config{
 		Addrs:       []string{s.url},
 		TLS:         s.public,
 		Token:       s.token,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(onlyTheProxy)},
-		Logger:      slog.New(slog.DiscardHandler),
+		Logger:      slog.New(slog.NewTextHandler(logFile, nil)),
 	}))
 	defer c.Close()
 	var delivered sync.Map
@@ -135,6 +138,9 @@ func (s *site) testWorker(t *testing.T) {
 		}
 	}
 	scheduleAndAwait("before-")
+	if log := string(must(os.ReadFile(logFile.Name()))); strings.Contains(log, "relay") {
+		t.Errorf("the worker takes healthy nodes for unreachable:\n%s", log)
+	}
 	s.Nodes[0].Kill()
 	scheduleAndAwait("after-")
 	for range s.Nodes {
