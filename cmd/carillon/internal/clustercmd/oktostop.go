@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
@@ -21,7 +21,7 @@ import (
 
 const okToStopHelp = `Check that every shard, and the directory, keeps a majority of ready replicas if a node stops. The
 exit code is 0 if they do. The command changes nothing and reserves nothing, so stop only one node
-after each check.
+after each check. The default for NODE is this machine's host name.
 
 --wait fails at once if the cluster has too few replicas to do without the node, even when all are
 ready. See docs/operations/upgrade.md.`
@@ -44,18 +44,25 @@ type okToStopOptions struct {
 func newOKToStopCommand() *cobra.Command {
 	var o okToStopOptions
 	cmd := &cobra.Command{
-		Use:   "ok-to-stop NODE",
+		Use:   "ok-to-stop [NODE]",
 		Short: "Check that a node can stop without taking a majority away",
 		Long:  okToStopHelp,
 		Example: `  carillon cluster ok-to-stop n2
   carillon cluster ok-to-stop n2 --wait    # then restart n2`,
-		Args: cliflag.Args("NODE"),
+		Args: cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the node can stop")
 	cmd.Flags().StringVar(&o.whileResolves, "while-resolves", "",
 		"give up --wait when this DNS `name` no longer exists; the Helm chart detects by it that all pods are stopping")
 	return conn.LongClusterCommand(cmd, func(ctx context.Context, s *conn.Session, args []string) error {
-		return o.run(ctx, s, args[0])
+		if len(args) > 0 {
+			return o.run(ctx, s, args[0])
+		}
+		host, err := os.Hostname() // a pod's hook has no shell that could pass its name
+		if err != nil {
+			return err
+		}
+		return o.run(ctx, s, host)
 	})
 }
 
@@ -80,7 +87,7 @@ func (o *okToStopOptions) run(ctx context.Context, s *conn.Session, node string)
 		if !o.wait || errors.Is(refusal, errTooFewReplicas) {
 			return refusal
 		}
-		if o.whileResolves != "" && isGone(ctx, o.whileResolves) {
+		if o.whileResolves != "" && isGone(ctx, net.DefaultResolver, o.whileResolves) {
 			return fmt.Errorf("gave up waiting, because %s no longer exists: %w", o.whileResolves, refusal)
 		}
 		progress("waiting: %s", render.OneLine(refusal.Error()))
@@ -93,8 +100,8 @@ func (o *okToStopOptions) run(ctx context.Context, s *conn.Session, node string)
 }
 
 // isGone reports whether DNS says that a name does not exist. A DNS server that fails says no such thing.
-func isGone(ctx context.Context, name string) bool {
-	_, err := net.DefaultResolver.LookupHost(ctx, name)
+func isGone(ctx context.Context, resolver *net.Resolver, name string) bool {
+	_, err := resolver.LookupHost(ctx, name)
 	failure, ok := errors.AsType[*net.DNSError](err)
 	return ok && failure.IsNotFound
 }

@@ -1,9 +1,13 @@
 package clustercmd
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
+
+	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/carillon-timers/carillon/client"
 )
@@ -43,4 +47,37 @@ func TestANodeMayStopOnlyIfEveryMajorityStays(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
+}
+
+// A pod that waits to stop must not take an outage of DNS for the end of the cluster.
+func TestOnlyAMissingNameIsGone(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[dnsmessage.RCode]bool{
+		dnsmessage.RCodeNameError:     true,
+		dnsmessage.RCodeServerFailure: false,
+		dnsmessage.RCodeRefused:       false,
+	} {
+		resolver := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+			ours, theirs := net.Pipe()
+			go answerDNS(ours, code)
+			return theirs, nil
+		}}
+		if got := isGone(t.Context(), resolver, "carillon-ready.test."); got != want {
+			t.Errorf("%v: got %t", code, got)
+		}
+	}
+}
+
+// answerDNS responds to one query over a stream, where each message follows its length in two bytes.
+func answerDNS(conn net.Conn, code dnsmessage.RCode) {
+	defer conn.Close()
+	query := make([]byte, 512)
+	n, err := conn.Read(query)
+	var message dnsmessage.Message
+	if err != nil || message.Unpack(query[2:n]) != nil {
+		return
+	}
+	message.Response, message.RecursionAvailable, message.RCode = true, true, code
+	response, _ := message.Pack() // it was just unpacked
+	_, _ = conn.Write(append([]byte{0, byte(len(response))}, response...))
 }
