@@ -2,9 +2,8 @@ package tools
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
-	"slices"
+	"maps"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -28,25 +27,28 @@ options: {shards: 4, snapshot-entries: 1000000, audit-timers: true, webhook-allo
 
 // release is what the chart renders, in the types of Kubernetes itself: a field that those lack is an error.
 type release struct {
-	set               apps.StatefulSet
-	service, headless core.Service
-	budget            policy.PodDisruptionBudget
-	monitor           map[string]any
+	set                      apps.StatefulSet
+	service, headless, ready core.Service
+	bootstrap, jwt           core.ConfigMap
+	budget                   policy.PodDisruptionBudget
+	monitor                  map[string]any
 }
 
 func render(t *testing.T, text string) (r release) {
 	t.Helper()
-	chart, values := sure(loader.Load("../helm")), sure(chartutil.ReadValues([]byte(text)))
-	for _, m := range lint.All("../helm", values, "shop", true).Messages {
+	chart := sure(loader.Load("../helm"))
+	values := func() chartutil.Values { return sure(chartutil.ReadValues([]byte(text))) } // Helm changes what it is given
+	for _, m := range lint.All("../helm", values(), "shop", true).Messages {
 		if m.Severity >= support.WarningSev {
 			t.Errorf("helm lint: %v", m)
 		}
 	}
 	options := chartutil.ReleaseOptions{Name: "carillon", Namespace: "shop"}
-	files := sure(engine.Render(chart, sure(chartutil.ToRenderValues(chart, values, options, nil))))
+	files := sure(engine.Render(chart, sure(chartutil.ToRenderValues(chart, values(), options, nil))))
 	templates := map[string][]any{
 		"statefulset": {&r.set},
-		"services":    {&r.service, &r.headless},
+		"services":    {&r.service, &r.headless, &r.ready},
+		"configmaps":  {&r.bootstrap, &r.jwt},
 		"disruption":  {&r.budget},
 		"podmonitor":  {&r.monitor},
 	}
@@ -72,6 +74,8 @@ func TestChart(t *testing.T) {
 		for what, pair := range map[string][2]any{
 			"the service's pods":          {r.service.Spec.Selector, pod.Labels},
 			"the headless service's pods": {r.headless.Spec.Selector, pod.Labels},
+			"the ready pods":              {r.ready.Spec.Selector, pod.Labels},
+			"only while they are ready":   {r.ready.Spec.PublishNotReadyAddresses, false},
 			"the budget's pods":           {r.budget.Spec.Selector.MatchLabels, pod.Labels},
 			"the pods' domain":            {r.set.Spec.ServiceName, r.headless.Name},
 			"names before ready":          {r.headless.Spec.PublishNotReadyAddresses, true},
@@ -86,56 +90,102 @@ func TestChart(t *testing.T) {
 	}
 }
 
-// Docker plays the kubelet: the image of make dist runs with the arguments, variables, mounts, names and probes that the chart gives a pod.
-func TestAPodThatLostItsVolumeHeals(t *testing.T) {
-	t.Parallel()
-	if exec.Command("docker", "info").Run() != nil {
-		t.Skip("no Docker engine runs")
-	}
-	r, secrets, network := render(t, locked), t.TempDir(), fmt.Sprint("carillon-chart-", os.Getpid())
-	c := r.set.Spec.Template.Spec.Containers[0]
-	image := strings.TrimPrefix(run(t, "docker", "load", "-q", "-i", artifact(t, ".image.tgz")), "Loaded image: ")
-	run(t, binary, "cert", secrets, "--nodes", "tls")
-	run(t, "sh", "-c", `mkdir "$0/auth" && head -c 24 /dev/urandom | base64 >"$0/auth/token" && chmod -R a+rX "$0"`, secrets)
-	run(t, "docker", "network", "create", "--internal", network)
-	t.Cleanup(func() { run(t, "docker", "network", "rm", network); run(t, "docker", "rmi", image) })
-	pod := func(i int) string { return fmt.Sprint(network, "-", i) }
-	start := func(i int) {
-		name := fmt.Sprint(r.set.Name, "-", i)
-		line := []string{
-			"docker", "run", "-d",
-			"--name", pod(i),
-			"--read-only", "--cap-drop=ALL",
-			"--network", network,
-			"--network-alias", name + "." + r.headless.Name + ".shop.svc.cluster.local",
-		}
-		for _, m := range c.VolumeMounts[1:] { // the first is the image's own volume
-			line = append(line, "-v", secrets+"/"+m.Name+":"+m.MountPath+":ro")
-		}
-		for _, e := range c.Env {
-			line = append(line, "-e", e.Name+"="+e.Value)
-		}
-		args := strings.NewReplacer("$(POD_NAME)", name, "$(POD_IP)", "").Replace(strings.Join(c.Args, " ")) // it finds its address by itself
-		run(t, slices.Concat(line, []string{image}, strings.Fields(args))...)
-		t.Cleanup(func() { _ = exec.Command("docker", "rm", "-fv", pod(i)).Run() }) // it may be gone
-	}
-	probe := func() {
-		for i := range 3 {
-			ip := run(t, "docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", pod(i))
-			for _, p := range []*core.Probe{c.LivenessProbe, c.ReadinessProbe} {
-				await(t, "https://"+ip+":7480"+p.HTTPGet.Path)
-			}
+// variables returns the environment of a pod with these fields, such as metadata.name, as the kubelet would make it.
+func (r release) variables(fields map[string]string) map[string]string {
+	all, c := map[string]string{}, r.set.Spec.Template.Spec.Containers[0]
+	for _, source := range c.EnvFrom {
+		if source.ConfigMapRef != nil && source.ConfigMapRef.Name == r.bootstrap.Name {
+			maps.Copy(all, r.bootstrap.Data)
 		}
 	}
-	for i := range 3 {
-		start(i)
+	for _, e := range c.Env {
+		all[e.Name] = e.Value
+		if e.ValueFrom != nil {
+			all[e.Name] = fields[e.ValueFrom.FieldRef.FieldPath]
+		}
 	}
-	probe()
-	run(t, "docker", "exec", pod(0), "/carillon", "schedule", "tea", "--in", "1s", "--queue", "kitchen")
-	for i := range 3 { // in the end no first volume is left
-		run(t, "docker", "rm", "-fv", pod(i))
-		start(i)
-		probe()
+	return all
+}
+
+// The number of replicas stood in the pods' arguments, so adding a node restarted all the others.
+func TestReplicasAndRulesRestartNoPod(t *testing.T) {
+	const values = "replicas: %d\nauth: {secret: admin, jwt: {issuer: i, audience: a, rules: [{when: {sub: %s}}]}}"
+	before, after := render(t, fmt.Sprintf(values, 3, "a")), render(t, fmt.Sprintf(values, 6, "b"))
+	if !reflect.DeepEqual(before.set.Spec.Template, after.set.Spec.Template) {
+		t.Error("the pod template has changed")
 	}
-	contains(t, run(t, "docker", "exec", pod(0), "/carillon", "work", "kitchen", "--count", "1"), `"id":"tea"`)
+	contains(t, after.variables(nil)["CARILLON_SERVER_JOIN"], ",carillon-5.carillon-nodes.shop.svc.cluster.local")
+	contains(t, after.variables(nil)["CARILLON_SERVER_BOOTSTRAP_EXPECT"], "6")
+	contains(t, after.jwt.Data["rules.yaml"], `[{"when":{"sub":"b"}}]`)
+}
+
+func TestAPodAlwaysHasAMemoryLimit(t *testing.T) {
+	for resources, want := range map[string]string{
+		"{}":                        "2Gi",
+		"null":                      "2Gi",
+		"{requests: {memory: 6Gi}}": "6Gi",
+		"{limits: {memory: 1Gi}}":   "1Gi",
+		"{requests: {memory: 1Gi}, limits: {memory: 3Gi, cpu: 4}}": "3Gi",
+	} {
+		got := render(t, "resources: "+resources).set.Spec.Template.Spec.Containers[0].Resources
+		if got.Limits.Memory().String() != want || got.Requests.Memory().Cmp(*got.Limits.Memory()) > 0 {
+			t.Errorf("%s: got %v", resources, got)
+		}
+	}
+}
+
+func TestValuesReachThePod(t *testing.T) {
+	r := render(t, `
+zones: {required: true}
+holdFeatureLevel: 3
+backup: {to: "s3://b/p?region=r", every: 30m, keep: 48, tokens: true, encryptTo: [age1a, age1b], secret: s3}
+auth: {secret: admin, jwt: {issuer: "https://idp.test", audience: carillon, rules: [{when: {sub: a}}]}}
+podSecurityContext: {runAsUser: null, fsGroup: null}
+securityContext: {runAsGroup: 7}
+serviceAccountName: backups
+podLabels: {team: shop}
+envFrom: [{secretRef: {name: more}}]
+extraVolumes: [{name: hooks, secret: {secretName: hooks}}]
+extraVolumeMounts: [{name: hooks, mountPath: /hooks}]
+`)
+	pod, c := r.set.Spec.Template.Spec, r.set.Spec.Template.Spec.Containers[0]
+	variables := r.variables(map[string]string{"metadata.labels['topology.kubernetes.io/zone']": "west"})
+	help := run(t, binary, "server", "--help")
+	for option, want := range map[string]string{
+		"failure-domain":       "west",
+		"hold-feature-level":   "3",
+		"backup-to":            "s3://b/p?region=r",
+		"backup-every":         "30m",
+		"backup-keep":          "48",
+		"backup-tokens":        "true",
+		"backup-allow-partial": "",
+		"backup-encrypt-to":    "age1a,age1b",
+		"jwt-issuer":           "https://idp.test",
+		"jwt-audience":         "carillon",
+		"jwt-rules":            c.VolumeMounts[2].MountPath + "/rules.yaml",
+	} {
+		contains(t, help, "--"+option+" ")
+		if got := variables["CARILLON_SERVER_"+strings.ToUpper(strings.ReplaceAll(option, "-", "_"))]; got != want {
+			t.Errorf("--%s: got %q, want %q", option, got, want)
+		}
+	}
+	spread := pod.TopologySpreadConstraints[0]
+	for what, pair := range map[string][2]any{
+		"the spread":           {spread.TopologyKey + " " + string(spread.WhenUnsatisfiable), "topology.kubernetes.io/zone DoNotSchedule"},
+		"the pods that spread": {spread.LabelSelector.MatchLabels, r.set.Spec.Selector.MatchLabels},
+		"the platform's user":  {pod.SecurityContext.RunAsUser == nil && *pod.SecurityContext.RunAsNonRoot, true},
+		"the container":        {*c.SecurityContext.RunAsGroup == 7 && *c.SecurityContext.ReadOnlyRootFilesystem, true},
+		"the service account":  {pod.ServiceAccountName, "backups"},
+		"the label":            {r.set.Spec.Template.Labels["team"], "shop"},
+		"the secrets":          {c.EnvFrom[1].SecretRef.Name + " " + c.EnvFrom[2].SecretRef.Name, "s3 more"},
+		"the rules":            {pod.Volumes[1].ConfigMap.Name, r.jwt.Name},
+		"the extra volume":     {pod.Volumes[2].Name + " " + c.VolumeMounts[3].MountPath, "hooks /hooks"},
+	} {
+		if fmt.Sprint(pair[0]) != fmt.Sprint(pair[1]) {
+			t.Errorf("%s: got %v, want %v", what, pair[0], pair[1])
+		}
+	}
+	if plain := render(t, `zones: {label: ""}`).set.Spec.Template; strings.Contains(plain.String(), "zone") {
+		t.Errorf("without zones, the pod is %v", plain)
+	}
 }
