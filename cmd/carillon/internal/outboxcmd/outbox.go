@@ -65,19 +65,16 @@ func NewCommand() *cobra.Command {
 	return cmd
 }
 
-// namespace returns --namespace, or "" if it was not given.
-func (o *options) namespace(cmd *cobra.Command) string {
-	if !cmd.Flags().Changed("namespace") {
-		return ""
-	}
-	return o.cluster.Namespace
-}
-
 func (o *options) printSchema(cmd *cobra.Command) error {
 	if cliflag.OnCommandLine(cmd.Flags(), "postgres") {
 		return exit.Conflict("--print-sql", "--postgres")
 	}
-	sql, err := outbox.Schema(o.namespace(cmd))
+	namespace := ""
+	// A variable or a context that is meant for other commands must not move the application's timers.
+	if cliflag.OnCommandLine(cmd.Flags(), "namespace") {
+		namespace = o.cluster.Namespace
+	}
+	sql, err := outbox.Schema(namespace)
 	if err != nil {
 		return &exit.UsageError{Err: err}
 	}
@@ -98,13 +95,11 @@ func (o *options) relay(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	relay, err := outbox.New(outbox.Config{
-		Postgres:  o.postgres,
-		Cluster:   cluster,
-		Namespace: o.namespace(cmd),
-		Poll:      o.poll,
-		Logger:    logger,
-	})
+	config := outbox.Config{Postgres: o.postgres, Cluster: cluster, Poll: o.poll, Logger: logger}
+	if cmd.Flags().Changed("namespace") {
+		config.Namespace = o.cluster.Namespace
+	}
+	relay, err := outbox.New(config)
 	if err != nil {
 		return &exit.UsageError{Err: err}
 	}
