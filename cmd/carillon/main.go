@@ -39,6 +39,9 @@ func main() {
 		runtime.GOMAXPROCS(1)
 		debug.SetGCPercent(1600)
 	}
+	if len(os.Args) > 1 && os.Args[1] == "outbox" && os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400) // the relay's heap is so small that collecting it would take a fifth of its time
+	}
 	os.Exit(mainCode())
 }
 

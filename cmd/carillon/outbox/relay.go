@@ -123,17 +123,22 @@ func (r *Relay) Run(ctx context.Context) error {
 func (r *Relay) compete(ctx context.Context) {
 	db := &database{config: r.postgres, namespace: r.config.Namespace}
 	defer db.close()
-	for pause := time.Duration(0); sleep(ctx, pause); pause = standbyPause {
+	standsBy := false
+	for sleep(ctx, standbyPause) {
 		if status := r.Status(); !status.DatabaseUp || !status.ClusterUp {
 			continue
 		}
 		held := &lease{db: db, holder: r.name}
 		acquired, err := held.acquire(context.WithoutCancel(ctx))
-		if err != nil {
+		switch {
+		case err != nil:
 			r.warn("failed to acquire the lease", "error", err)
-		}
-		if acquired {
+		case acquired:
 			r.runTerm(ctx, db, held)
+			standsBy = false
+		case !standsBy:
+			r.config.Logger.Info("relay stands by; another has the lease")
+			standsBy = true
 		}
 	}
 }
