@@ -97,7 +97,8 @@ func (p *Postgres) create(ctx context.Context, settings []string) (err error) {
 		return err
 	}
 	data := filepath.Join(p.Dir, "data")
-	err = p.Tools.Run(ctx, p.Dir, "initdb", "-D", data, "-U", "postgres", "--auth=trust", "-E", "UTF8", "--no-locale", "--no-sync")
+	err = p.Tools.Run(ctx, p.Dir, "initdb", "-D", data, "-U", "postgres", "--auth=trust",
+		"-E", "UTF8", "--no-locale", "--no-sync")
 	if err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func (p *Postgres) create(ctx context.Context, settings []string) (err error) {
 	p.Path = filepath.Join(p.Tools.Bin, "postgres")
 	p.Log = filepath.Join(p.Dir, "postgres.log")
 	p.User = p.Tools.User
-	p.Args = []string{"-D", data, "-p", strconv.Itoa(p.Port), "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="}
+	p.Args = []string{"-D", data, "-p", strconv.Itoa(p.Port), "-h", "127.0.0.1", "-c", "unix_socket_directories="}
 	for _, setting := range settings {
 		p.Args = append(p.Args, "-c", setting)
 	}

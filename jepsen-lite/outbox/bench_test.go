@@ -43,12 +43,12 @@ func BenchmarkOutbox(b *testing.B) {
 // fill writes rows from two connections, 100 in each transaction.
 func fill(b *testing.B, s *site) {
 	const connections, perTransaction = 2, 100
+	const sql = "SELECT carillon.schedule('order-' || n, " + benchBody + ") FROM generate_series($1::int, $2::int) n"
 	var writing sync.WaitGroup
 	for i := range connections {
 		conn := s.connect()
 		writing.Go(func() {
 			for from := i * perTransaction; from < *benchRows; from += connections * perTransaction {
-				const sql = "SELECT carillon.schedule('order-' || n, " + benchBody + ") FROM generate_series($1::int, $2::int) n"
 				if _, err := conn.Exec(b.Context(), sql, from+1, min(from+perTransaction, *benchRows)); err != nil {
 					b.Error(err)
 					return

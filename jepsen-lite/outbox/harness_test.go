@@ -243,7 +243,8 @@ func (s *site) startRelayAt(url string, flags ...string) *relay {
 	r.Name = "relay"
 	r.Path = *binary
 	r.Log = filepath.Join(s.t.TempDir(), "relay.log")
-	r.Args = append([]string{"outbox", "--postgres", url, "--addr", strings.Join(s.cluster.Addrs(), ","), "--http", r.http}, flags...)
+	addrs := strings.Join(s.cluster.Addrs(), ",")
+	r.Args = append([]string{"outbox", "--postgres", url, "--addr", addrs, "--http", r.http}, flags...)
 	must(s.t, r.Start())
 	s.t.Cleanup(func() {
 		r.Kill()

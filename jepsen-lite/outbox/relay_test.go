@@ -162,7 +162,8 @@ func TestTLSAndTokens(t *testing.T) {
 	defer admin.Close()
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	issue := func(name string) {
-		token, err := admin.CreateToken(t.Context(), client.Token{Name: name, Roles: []string{"schedule"}, Namespaces: []string{s.name}})
+		wanted := client.Token{Name: name, Roles: []string{"schedule"}, Namespaces: []string{s.name}}
+		token, err := admin.CreateToken(t.Context(), wanted)
 		must(t, err)
 		must(t, os.WriteFile(tokenFile, []byte(token.Secret), 0o600))
 	}
@@ -224,7 +225,13 @@ default_pool_size = 1
 	if err != nil {
 		path = "/usr/sbin/pgbouncer"
 	}
-	bouncer := &local.Process{Name: "pgbouncer", Path: path, Args: []string{config}, Log: config + ".log", User: s.postgres.User}
+	bouncer := &local.Process{
+		Name: "pgbouncer",
+		Path: path,
+		Args: []string{config},
+		Log:  config + ".log",
+		User: s.postgres.User,
+	}
 	must(t, bouncer.Start())
 	defer bouncer.Kill()
 

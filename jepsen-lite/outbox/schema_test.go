@@ -159,6 +159,23 @@ func TestABodyMayBeBuiltInSQL(t *testing.T) {
 	}
 }
 
+// Python writes every character beyond ASCII as an escape, which jsonb refuses unless the database's encoding has it.
+func TestADatabaseInAnotherEncoding(t *testing.T) {
+	s := newSharedSite(t)
+	s.name += "latin"
+	s.exec("CREATE DATABASE " + s.name + " ENCODING 'LATIN1' TEMPLATE template0")
+	s.db = s.connect()
+	s.createSchema("--namespace", s.name)
+	s.exec("SET client_encoding = 'UTF8'")
+	s.exec(`SELECT carillon.schedule('é', '{"in":"1h","queue":"q","text":"ü \u8336"}');
+		SELECT carillon.schedule('refused', '{"cron":"\u8336","queue":"q"}')`)
+	s.startRelay()
+	s.awaitEmpty()
+	if timers := s.timers(s.name); string(timers["é"].Payload) != "ü 茶" || s.count("carillon.refusals") != 1 {
+		t.Errorf("got %v and %d refusals", timers, s.count("carillon.refusals"))
+	}
+}
+
 // Without the lock, the transaction that began first would have the lower number, although it commits last.
 func TestTransactionsOnOneTimerTakeTurns(t *testing.T) {
 	s := newSharedSite(t)

@@ -32,7 +32,8 @@ class Outbox(_Statements):
     """Schedules and cancels timers in a transaction. An operation takes effect if and only if the transaction commits.
 
     transaction is a connection or a cursor of psycopg or psycopg2, or Django's connection. namespace defaults to
-    $CARILLON_NAMESPACE, and then to the default of the database. No Client is needed: "carillon outbox" relays the operations.
+    $CARILLON_NAMESPACE, and then to the default of the database. No Client is needed: "carillon outbox" relays the
+    operations.
     """
 
     def schedule(self, id: str, **options: Any) -> None:

@@ -78,11 +78,13 @@ BEGIN
             RETURN 'true or false';
         END IF;
     WHEN 'choice' THEN
-        IF type <> 'number' AND carillon.choice(field, value) <> ALL (string_to_array(field ->> 'of', ', ') || '{unspecified}') THEN
+        IF type <> 'number'
+            AND carillon.choice(field, value) <> ALL (string_to_array(field ->> 'of', ', ') || '{unspecified}') THEN
             RETURN 'one of ' || (field ->> 'of');
         END IF;
     WHEN 'map' THEN
-        IF type <> 'object' OR jsonb_path_exists(value, 'strict $.keyvalue() ? (@.key == "" || @.value.type() != "string")') THEN
+        IF type <> 'object'
+            OR jsonb_path_exists(value, 'strict $.keyvalue() ? (@.key == "" || @.value.type() != "string")') THEN
             RETURN 'an object of texts, such as {"customer": "7"}';
         END IF;
     WHEN 'days' THEN
@@ -154,7 +156,12 @@ BEGIN
     IF octet_length(convert_to(body, 'UTF8')) > {{.MaxBodyBytes}} THEN
         PERFORM carillon.invalid('body', to_jsonb(body), 'at most {{.MaxBodyBytes}} bytes');
     END IF;
-    object := replace(body, '\u0000', '\u0020'); -- a payload may have a NUL, which jsonb cannot hold
+    -- A payload may have characters that jsonb cannot hold: NUL, and those that the database's encoding lacks. They are
+    -- replaced for the checks only.
+    IF getdatabaseencoding() <> 'UTF8' THEN
+        body := regexp_replace(body, '\\u(?!00[0-7])[0-9a-fA-F]{4}', '\\u0020', 'g');
+    END IF;
+    object := replace(body, '\u0000', '\u0020');
     IF jsonb_typeof(object) IS DISTINCT FROM 'object' THEN
         PERFORM carillon.invalid('body', object, 'a JSON object such as {"in": "30m", "queue": "orders"}');
     END IF;
@@ -199,7 +206,8 @@ BEGIN
         FROM (SELECT * FROM jsonb_each_text(fields -> 'timer.headers')
               UNION ALL SELECT * FROM jsonb_each_text(fields -> 'timer.labels')) AS pairs;
         IF attribute_bytes > {{.MaxAttributeBytes}} THEN
-            PERFORM carillon.invalid('size of headers and labels', to_jsonb(attribute_bytes), 'at most {{.MaxAttributeBytes}} bytes');
+            PERFORM carillon.invalid('size of headers and labels', to_jsonb(attribute_bytes),
+                'at most {{.MaxAttributeBytes}} bytes');
         END IF;
     END IF;
     RETURN fields;

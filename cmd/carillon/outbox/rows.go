@@ -51,7 +51,8 @@ const maxReadBytes = 8 << 20
 
 // forceIndexes is needed because the statistics of a queue are always out of date. They mostly say that the table is
 // empty, and a plan for an empty table takes quadratic time on a backlog.
-const forceIndexes = `SELECT set_config(name, 'off', true) FROM unnest('{enable_seqscan,enable_bitmapscan,enable_sort}'::text[]) name`
+const forceIndexes = `
+SELECT set_config(name, 'off', true) FROM unnest('{enable_seqscan,enable_bitmapscan,enable_sort}'::text[]) name`
 
 // firstRowsSQL returns the first two rows of each key that a query (%s) chooses. That query also says how many rows it has
 // looked at for each key.

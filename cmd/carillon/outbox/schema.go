@@ -29,7 +29,8 @@ const (
 	maxNameBytes      = 255
 	maxPayloadBytes   = 64 << 10
 	maxAttributeBytes = 8 << 10
-	namespacePattern  = `^[a-z0-9-]{1,63}$`
+	maxNamespaceBytes = 63
+	namespacePattern  = `^[a-z0-9-]+$` // PostgreSQL is slow at a counted repetition
 )
 
 // maxBodyBytes is above the largest timer, even if each byte of its payload is written as \u00XX.
@@ -73,8 +74,10 @@ var templates embed.FS
 // Schema returns the SQL that creates or renews the outbox. A namespace, unless it is empty, becomes the default of the
 // calls that name none.
 func Schema(namespace string) (string, error) {
-	if namespace != "" && !regexp.MustCompile(namespacePattern).MatchString(namespace) {
-		return "", fmt.Errorf("invalid namespace %q: expected 1 to 63 characters of a-z, 0-9 and -", namespace)
+	wellFormed := regexp.MustCompile(namespacePattern).MatchString(namespace) && len(namespace) <= maxNamespaceBytes
+	if namespace != "" && !wellFormed {
+		const problem = "invalid namespace %q: expected 1 to %d characters of a-z, 0-9 and -"
+		return "", fmt.Errorf(problem, namespace, maxNamespaceBytes)
 	}
 	var lines []string
 	fields := knownFields()
@@ -92,6 +95,7 @@ func Schema(namespace string) (string, error) {
 		"NamespacePattern":  namespacePattern,
 		"DurationPattern":   "'" + durationPattern() + "'",
 		"Fields":            strings.Join(lines, ",\n"),
+		"MaxNamespaceBytes": maxNamespaceBytes,
 		"MaxNameBytes":      maxNameBytes,
 		"MaxAttributeBytes": maxAttributeBytes,
 		"MaxBodyBytes":      maxBodyBytes,

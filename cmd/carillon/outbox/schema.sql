@@ -89,8 +89,8 @@ BEGIN
     IF namespace IS NULL THEN
         SELECT default_namespace INTO STRICT namespace FROM carillon.settings;
     END IF;
-    IF namespace !~ '{{.NamespacePattern}}' THEN
-        PERFORM carillon.invalid('namespace', to_jsonb(namespace), '1 to 63 characters of a-z, 0-9 and -');
+    IF namespace !~ '{{.NamespacePattern}}' OR length(namespace) > {{.MaxNamespaceBytes}} THEN
+        PERFORM carillon.invalid('namespace', to_jsonb(namespace), '1 to {{.MaxNamespaceBytes}} characters of a-z, 0-9 and -');
     END IF;
 
     -- The lock lasts until the commit, and the row gets its number under the lock. So the numbers of one timer's rows are
