@@ -67,7 +67,7 @@ func TestMetricsTables(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "`%s` | %s\n", name, help)
 	}
-	b.WriteString("\nThe [outbox relay](../guides/outbox.md#run-the-relay) has metrics of its own:\n\nmetric | meaning\n---|---\n")
+	b.WriteString("\nThe relay, `carillon outbox`, has metrics of its own:\n\nmetric | meaning\n---|---\n")
 	for _, m := range outboxcmd.Metrics {
 		name := m.Name
 		if len(m.Labels) > 0 {
