@@ -27,6 +27,8 @@ type parent struct {
 	delivered map[millis]bool
 	// imported is when the parent was last imported. Its children of before came along as plain timers, without a bound on lateness.
 	imported millis
+	// succeeded has the runs that were acked and count for the parent's history.
+	succeeded []millis
 }
 
 func isFamily(id string) bool { return strings.HasPrefix(id, parentPrefix) }
@@ -38,6 +40,9 @@ func scheduleParent(ctx context.Context, r *run, t *tenant) error {
 	id := fmt.Sprint(parentPrefix, len(t.parents))
 	p := &parent{delivered: map[millis]bool{}}
 	p.settings = settings{queue: pick(r, queueNames...), payload: r.newName("payload"), rule: r.drawRule()}
+	if r.has("runs") {
+		p.keepRuns = 100
+	}
 	p.rule.overlap = carillonv1.Overlap_OVERLAP_ALLOW
 	if p.rule.misfire == carillonv1.Misfire_MISFIRE_ALL {
 		p.rule.catchUp = 1000
@@ -81,6 +86,9 @@ func (t *tenant) receiveChild(d *carillonv1.Delivery) error {
 		return fmt.Errorf("it is %s late, and its misfire policy allows %s", show(dispatchedAt-run), show(p.rule.maxLate))
 	}
 	p.delivered[run] = true
+	if run > p.imported {
+		p.succeeded = append(p.succeeded, run)
+	}
 	return nil
 }
 
@@ -107,6 +115,32 @@ func (t *tenant) compareFamilies(listed map[string]*carillonv1.TimerStatus, at m
 				return fmt.Errorf("%s has passed its run at %s, and %s is not there", id, show(run), child)
 			}
 		}
+	}
+	return nil
+}
+
+// compareParents checks that the history of each parent has the children that were acked since the last comparison.
+func (r *run) compareParents(ctx context.Context, t *tenant) error {
+	for id, p := range t.parents {
+		if p.keepRuns == 0 || len(p.succeeded) == 0 {
+			continue
+		}
+		response, _, err := ask(ctx, r, carillonv1.TimersClient.ListRuns, &carillonv1.ListRunsRequest{Namespace: t.namespace, Id: id})
+		if err != nil {
+			return err
+		}
+		counts := map[millis]int{}
+		for _, run := range response.Runs {
+			if run.Outcome == runSucceeded {
+				counts[instantOf(run.Due)]++
+			}
+		}
+		for _, run := range p.succeeded {
+			if pushedOut := len(response.Runs) >= int(p.keepRuns) && counts[run] == 0; counts[run] != 1 && !pushedOut {
+				return fmt.Errorf("the run of %s at %s has succeeded once, but the cluster has %s", id, show(run), compact(response))
+			}
+		}
+		p.succeeded = nil
 	}
 	return nil
 }

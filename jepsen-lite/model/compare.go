@@ -40,13 +40,14 @@ func (r *run) deadLetters(ctx context.Context, t *tenant) ([]*carillonv1.DeadLet
 
 // compare holds all timers and dead letters of a tenant against the model, and adopts what the model did not know exactly.
 func (r *run) compare(ctx context.Context, t *tenant) error {
+	start := now()
 	listed, err := r.list(ctx, t, nil)
 	if err != nil {
 		return err
 	}
 	at := now()
-	for id := range listed {
-		if !isFamily(id) {
+	for id, status := range listed {
+		if !isFamily(id) && !isNotice(status) {
 			t.timer(id)
 		}
 	}
@@ -56,7 +57,31 @@ func (r *run) compare(ctx context.Context, t *tenant) error {
 			differences = append(differences, fmt.Errorf("%s is %v, but the cluster has %s", tm.id, tm, describe(listed[tm.id])))
 		}
 	}
-	return errors.Join(append(differences, t.compareFamilies(listed, at), r.compareLetters(ctx, t))...)
+	if err := errors.Join(append(differences, t.compareFamilies(listed, at), r.compareLetters(ctx, t))...); err != nil {
+		return err
+	}
+	return r.compareReporting(ctx, t, listed, start)
+}
+
+// compareReporting holds the health, the notices and the runs of all timers against the model, once the timers themselves
+// agree. The list was begun at an instant.
+func (r *run) compareReporting(ctx context.Context, t *tenant, listed map[string]*carillonv1.TimerStatus, at millis) error {
+	if !r.reports() {
+		return nil
+	}
+	var differences []error
+	for _, tm := range t.all((*timer).live) {
+		tm.noteDeadline()
+		if err := tm.compareHealth(listed[tm.id], at); err != nil {
+			differences = append(differences, fmt.Errorf("%s is %v, and %w; but the cluster has %s", tm.id, tm, err, compact(listed[tm.id])))
+		}
+	}
+	differences = append(differences, r.compareNotices(t, listed), r.compareHistories(ctx, t, listed), r.compareParents(ctx, t))
+	if err := errors.Join(differences...); err != nil {
+		return err
+	}
+	t.narrowMisses(at)
+	return nil
 }
 
 func (r *run) compareLetters(ctx context.Context, t *tenant) error {
@@ -102,6 +127,9 @@ func (t *timer) matches(status *carillonv1.TimerStatus, h holidays, at millis) b
 	if status == nil {
 		if t.state == pending && t.mayHaveExpired(at) {
 			t.finish(expired, exactly(at))
+			if t.succeedWithin != 0 {
+				t.expectMissedNotice()
+			}
 		}
 		return !t.live()
 	}
@@ -124,6 +152,7 @@ func (t *timer) sameSettings(status *carillonv1.TimerStatus) bool {
 		shown.Priority == t.priority &&
 		(shown.Guarantee == carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE) == t.atMostOnce &&
 		shown.Retry.GetMaxAttempts() == t.maxAttempts &&
+		reportingOf(shown) == t.reporting &&
 		(shown.Repeat != nil) == t.rule.recurs() &&
 		(status.Bound == nil && t.bound.empty() || t.bound.contains(instantOf(status.Bound)))
 }
@@ -159,7 +188,44 @@ func (t *timer) isDue(due millis) bool {
 func query(ctx context.Context, r *run, t *tenant) error {
 	limit := now()/second*second + pick(r, second, 10*second, 45*minute, 90*minute)
 	r.note("what is due before %s in %s", show(limit), t.namespace)
-	return eventually(ctx, func() error { return r.compareQueries(ctx, t, limit) }) // timers may move between the calls
+	return eventually(ctx, func() error { // timers may move between the calls
+		return errors.Join(r.compareQueries(ctx, t, limit), r.compareHealthQueries(ctx, t))
+	})
+}
+
+// compareHealthQueries checks that the filters and the counts of the queues agree with the health that the list shows.
+func (r *run) compareHealthQueries(ctx context.Context, t *tenant) error {
+	if !r.reports() {
+		return nil
+	}
+	listed, err := r.list(ctx, t, nil)
+	if err != nil {
+		return err
+	}
+	failing, failingErr := r.list(ctx, t, &carillonv1.Filter{Failing: true})
+	missed, missedErr := r.list(ctx, t, &carillonv1.Filter{Missed: true})
+	queues, _, err := ask(ctx, r, carillonv1.QueuesClient.List, &carillonv1.ListQueuesRequest{Namespace: t.namespace})
+	if err := errors.Join(failingErr, missedErr, err); err != nil {
+		return err
+	}
+	failingIn, missedIn := map[string]int64{}, map[string]int64{}
+	for id, status := range listed {
+		if status.Failing != (failing[id] != nil) || (status.Missed != nil) != (missed[id] != nil) {
+			return fmt.Errorf("a filter by health disagrees with the list, which has %s", compact(status))
+		}
+		if status.Failing {
+			failingIn[status.Timer.GetQueue()]++
+		}
+		if status.Missed != nil {
+			missedIn[status.Timer.GetQueue()]++
+		}
+	}
+	for _, q := range queues.Queues {
+		if q.Failing != failingIn[q.Name] || q.Missed != missedIn[q.Name] {
+			return fmt.Errorf("the list has %d failing and %d missed timers in %s", failingIn[q.Name], missedIn[q.Name], compact(q))
+		}
+	}
+	return nil
 }
 
 func (r *run) compareQueries(ctx context.Context, t *tenant, limit millis) error {

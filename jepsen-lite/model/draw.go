@@ -62,7 +62,21 @@ func (r *run) drawSettings(key string) settings {
 	case r.uses("dead-letters", 0.5):
 		s.maxAttempts = pick[int32](r, 1, 2)
 	}
+	s.reporting = r.drawReporting()
 	return s
+}
+
+func (r *run) drawReporting() (drawn reporting) {
+	if r.uses("runs", 0.6) {
+		drawn.keepRuns = pick[int32](r, 3, 100, 100)
+	}
+	if r.uses("deadlines", 0.5) {
+		drawn.succeedWithin = pick(r, 500, 3*second, 10*second)
+	}
+	if r.uses("notices", 0.7) {
+		drawn.notify = pick(r, noticeQueue, noticeQueue, noticeQueue, noNotices)
+	}
+	return drawn
 }
 
 // drawRecurring returns the settings of a recurring timer.
@@ -113,6 +127,11 @@ func (t *tenant) protoTimer(id string, s settings) *carillonv1.Timer {
 		Payload:   []byte(s.payload),
 		Priority:  s.priority,
 		Retry:     &carillonv1.RetryPolicy{Lease: protoDuration(hour), MaxAttempts: s.maxAttempts},
+		KeepRuns:  s.keepRuns,
+		Notify:    s.notify,
+	}
+	if s.succeedWithin != 0 {
+		timer.SucceedWithin = protoDuration(s.succeedWithin)
 	}
 	if s.group != "" {
 		timer.Labels = map[string]string{groupLabel: s.group}

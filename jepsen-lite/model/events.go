@@ -186,7 +186,7 @@ func (t *timer) pauseIfDue(at interval) {
 	}
 }
 
-// exportAndImport moves a tenant to a new namespace, through a file. Failed attempts and dead letters stay behind.
+// exportAndImport moves a tenant to a new namespace, through a file. Failed attempts, health and dead letters stay behind.
 func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	for _, tm := range t.all(func(tm *timer) bool { return tm.live() && tm.expiry != 0 }) {
 		request := &carillonv1.CancelRequest{Namespace: t.namespace, Id: tm.id} // an import refuses it once it has expired
@@ -212,10 +212,13 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	_, err = r.cluster.command(ctx, "import", file, "--namespace", t.namespace)
 	r.note("imported %s into %s", file, t.namespace)
 	for _, tm := range t.all((*timer).live) {
+		tm.settings = t.withDefaults(tm.settings)
+		t.beginHealth(tm, since(start))
 		tm.imported(since(start))
 	}
 	for _, p := range t.parents {
 		p.imported = start
+		p.succeeded = nil
 	}
 	return err
 }

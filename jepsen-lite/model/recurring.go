@@ -42,6 +42,9 @@ func (t *timer) noteJudged(at interval) {
 
 // locate adopts the due time that the cluster shows for the next run. It says no if the rule and the policies do not allow it.
 func (t *timer) locate(due millis, h holidays, at millis) bool {
+	if before := t.nextDue(); before.from <= at && t.delivery == nil {
+		t.await(interval{from: before.from, to: min(before.to, at)}, false) // the misfire policy may drop that run at any time
+	}
 	if t.due.contains(due) {
 		t.adopt(due-t.offset, due)
 		return true
@@ -54,6 +57,9 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 	allowed.to = t.rule.firstToFire(allowed.to, at, h)
 	if !allowed.contains(run) {
 		return false
+	}
+	if t.candidates.empty() && t.changed < t.run && t.run < run && !t.rule.skipHolidays {
+		t.await(t.due, true) // nothing but the misfire policy can have moved it
 	}
 	t.adopt(run, due)
 	return true
@@ -129,9 +135,12 @@ func (t *timer) apply(s settings, h holidays, at interval) {
 	if !t.candidates.empty() {
 		run = t.candidates
 	}
-	before := t.copy()
-	t.settings = s
+	if !sameRuns {
+		t.firstRun = noInterval
+	}
+	t.changeSettings(s)
 	t.noteChange(at)
+	before := t.copy()
 	if sameRuns || t.attempts > 0 || t.delivery != nil {
 		return
 	}
@@ -150,14 +159,17 @@ func (t *timer) apply(s settings, h holidays, at interval) {
 	t.awaitRun(next, at)
 	if run.from <= at.to {
 		t.otherwise = before // the run may have come during the call
-		t.otherwise.settings = s
 	}
 }
 
 // followCalendar is called after the tenant's calendar has changed. A change counts in both directions: a run on a day that was
 // added is dropped, and runs on a day that was taken away come back.
 func (t *timer) followCalendar(h holidays, at interval) {
-	if !t.rule.skipHolidays || t.attempts > 0 || t.delivery != nil {
+	if !t.rule.skipHolidays {
+		return
+	}
+	t.firstRun = noInterval
+	if t.attempts > 0 || t.delivery != nil {
 		return
 	}
 	at = t.ownTime(at)

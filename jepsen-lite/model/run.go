@@ -13,7 +13,7 @@ import (
 var Features = []string{
 	"recurring", "touch", "apply", "windows", "misfire", "overlap", "children", "calendars", "keys", "concurrency", "rates",
 	"priorities", "at-most-once", "expiry", "dead-letters", "pauses", "queue-pauses", "jobs", "quotas", "deletion", "request-ids",
-	"local-times", "lapses", "streams", "new-limits",
+	"local-times", "lapses", "streams", "new-limits", "runs", "deadlines", "notices", "defaults", "queue-rates",
 	"stop", "kill", "restart", "snapshot", "split", "restore", "import",
 }
 
@@ -76,6 +76,9 @@ var steps = []step{
 	{name: "limit", feature: "keys", weight: 2, take: limitKeys},
 	{name: "limit", feature: "concurrency", weight: 1, take: limitQueue},
 	{name: "limit", feature: "rates", weight: 1, take: limitRate},
+	{name: "limit", feature: "queue-rates", weight: 2, take: limitQueueRate},
+	{name: "defaults", feature: "defaults", weight: 2, take: changeDefaults},
+	{name: "notices", feature: "notices", weight: 2, take: takeNotices},
 	{name: "quota", feature: "quotas", weight: 1, take: changeQuota},
 	{name: "job", feature: "jobs", weight: 4, take: startJob},
 	{name: "undo", feature: "jobs", weight: 3, take: undoJob},
@@ -206,6 +209,11 @@ func (r *run) drawEvent() step {
 }
 
 func (r *run) has(feature string) bool { return slices.Contains(r.Features, feature) }
+
+// reports says that the run compares the health of timers. Without these features it can run against an older server.
+func (r *run) reports() bool {
+	return r.has("runs") || r.has("deadlines") || r.has("notices") || r.has("defaults")
+}
 
 func (r *run) chance(p float64) bool { return r.random.Float64() < p }
 

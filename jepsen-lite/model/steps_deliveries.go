@@ -103,7 +103,7 @@ func (r *run) accept(ctx context.Context, t *tenant, queue string, deliveries []
 	if len(children) == 0 {
 		return nil
 	}
-	_, _, err := r.ack(ctx, children...)
+	_, _, err := r.ack(ctx, "", children...)
 	return err
 }
 
@@ -111,6 +111,9 @@ func (r *run) accept(ctx context.Context, t *tenant, queue string, deliveries []
 func (t *tenant) receive(d *carillonv1.Delivery, queue string, shards int, at interval) error {
 	if t.queues[queue].paused {
 		return errors.New("its queue is paused")
+	}
+	if err := t.queues[queue].countForRate(instantOf(d.HandedOut)); err != nil {
+		return err
 	}
 	if isFamily(d.Id) {
 		return t.receiveChild(d)
@@ -125,11 +128,20 @@ func (t *tenant) receive(d *carillonv1.Delivery, queue string, shards int, at in
 	q := t.queues[queue]
 	q.used[tm.key] = true
 	q.spent[tm.key] = q.oncePerKey
+	due := instantOf(d.Due)
 	if tm.atMostOnce {
-		tm.ack(t.holidays, at)
+		t.succeed(tm, endedRun{due: due, ended: at, attempts: 1, outcome: runSent})
 		return nil
 	}
-	tm.delivery = &delivery{id: tm.id, queue: queue, key: tm.key, token: d.Token, limits: q.limits}
+	tm.delivery = &delivery{
+		id:         tm.id,
+		queue:      queue,
+		key:        tm.key,
+		token:      d.Token,
+		due:        due,
+		dispatched: instantOf(d.HandedOut),
+		limits:     q.limits,
+	}
 	t.inFlight = append(t.inFlight, tm.delivery)
 	return nil
 }
@@ -142,6 +154,8 @@ func (t *tenant) checkDelivery(tm *timer, d *carillonv1.Delivery, queue string) 
 		return errors.New("it is not waiting for a delivery")
 	case queue != tm.queue || string(d.Payload) != tm.payload || d.Attempt != tm.attempts+1:
 		return fmt.Errorf("it should be in queue %s with payload %s", tm.queue, tm.payload)
+	case d.WantsNote != (tm.keepRuns != 0):
+		return fmt.Errorf("wants_note should be %v", !d.WantsNote)
 	case firstOfRun && !tm.locate(due, t.holidays, dispatchedAt):
 		return errors.New("that is not its next run")
 	case firstOfRun && tm.tooLate(t.holidays):
@@ -150,6 +164,18 @@ func (t *tenant) checkDelivery(tm *timer, d *carillonv1.Delivery, queue string) 
 		return errors.New("it is early")
 	case tm.expiry != 0 && dispatchedAt >= tm.expiry:
 		return fmt.Errorf("it expired at %s", show(tm.expiry))
+	}
+	return nil
+}
+
+// countForRate checks that a delivery keeps its distance from the one before it in its queue.
+func (q *queue) countForRate(dispatched millis) error {
+	const rounding = 1
+	last := q.lastDispatch
+	q.lastDispatch = max(last, dispatched)
+	q.everUsed = true
+	if distance := max(dispatched-last, last-dispatched); distance+rounding < q.spacing {
+		return fmt.Errorf("its queue has a rate of one in %s, and had one %s before", show(q.spacing), show(distance))
 	}
 	return nil
 }
@@ -207,7 +233,7 @@ func (r *run) drawNack(d *delivery) *carillonv1.Nack {
 		return nil
 	}
 	delay := pick(r, 1, 300, hour)
-	return &carillonv1.Nack{Token: d.token, Delay: protoDuration(delay), Dead: r.uses("dead-letters", 0.2)}
+	return &carillonv1.Nack{Token: d.token, Delay: protoDuration(delay), Dead: r.uses("dead-letters", 0.2), Error: d.note()}
 }
 
 // lapse shortens the lease of a delivery and lets it end. That is a failed attempt, and a late ack counts for nothing.
@@ -245,11 +271,7 @@ func lapse(ctx context.Context, r *run, t *tenant) error {
 	at = since(at.from + shortLease)
 	backoff := firstBackoff << tm.attempts // the default policy, which spreads it by a tenth
 	tm.lapsed = true
-	if tm.nack(0, false, t.holidays, at) {
-		t.letters = append(t.letters, tm.payload)
-	} else {
-		tm.setDue(at.plus(interval{from: backoff * 9 / 10, to: backoff*11/10 + 1}), at)
-	}
+	t.fail(tm, d.ending(tm, runFailed, anyNote, at), interval{from: backoff * 9 / 10, to: backoff*11/10 + 1}, false)
 	return r.settle(ctx, t, d, nil)
 }
 
@@ -278,11 +300,35 @@ func (r *run) settle(ctx context.Context, t *tenant, d *delivery, nack *carillon
 		return nil
 	}
 	if nack == nil {
-		tm.ack(t.holidays, at)
-	} else if tm.nack(nack.Delay.AsDuration().Milliseconds(), nack.Dead, t.holidays, at) {
-		t.letters = append(t.letters, tm.payload)
+		t.succeed(tm, d.ending(tm, runSucceeded, r.ackNote(d), at))
+	} else {
+		t.fail(tm, d.ending(tm, runFailed, nack.Error, at), exactly(nack.Delay.AsDuration().Milliseconds()), nack.Dead)
 	}
 	return nil
+}
+
+// note is what the consumer says of a delivery. No other delivery of its timer has the same.
+func (d *delivery) note() string { return "began " + show(d.dispatched) }
+
+// ackNote is empty in a run without history, which may be against a server that refuses notes.
+func (r *run) ackNote(d *delivery) string {
+	if !r.has("runs") {
+		return ""
+	}
+	return d.note()
+}
+
+// ending is the run of a delivery, if the answer that was sent in an interval ends it.
+func (d *delivery) ending(tm *timer, outcome carillonv1.RunOutcome, note string, at interval) endedRun {
+	return endedRun{due: d.due, started: d.dispatched, ended: at, attempts: tm.attempts + 1, outcome: outcome, note: note}
+}
+
+// notesOf is a note for each of some acks; nil if the note is empty.
+func notesOf(note string, acks int) []string {
+	if note == "" {
+		return nil
+	}
+	return slices.Repeat([]string{note}, acks)
 }
 
 func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack) (done bool, at interval, err error) {
@@ -292,11 +338,11 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 	}
 	switch {
 	case d.stream != nil && nack == nil:
-		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}})
+		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}, AckNotes: notesOf(r.ackNote(d), 1)})
 	case d.stream != nil:
 		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Nacks: []*carillonv1.Nack{nack}})
 	case nack == nil:
-		done, at, err = r.ack(ctx, d.token)
+		done, at, err = r.ack(ctx, r.ackNote(d), d.token)
 	default:
 		request := &carillonv1.NackRequest{Nacks: []*carillonv1.Nack{nack}}
 		done, at, err = untilSettled(ctx, r, carillonv1.DeliveriesClient.Nack, request)
@@ -305,8 +351,9 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 	return done, at, err
 }
 
-func (r *run) ack(ctx context.Context, tokens ...[]byte) (done bool, at interval, err error) {
-	return untilSettled(ctx, r, carillonv1.DeliveriesClient.Ack, &carillonv1.AckRequest{Tokens: tokens})
+func (r *run) ack(ctx context.Context, note string, tokens ...[]byte) (done bool, at interval, err error) {
+	request := &carillonv1.AckRequest{Tokens: tokens, Notes: notesOf(note, len(tokens))}
+	return untilSettled(ctx, r, carillonv1.DeliveriesClient.Ack, request)
 }
 
 // untilSettled sends answers again while their outcome is unknown. It says whether the first one has counted.
@@ -353,6 +400,7 @@ func redrive(ctx context.Context, r *run, t *tenant) error {
 		i := slices.Index(t.letters, string(letter.Timer.Payload))
 		t.letters = slices.Delete(t.letters, i, i+1)
 		t.create(tm.id, settingsOf(letter.Timer), 0, at)
+		t.revive(t.timer(tm.id), at)
 	}
 	return nil
 }
@@ -366,5 +414,10 @@ func settingsOf(timer *carillonv1.Timer) settings {
 		group:       timer.Labels[groupLabel],
 		priority:    timer.Priority,
 		maxAttempts: timer.Retry.GetMaxAttempts(),
+		reporting:   reportingOf(timer),
 	}
+}
+
+func reportingOf(timer *carillonv1.Timer) reporting {
+	return reporting{keepRuns: timer.KeepRuns, succeedWithin: timer.SucceedWithin.AsDuration().Milliseconds(), notify: timer.Notify}
 }

@@ -15,6 +15,11 @@ func (r *run) setUp(ctx context.Context, t *tenant) error {
 	if err != nil {
 		return err
 	}
+	if t.maxAttempts != 0 || t.notify != "" {
+		if err := r.sendDefaults(ctx, t); err != nil {
+			return err
+		}
+	}
 	for _, name := range queueNames {
 		if err := r.sendLimits(ctx, t, name); err != nil {
 			return err
@@ -38,6 +43,9 @@ func (r *run) sendLimits(ctx context.Context, t *tenant, name string) error {
 		rate = "1/1h"
 	}
 	limits := &carillonv1.QueueSettings{Concurrency: &q.concurrency, PerKeyConcurrency: &q.keyConcurrency, PerKeyRate: &rate}
+	if r.has("queue-rates") {
+		limits.Rate = new(queueRates[q.spacing])
+	}
 	request := &carillonv1.SetQueueRequest{Namespace: t.namespace, Queue: name, Settings: limits}
 	_, _, err := call(ctx, r, carillonv1.QueuesClient.Set, request)
 	return err
@@ -61,6 +69,30 @@ func limitRate(ctx context.Context, r *run, t *tenant) error {
 	q.oncePerKey = !q.oncePerKey
 	clear(q.spent)
 	return r.sendLimits(ctx, t, name)
+}
+
+// queueRates are the rates of a whole queue, by the time between two deliveries.
+var queueRates = map[millis]string{0: "0", 50: "20/s", hour: "1/1h"}
+
+func limitQueueRate(ctx context.Context, r *run, t *tenant) error {
+	name := pick(r, queueNames...)
+	q := t.queues[name]
+	q.spacing = pick(r, 0, 50, 50, hour)
+	q.lastDispatch = 0
+	return r.sendLimits(ctx, t, name)
+}
+
+// changeDefaults changes what the timers take that are scheduled from now on.
+func changeDefaults(ctx context.Context, r *run, t *tenant) error {
+	t.maxAttempts = pick[int32](r, 0, 2, 3)
+	t.notify = pick(r, "", noticeQueue)
+	return r.sendDefaults(ctx, t)
+}
+
+func (r *run) sendDefaults(ctx context.Context, t *tenant) error {
+	defaults := &carillonv1.NamespaceSettings{MaxAttempts: new(int64(t.maxAttempts)), Notify: new(t.notify)}
+	_, _, err := call(ctx, r, carillonv1.AdminClient.UpdateNamespace, &carillonv1.NamespaceRequest{Name: t.namespace, Settings: defaults})
+	return err
 }
 
 func (r *run) sendPause(ctx context.Context, t *tenant, name string) (err error) {
@@ -143,8 +175,9 @@ func (r *run) delete(ctx context.Context, namespace string) error {
 	if _, _, err := call(ctx, r, carillonv1.AdminClient.DeleteNamespace, &carillonv1.DeleteNamespaceRequest{Name: namespace}); err != nil {
 		return err
 	}
+	queues := append([]string{noticeQueue}, queueNames...)
 	return eventually(ctx, func() error {
-		request := &carillonv1.ReceiveRequest{Namespace: namespace, Queues: queueNames, Wait: protoDuration(100)}
+		request := &carillonv1.ReceiveRequest{Namespace: namespace, Queues: queues, Wait: protoDuration(100)}
 		response, _, _ := ask(ctx, r, carillonv1.DeliveriesClient.Receive, request) // a refusal delivers nothing, either
 		if len(response.GetDeliveries()) > 0 {
 			return final(fmt.Errorf("%s was delivered from a namespace that is being deleted", response.Deliveries[0].Id))

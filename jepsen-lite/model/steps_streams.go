@@ -29,8 +29,8 @@ type stream struct {
 // come.
 func work(ctx context.Context, r *run, t *tenant) error {
 	queue := pick(r, queueNames...)
-	if t.queues[queue].oncePerKey {
-		return nil // a delivery that is taken as the stream closes would use up its key's rate unseen
+	if t.queues[queue].oncePerKey || t.queues[queue].spacing == hour {
+		return nil // a delivery that is taken as the stream closes would use up the rate unseen
 	}
 	return eventually(ctx, func() error {
 		owed := t.owed(queue, now())

@@ -74,9 +74,9 @@ func schedule(ctx context.Context, r *run, t *tenant) error {
 	case response.Kept != (exists && request.IfExists == carillonv1.IfExists_IF_EXISTS_KEEP):
 		return fmt.Errorf("kept is %v, and the timer was %v", response.Kept, t.timer(id))
 	case !response.Kept:
-		t.create(id, s, delay, at)
+		t.create(id, t.withDefaults(s), delay, at)
 		if localDue != 0 {
-			t.timer(id).due = exactly(localDue)
+			t.timer(id).setDue(exactly(localDue), at)
 		}
 	}
 	return nil
@@ -112,6 +112,9 @@ func (t *tenant) create(id string, s settings, delay millis, at interval) {
 		tm.awaitRun(tm.runsAfter(t.holidays, at), at)
 	}
 	t.put(tm, at)
+	if s.rule.recurs() {
+		tm.firstRun = tm.runsAfter(holidays{}, at)
+	}
 }
 
 func touch(ctx context.Context, r *run, t *tenant) error {
@@ -138,11 +141,12 @@ func touch(ctx context.Context, r *run, t *tenant) error {
 	if err != nil {
 		return err
 	}
+	s = t.withDefaults(s)
 	if !tm.live() || tm.delivery != nil {
-		tm = newTimer(id, s, noInterval)
+		tm = newTimer(id, s, at.shifted(delay))
 		t.put(tm, at)
 	}
-	tm.settings = s
+	tm.changeSettings(s)
 	tm.touch(delay, maxWait, slack, at)
 	return nil
 }
@@ -162,6 +166,7 @@ func apply(ctx context.Context, r *run, t *tenant) error {
 	if err != nil {
 		return err
 	}
+	s = t.withDefaults(s)
 	want := carillonv1.Effect_EFFECT_CHANGED
 	switch {
 	case !tm.live():
@@ -178,8 +183,12 @@ func apply(ctx context.Context, r *run, t *tenant) error {
 	return nil
 }
 
-// drawChange changes at most one setting of a recurring timer.
+// drawChange changes at most one setting of a recurring timer, or its reporting.
 func (r *run) drawChange(s settings) settings {
+	if r.uses("runs", 0.15) {
+		s.reporting = r.drawReporting()
+		return s
+	}
 	switch r.random.IntN(6) {
 	case 0:
 		s.payload = r.newName("payload")

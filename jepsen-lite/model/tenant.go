@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -14,6 +15,10 @@ type queue struct {
 	// concurrency and keyConcurrency are 0 without a limit. oncePerKey is a rate of one delivery an hour for each key.
 	concurrency, keyConcurrency int32
 	oncePerKey                  bool
+	// spacing is the rate of the whole queue, as the time between two deliveries; 0 without one. lastDispatch is when
+	// the last delivery began that the rate must count, and everUsed says that there has been any.
+	spacing, lastDispatch millis
+	everUsed              bool
 	// limits counts the changes of the limits.
 	limits int
 	// spent has the keys that were delivered under the present rate, used those that ever were.
@@ -33,10 +38,20 @@ type tenant struct {
 	// letters has the payload of each dead letter.
 	letters   []string
 	maxTimers int64
+	// maxAttempts and notify are the namespace's defaults.
+	maxAttempts int32
+	notify      string
 	// jobs can be undone, from the last to the first.
 	jobs []*job
 	// parents are the recurring timers whose runs become timers of their own.
 	parents map[string]*parent
+	// periods are those of the timers' health that may still have notices, and notices all that the run has seen, by ID.
+	periods []*period
+	notices map[string]*notice
+	// deadHealth is that of the timers which fire once and have died, by their payload.
+	deadHealth map[string]health
+	// comparedRuns says of each timer how it was when its runs were last compared.
+	comparedRuns map[string]string
 }
 
 func newTenant(namespace string) *tenant {
@@ -47,6 +62,9 @@ func newTenant(namespace string) *tenant {
 		holidays:       holidays{},
 		formerHolidays: holidays{},
 		parents:        map[string]*parent{},
+		notices:        map[string]*notice{},
+		deadHealth:     map[string]health{},
+		comparedRuns:   map[string]string{},
 	}
 	for _, name := range queueNames {
 		t.queues[name] = &queue{spent: map[string]bool{}, used: map[string]bool{}}
@@ -76,16 +94,29 @@ func (t *tenant) all(match func(*timer) bool) []*timer {
 // put makes a timer take the place of the one with its ID.
 func (t *tenant) put(next *timer, at interval) {
 	next.version = t.timer(next.id).version
+	t.beginHealth(next, at)
 	next.noteChange(at)
 	t.timers[next.id] = next
 }
 
+// withDefaults returns the settings that a timer gets from a call.
+func (t *tenant) withDefaults(s settings) settings {
+	if !s.atMostOnce {
+		s.maxAttempts = cmp.Or(s.maxAttempts, t.maxAttempts)
+	}
+	s.notify = cmp.Or(s.notify, t.notify)
+	return s
+}
+
 // usage is how many timers count for the quota: at least and at most.
 func (t *tenant) usage() (least, most int64) {
-	least = int64(len(t.letters))
+	least = int64(len(t.letters) + len(t.waitingNotices()))
 	most = least
 	for _, tm := range t.all((*timer).live) {
 		most++
+		if tm.notifies() && tm.mayMiss.from <= now() && !tm.mayMiss.empty() {
+			most++
+		}
 		if tm.expiry == 0 {
 			least++
 		}
@@ -146,7 +177,7 @@ func (t *tenant) mustDeliver(tm *timer, at millis) bool {
 	q := t.queues[tm.queue]
 	ofQueue, ofKey := t.mayHoldPermits(tm.queue, tm.key)
 	switch {
-	case q.paused, q.concurrency != 0 && ofQueue >= q.concurrency:
+	case q.paused, q.concurrency != 0 && ofQueue >= q.concurrency, q.spacing == hour && q.everUsed:
 		return false
 	case tm.key == "":
 		return true
@@ -160,6 +191,9 @@ func (t *tenant) mustDeliver(tm *timer, at millis) bool {
 func (t *tenant) doubtDeliveries() {
 	for _, d := range t.inFlight {
 		d.inDoubt = true
+	}
+	for _, q := range t.queues {
+		q.lastDispatch = 0
 	}
 }
 
@@ -176,5 +210,6 @@ func (t *tenant) forgetLeaders() {
 	}
 	for _, q := range t.queues {
 		clear(q.spent)
+		q.lastDispatch = 0
 	}
 }

@@ -30,6 +30,7 @@ type settings struct {
 	expiry      millis
 	window      millis
 	rule        rule
+	reporting
 }
 
 // timer is the model of one timer ID. Its methods are the manual's rules; each takes the interval in which the call ran.
@@ -62,6 +63,7 @@ type timer struct {
 	bound      interval
 
 	recurrence
+	health
 
 	// otherwise is what else the timer may be after a step whose outcome the manual leaves open. The next comparison decides.
 	otherwise *timer
@@ -71,6 +73,8 @@ type timer struct {
 type delivery struct {
 	id, queue, key string
 	token          []byte
+	// due is that of its run, and dispatched when it began.
+	due, dispatched millis
 	// limits is the latest version of the queue's limits that must count it.
 	limits int
 	// inDoubt says that the cluster may have forgotten it, and may deliver the timer again.
@@ -111,6 +115,7 @@ func (t *timer) noteChange(at interval) {
 	t.changed = at.to
 	t.version++
 	t.mayHaveChanged = false
+	t.noteDeadline()
 }
 
 func (t *timer) finish(how carillonv1.State, at interval) {
@@ -158,8 +163,9 @@ func (t *timer) ownTime(at interval) interval {
 
 // reschedule forgets failed attempts and the delivery in flight.
 func (t *timer) reschedule(due, at interval) {
-	t.setDue(due, at)
 	t.attempts = 0
+	t.firstRun = noInterval
+	t.setDue(due, at)
 	t.delivery = nil
 	t.chosen = due
 	t.offset = 0
@@ -198,8 +204,10 @@ func (t *timer) resume(at interval) {
 	t.state = pending
 	t.pausedBy = nil
 	t.delivery = nil
+	t.restartDeadline(at)
 	if t.frozen {
 		t.frozen = false
+		t.firstRun = noInterval
 		t.setDue(at.plus(t.left), at)
 		if t.attempts == 0 {
 			t.offset = 0
@@ -239,17 +247,17 @@ func (t *timer) ack(h holidays, at interval) {
 }
 
 // nack settles the delivery as failed, and says whether that has made a dead letter.
-func (t *timer) nack(delay millis, refuse bool, h holidays, at interval) (died bool) {
+func (t *timer) nack(delay interval, refuse bool, h holidays, at interval) (died bool) {
 	t.delivery = nil
 	t.attempts++
-	died = refuse || t.attempts == t.maxAttempts
+	died = refuse || t.maxAttempts != 0 && t.attempts >= t.maxAttempts
 	switch {
 	case died && t.rule.recurs():
 		t.finishRun(h, at)
 	case died:
 		t.finish(dead, at)
 	default:
-		t.setDue(at.shifted(delay), at)
+		t.setDue(at.plus(delay), at)
 	}
 	return died
 }
