@@ -168,13 +168,14 @@ func (r *round) growth(ns *logv1.Namespace, schedule *logv1.Schedule) raftfsm.Us
 	return adds
 }
 
-// knownUsage is what a timer takes now, as far as the round can tell without asking other nodes.
+// knownUsage is what a timer takes now, as far as the round can tell without asking other nodes. A follower cannot
+// tell: it may still have a timer that is gone, and would take a new one with that ID for a replacement.
 func (r *round) knownUsage(namespace, id string) raftfsm.Usage {
 	if usage, found := r.existing[namespace].byID[id]; found {
 		return usage
 	}
 	deps := &r.limiter.deps
-	if local := deps.Shards.Shard(deps.Router.Layout().ShardOf(namespace, id)); local != nil {
+	if local := deps.Shards.Shard(deps.Router.Layout().ShardOf(namespace, id)); local != nil && local.Holds() {
 		return local.UsageOf(namespace, id)
 	}
 	return raftfsm.Usage{}

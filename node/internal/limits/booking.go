@@ -40,6 +40,9 @@ func (l *Limiter) Reserve(ctx context.Context, namespace string, ids []string) (
 	if b.namespace == nil {
 		return len(ids), b.End
 	}
+	if limitsCapacity(b.namespace) {
+		b.round.existing = map[string]existingTimers{namespace: l.findTimers(ctx, namespace, ids)}
+	}
 	for i, id := range ids {
 		adds := b.round.growth(b.namespace, &logv1.Schedule{Namespace: namespace, Id: id})
 		if err := b.round.take(ctx, b.namespace, adds, 0); err != nil {

@@ -58,6 +58,8 @@ type Shard interface {
 	Usage(namespace string) *logv1.ShardUsage
 	UsageOf(namespace, id string) raftfsm.Usage
 	QueueUsedAt(namespace, queue string) int64
+	// Holds says that the replica leads and has its lease, so its table has every change that was answered.
+	Holds() bool
 }
 
 // LocalShards are the replicas that are open on this node.

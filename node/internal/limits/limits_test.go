@@ -31,17 +31,20 @@ const rulesWait = 30 * time.Second
 
 var nodes = []string{"n1", "n2", "n3"}
 
-// cluster is three Limiters that share one metadata store and one shard. Only n1 has a replica of the shard.
+// cluster is three Limiters that share one metadata store and one shard. n1 leads the shard, n2 has no replica of it,
+// and that of n3 lags.
 type cluster struct {
 	t        *testing.T
 	network  peerrpctest.Network
 	store    *directory.Store
 	shard    *fakeShard
+	follower *fakeShard
 	limiters map[string]*Limiter
 }
 
 func newCluster(t *testing.T, tenancy *logv1.Tenancy) *cluster {
 	c := &cluster{t: t, shard: &fakeShard{bytes: map[string]int64{}}, limiters: map[string]*Limiter{}}
+	c.follower = &fakeShard{bytes: map[string]int64{}, follows: true}
 	state := directorytest.State(1, nodes...)
 	state.Tenancy = directory.NewTenancy(tenancy)
 	c.store = directorytest.Start(t, new(peerrpctest.Network).Node("n1"), state)
@@ -67,10 +70,7 @@ func openDataDir(t *testing.T, node string) *datadir.Dir {
 }
 
 func (c *cluster) newLimiter(node string, store Directory, dir DataDir) *Limiter {
-	var local fakeShards
-	if node == "n1" {
-		local = fakeShards{c.shard}
-	}
+	local := map[string]fakeShards{"n1": {c.shard}, "n3": {c.follower}}[node]
 	return New(Config{TimeoutScale: 1, RulesWait: rulesWait}, Deps{
 		Directory: store,
 		DataDir:   dir,
@@ -120,6 +120,8 @@ func (s fakeShards) Shard(id int) Shard {
 type fakeShard struct {
 	mu    sync.Mutex
 	bytes map[string]int64 // by timer ID
+	// follows makes it a replica that does not lead, and has applied less.
+	follows bool
 }
 
 func (s *fakeShard) Layout() directory.Layout { return directory.Layout{Initial: 1, Count: 1} }
@@ -148,7 +150,11 @@ func (s *fakeShard) Usage(string) *logv1.ShardUsage {
 	for _, bytes := range s.bytes {
 		used.Bytes += bytes
 	}
-	return &logv1.ShardUsage{Namespaces: []*logv1.NamespaceUsage{used}}
+	usage := &logv1.ShardUsage{Index: 2, Namespaces: []*logv1.NamespaceUsage{used}}
+	if s.follows {
+		usage.Index = 1
+	}
+	return usage
 }
 
 func (*fakeShard) QueueUsedAt(string, string) int64 { return 0 }
@@ -161,6 +167,8 @@ func (s *fakeShard) UsageOf(_, id string) raftfsm.Usage {
 	}
 	return raftfsm.Usage{}
 }
+
+func (s *fakeShard) Holds() bool { return !s.follows }
 
 func isFull(err error) bool {
 	_, full := errors.AsType[*apierr.QuotaError](err)
@@ -212,6 +220,23 @@ func TestFullNamespaceStillReplacesTimers(t *testing.T) {
 	})
 }
 
+// A follower that had not yet applied a cancel took a new timer with that ID for a replacement, and let it pass the quota.
+func TestLaggingFollowerKeepsTheQuota(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, withShop(&logv1.Namespace{MaxTimers: 1}))
+		if err := c.schedule("n1", "successor"); err != nil {
+			t.Fatal(err)
+		}
+		c.follower.mu.Lock()
+		c.follower.bytes["cancelled"] = 0
+		c.follower.mu.Unlock()
+		if err := c.schedule("n3", "cancelled"); !isFull(err) {
+			t.Errorf("got %v, want a final refusal", err)
+		}
+	})
+}
+
 func TestReserveBooksOnlyTimersThatDoNotExist(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -219,10 +244,12 @@ func TestReserveBooksOnlyTimersThatDoNotExist(t *testing.T) {
 		if err := c.schedule("n1", "back"); err != nil {
 			t.Fatal(err)
 		}
-		fit, release := c.limiters["n1"].Reserve(t.Context(), "shop", []string{"back", "fits", "too many"})
-		release()
-		if fit != 2 {
-			t.Errorf("%d timers fit, want 2", fit)
+		for _, node := range nodes {
+			fit, release := c.limiters[node].Reserve(t.Context(), "shop", []string{"back", "fits", "too many"})
+			release()
+			if fit != 2 {
+				t.Errorf("%d timers fit at %s, want 2", fit, node)
+			}
 		}
 	})
 }
