@@ -165,8 +165,11 @@ func (t *timer) sameTime(status *carillonv1.TimerStatus, h holidays, at millis) 
 		same := t.left.contains(left)
 		t.left = exactly(left)
 		return same
-	case t.state == paused && (t.attempts > 0 || t.rule.recurs()):
-		return status.TimeLeft == nil // the list does not tell when the next attempt or run would be
+	case t.state == paused && t.attempts > 0:
+		return status.TimeLeft == nil && (status.RetryDue == nil || t.isDue(instantOf(status.RetryDue))) // 083086d has none
+	case t.state == paused && t.rule.recurs():
+		// The model does not adopt the run: a change of the calendar may or may not move it later on.
+		return status.TimeLeft == nil && t.copy().locate(instantOf(status.Timer.GetDue()), h, at)
 	case t.state == paused:
 		return status.TimeLeft == nil && t.isDue(instantOf(status.Timer.GetDue()))
 	case t.rule.recurs() && t.attempts == 0:

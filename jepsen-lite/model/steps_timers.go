@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -96,7 +97,7 @@ func (r *run) drawSchedule() (id string, s settings, delay millis) {
 	s, delay = r.drawSettings(key), r.drawDelay()
 	switch {
 	case r.uses("expiry", 0.15):
-		id = r.newName("{" + key + "}/expiring")
+		id = r.newName(id[:strings.Index(id, "/")] + "/expiring") // with its hash tag
 		s.group = ""
 		s.expiry = now() + delay + pick(r, second, 5*second)
 	case r.uses("windows", 0.2):
