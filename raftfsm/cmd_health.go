@@ -56,14 +56,16 @@ func (e *edit) monitored(t *target) monitored {
 	return monitored{edit: e, target: *t, health: e.extra.Health}
 }
 
-// putHealth writes a timer of which only the health has changed. Its delivery, and the undo of its pause, stay valid.
+// putHealth writes a timer of which only the health has changed. Its delivery, and the undo of a job, stay valid.
 func (f *FSM) putHealth(t *target, e *edit) {
 	if !e.extra.Paused {
 		f.putUnderToken(t, e)
+		f.s.refreshMoveCopy(t)
 		return
 	}
 	f.put(t, e)
 	f.s.refreshPauseCopy(t)
+	f.s.refreshMoveCopy(t)
 }
 
 // markRunOf makes the settings of a recurring timer those of one of its runs, which has no history beyond itself.

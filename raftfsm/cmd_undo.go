@@ -143,6 +143,29 @@ func (s *state) refreshPauseCopy(was *target) {
 	s.replace(&kept, &e.record, &e.body)
 }
 
+// refreshMoveCopy keeps a job's move undoable when only the timer's health has changed, which gave it the latest
+// revision. The target is the timer as it was before.
+func (s *state) refreshMoveCopy(was *target) {
+	kept := s.copyAt(was, was.record.revision)
+	if !kept.pending {
+		return
+	}
+	if e := s.edit(&kept); !e.extra.Before.Resumed && e.extra.Before.Key == "" {
+		s.refile(&kept, e, s.revision)
+		s.replace(&kept, &e.record, &e.body)
+	}
+}
+
+// keepHealth gives the copy that an undo puts back the health that its timer has now: a miss and its notice cannot be
+// taken back. The undo of a pause is a resume, from which the deadline counts.
+func (f *FSM) keepHealth(t *target, kept *edit) {
+	present := f.s.edit(t).extra
+	kept.extra.Health = present.Health
+	if present.Paused && !kept.extra.Paused {
+		f.recordResume(t, kept)
+	}
+}
+
 // revisionMayBeInFlight says that a consumer may have the target's present revision. Unlike mayBeInFlight it is not
 // about earlier ones: a paused timer is never dispatched, and an at-most-once timer gets a new revision before it is.
 func (f *FSM) revisionMayBeInFlight(epoch uint64, t *target) bool {
@@ -171,6 +194,9 @@ func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 		s.refile(t, e, s.revise())
 		f.add(t, &e.record, &e.body)
 	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
+		if !before.GetResumed() && before.GetKey() == "" {
+			f.keepHealth(t, e)
+		}
 		f.putBack(t, e, before.GetKey())
 	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
 		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)

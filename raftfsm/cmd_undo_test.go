@@ -75,3 +75,42 @@ func TestUndoAfterAnAckKeepsWhatHappened(t *testing.T) {
 		}
 	}
 }
+
+// The undo of a pause did not count as a resume, so a timer missed the deadline that had passed while it was paused.
+func TestUndoOfAPauseRestartsTheDeadline(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(oneShot(w.now+1000, reported(0, hour)))
+	w.do(forJob("j", pauseTimer("a", false)))
+	w.now += hour + 5000
+	w.do(undoOf("j", "a"))
+	w.now += hour - 1
+	w.watch("")
+	w.expectNotices("within an hour of the undo")
+	w.now++
+	w.watch("")
+	w.expectNotices("an hour after the undo", "missed")
+}
+
+// A miss gave the timer a new revision, which the undo of a move took for a client's change.
+func TestUndoOfMovesOutlastsAMiss(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	due := w.now + day
+	w.do(oneShot(due, reported(0, 1000)))
+	w.do(forJob("first", reschedule("a", due-hour)))
+	w.do(forJob("second", reschedule("a", w.now)))
+	w.now += 5000
+	w.watch("")
+	w.expectNotices("after the moves", "missed")
+	for _, job := range []string{"second", "first"} {
+		if r := w.do(undoOf(job, "a")); r.Code != OK {
+			t.Fatalf("the undo of the %s move answers %+v", job, r)
+		}
+	}
+	if got := w.describe("a").NextDue; got != due {
+		t.Errorf("it is due at %d, want %d", got, due)
+	}
+	w.attempt("a", "done")
+	w.expectNotices("after its success", "recovered")
+}
