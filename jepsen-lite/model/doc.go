@@ -14,8 +14,8 @@
 //   - Each seed uses a random part of the features. A rare pair of features meets far more often in a small mix.
 //
 // The model shares no code with the server. It is in timer.go, recurring.go, rule.go and tenant.go, and what timers report
-// of their runs is in health.go, history.go and notices.go. compare.go holds it against the cluster. The files steps_*.go and
-// events.go have the steps.
+// of their runs is in health.go, history.go and notices.go. compare.go holds it against the cluster. The files steps_*.go,
+// events.go and merges.go have the steps.
 //
 // A run has one goroutine, and a timer that closes a stream on which nothing comes.
 package model

@@ -26,6 +26,7 @@ var events = []step{
 	event("snapshot", snapshot),
 	event("split", split),
 	event("restore", restore),
+	event("merge", merge),
 	event("import", exportAndImport),
 }
 
@@ -149,34 +150,47 @@ func split(ctx context.Context, r *run, _ *tenant) error {
 // restore takes a backup, and goes on with a new cluster that is restored from it.
 func restore(ctx context.Context, r *run, _ *tenant) error {
 	start := now()
-	file := filepath.Join(r.Dir, r.newName("backup"))
-	if _, err := r.cluster.command(ctx, "backup", file); err != nil {
-		return err
-	}
-	r.cluster.close()
-	var err error
-	r.cluster, err = startCluster(ctx, r.Binary, filepath.Join(r.Dir, r.newName("cluster")), pick(r, 1, 2, 4))
+	file, err := r.moveToNewCluster(ctx)
 	if err != nil {
 		return err
 	}
 	if _, err := r.cluster.command(ctx, "restore", file); err != nil {
 		return err
 	}
-	r.note("restored into %d shards", r.cluster.shards)
-	r.requests = nil
 	for _, t := range r.tenants {
-		t.forgetLeaders()
-		for _, tm := range t.all(func(tm *timer) bool { return tm.state == pending && tm.atMostOnce }) {
-			tm.pauseIfDue(since(start))
-		}
+		t.restored(since(start))
 	}
 	return nil
+}
+
+// moveToNewCluster takes a backup, and replaces the cluster by an empty one.
+func (r *run) moveToNewCluster(ctx context.Context) (backup string, err error) {
+	backup, err = r.backUp(ctx)
+	if err != nil {
+		return "", err
+	}
+	r.cluster.close()
+	r.requests = nil
+	for _, t := range r.tenants {
+		t.forgetFinished()
+	}
+	r.cluster, err = startCluster(ctx, r.Binary, filepath.Join(r.Dir, r.newName("cluster")), pick(r, 1, 2, 4))
+	r.note("a new cluster has %d shards", r.cluster.shards)
+	return backup, err
+}
+
+// restored is what becomes of a tenant that comes back from a backup.
+func (t *tenant) restored(at interval) {
+	t.forgetLeaders()
+	for _, tm := range t.all((*timer).live) {
+		tm.pauseIfDue(at)
+	}
 }
 
 // pauseIfDue is what a restore does to an at-most-once timer: if it has been due, it may have fired since the backup.
 func (t *timer) pauseIfDue(at interval) {
 	due := t.nextDue()
-	if due.from > at.to+2*second {
+	if !t.atMostOnce || t.state != pending || due.from > at.to+2*second {
 		return
 	}
 	unpaused := t.copy()
@@ -204,6 +218,7 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	t.namespace = r.newName("tenant")
 	t.maxTimers = 0
 	t.letters = nil
+	t.forgetFinished()
 	t.forgetLeaders()
 	if err := r.setUp(ctx, t); err != nil {
 		return err

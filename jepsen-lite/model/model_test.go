@@ -30,7 +30,7 @@ var (
 var shortRuns = [][]string{
 	{"stop", "kill", "restart", "snapshot"},
 	{"split", "import"},
-	{"restore"},
+	{"restore", "merge"},
 }
 
 // The cluster does what the model says, whichever features and events meet.

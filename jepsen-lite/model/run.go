@@ -14,7 +14,7 @@ var Features = []string{
 	"recurring", "touch", "apply", "windows", "misfire", "overlap", "children", "calendars", "keys", "concurrency", "rates",
 	"priorities", "at-most-once", "expiry", "dead-letters", "pauses", "queue-pauses", "jobs", "quotas", "deletion", "request-ids",
 	"local-times", "lapses", "streams", "new-limits", "runs", "deadlines", "notices", "defaults", "queue-rates",
-	"stop", "kill", "restart", "snapshot", "split", "restore", "import",
+	"stop", "kill", "restart", "snapshot", "split", "restore", "merge", "import",
 }
 
 // Config describes one run.

@@ -168,15 +168,15 @@ func (t *tenant) checkDelivery(tm *timer, d *carillonv1.Delivery, queue string) 
 	return nil
 }
 
-// countForRate checks that a delivery keeps its distance from the one before it in its queue.
+// countForRate checks that a delivery has a slot in the rate of its queue, and gives it the earliest.
 func (q *queue) countForRate(dispatched millis) error {
-	const rounding = 1
-	last := q.lastDispatch
-	q.lastDispatch = max(last, dispatched)
+	const mostAfterSlot, rounding = 50, 1
 	q.everUsed = true
-	if distance := max(dispatched-last, last-dispatched); distance+rounding < q.spacing {
-		return fmt.Errorf("its queue has a rate of one in %s, and had one %s before", show(q.spacing), show(distance))
+	slot := max(q.lastSlot+q.spacing, dispatched-mostAfterSlot-rounding)
+	if q.spacing != 0 && slot > dispatched+rounding {
+		return fmt.Errorf("its queue has a rate of one in %s, and no slot before %s", show(q.spacing), show(slot))
 	}
+	q.lastSlot = slot
 	return nil
 }
 

@@ -78,7 +78,7 @@ func limitQueueRate(ctx context.Context, r *run, t *tenant) error {
 	name := pick(r, queueNames...)
 	q := t.queues[name]
 	q.spacing = pick(r, 0, 50, 50, hour)
-	q.lastDispatch = 0
+	q.lastSlot = 0
 	return r.sendLimits(ctx, t, name)
 }
 

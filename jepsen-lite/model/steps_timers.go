@@ -209,8 +209,11 @@ func (r *run) drawChange(s settings) settings {
 
 func cancel(ctx context.Context, r *run, t *tenant) error {
 	id, _ := r.drawID(pick(r, once, once, recurring))
-	tm := t.timer(id)
-	request := &carillonv1.CancelRequest{Namespace: t.namespace, Id: id, RequestId: r.newName("request")}
+	return r.cancelTimer(ctx, t, t.timer(id))
+}
+
+func (r *run) cancelTimer(ctx context.Context, t *tenant, tm *timer) error {
+	request := &carillonv1.CancelRequest{Namespace: t.namespace, Id: tm.id, RequestId: r.newName("request")}
 	response, at, err := call(ctx, r, carillonv1.TimersClient.Cancel, request)
 	remember(r, t, carillonv1.TimersClient.Cancel, request, response, err)
 	if !tm.live() {

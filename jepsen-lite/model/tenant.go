@@ -15,10 +15,10 @@ type queue struct {
 	// concurrency and keyConcurrency are 0 without a limit. oncePerKey is a rate of one delivery an hour for each key.
 	concurrency, keyConcurrency int32
 	oncePerKey                  bool
-	// spacing is the rate of the whole queue, as the time between two deliveries; 0 without one. lastDispatch is when
-	// the last delivery began that the rate must count, and everUsed says that there has been any.
-	spacing, lastDispatch millis
-	everUsed              bool
+	// spacing is the rate of the whole queue, as the time between two deliveries; 0 without one. lastSlot is that of
+	// the last delivery which the rate must count, and everUsed says that there has been any.
+	spacing, lastSlot millis
+	everUsed          bool
 	// limits counts the changes of the limits.
 	limits int
 	// spent has the keys that were delivered under the present rate, used those that ever were.
@@ -193,23 +193,29 @@ func (t *tenant) doubtDeliveries() {
 		d.inDoubt = true
 	}
 	for _, q := range t.queues {
-		q.lastDispatch = 0
+		if q.lastSlot > now()-settled {
+			q.lastSlot = 0 // its record may not have been committed
+		}
 	}
 }
 
-// forgetLeaders is called when the timers have gone to another cluster or namespace: no delivery, rate or job comes along.
+// forgetFinished is called when the timers go to another cluster or namespace, which does not know those that have ended.
+func (t *tenant) forgetFinished() {
+	for _, tm := range t.all(func(tm *timer) bool { return !tm.live() }) {
+		tm.state = absent
+	}
+}
+
+// forgetLeaders is called when the timers have come out of a backup or an export: no delivery, rate or job comes along.
 func (t *tenant) forgetLeaders() {
 	t.inFlight = nil
 	t.jobs = nil
 	for _, tm := range t.timers {
 		tm.delivery = nil
 		tm.pausedBy = nil
-		if !tm.live() {
-			tm.state = absent
-		}
 	}
 	for _, q := range t.queues {
 		clear(q.spent)
-		q.lastDispatch = 0
+		q.lastSlot = 0
 	}
 }

@@ -1,0 +1,126 @@
+package model
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+)
+
+// merge is the event in which a backup is merged into a cluster that is in use, for one of the reasons that an operator has.
+func merge(ctx context.Context, r *run, t *tenant) error {
+	return pick(r, mergeAfterCancels, mergeAfterCancels, mergeAfterDeletion, mergeIntoAnotherCluster)(ctx, r, t)
+}
+
+func (r *run) backUp(ctx context.Context) (file string, err error) {
+	file = filepath.Join(r.Dir, r.newName("backup"))
+	_, err = r.cluster.command(ctx, "backup", file)
+	r.note("backed up to %s", file)
+	return file, err
+}
+
+// mergeBackup merges twice. The second time must add nothing.
+func (r *run) mergeBackup(ctx context.Context, file string, options ...string) error {
+	for range 2 {
+		summary, err := r.cluster.command(ctx, slices.Concat([]string{"restore", file, "--merge", "-o", "json"}, options)...)
+		if err != nil {
+			return err
+		}
+		r.note("merged with %v -> %s", options, slices.DeleteFunc(summary, func(c byte) bool { return c == '\n' }))
+	}
+	return nil
+}
+
+// mergeAfterCancels lets the cluster go on after a backup. The merge must take back nothing but the cancels, and those only
+// if it is asked to.
+func mergeAfterCancels(ctx context.Context, r *run, t *tenant) error {
+	start := now()
+	saved := map[string]*timer{}
+	for _, tm := range t.all((*timer).live) {
+		saved[tm.id] = tm.copy()
+	}
+	file, err := r.backUp(ctx)
+	if err != nil {
+		return err
+	}
+	savedNotices := t.waitingNotices()
+	for range 8 {
+		if err := pick(r, receive, answer, answer, schedule)(ctx, r, t); err != nil {
+			return err
+		}
+		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
+			return err
+		}
+	}
+	// A timer that comes back has the health of the backup. The model follows that only if nothing has happened to it since.
+	mistakes := t.all(func(tm *timer) bool {
+		unchanged := saved[tm.id] != nil && saved[tm.id].version == tm.version
+		cannotMiss := tm.succeedWithin == 0 || saved[tm.id] != nil && tm.missedAt != 0 && tm.missedAt < start
+		return tm.live() && tm.expiry == 0 && unchanged && cannotMiss && r.chance(0.5)
+	})
+	for _, tm := range mistakes {
+		if err := r.cancelTimer(ctx, t, tm); err != nil {
+			return err
+		}
+	}
+	if r.chance(0.3) {
+		return r.mergeBackup(ctx, file)
+	}
+	if err := r.mergeBackup(ctx, file, "--namespace", t.namespace, "--include-cancelled"); err != nil {
+		return err
+	}
+	for _, tm := range mistakes {
+		back := saved[tm.id].restored(since(start))
+		back.version = tm.version + 1
+		back.pausedBy = nil
+		back.pauseIfDue(since(start))
+		t.timers[tm.id] = back
+	}
+	return t.restoreReplacedNotices(ctx, r, savedNotices)
+}
+
+// restoreReplacedNotices brings back those of a backup's notices that later ones have replaced, which is a cancel.
+func (t *tenant) restoreReplacedNotices(ctx context.Context, r *run, saved []string) error {
+	listed, err := r.list(ctx, t, nil)
+	for _, id := range saved {
+		if !t.notices[id].waits && listed[id] != nil {
+			t.notices[id].waits = true
+			t.notices[id].life = &period{} // no later notice takes its place
+		}
+	}
+	return err
+}
+
+// mergeAfterDeletion brings back a namespace that was deleted, beside another that goes on. The deletion has
+// cancelled its timers.
+func mergeAfterDeletion(ctx context.Context, r *run, t *tenant) error {
+	start := now()
+	file, err := r.backUp(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.delete(ctx, t.namespace); err != nil {
+		return err
+	}
+	if err := r.mergeBackup(ctx, file, "--namespace", t.namespace, "--include-cancelled"); err != nil {
+		return err
+	}
+	r.requests = slices.DeleteFunc(r.requests, func(sent request) bool { return sent.namespace == t.namespace })
+	t.restored(since(start))
+	return nil
+}
+
+// mergeIntoAnotherCluster moves the tenants one by one, so the second comes into a cluster that is in use.
+func mergeIntoAnotherCluster(ctx context.Context, r *run, _ *tenant) error {
+	start := now()
+	file, err := r.moveToNewCluster(ctx)
+	if err != nil {
+		return err
+	}
+	for _, t := range r.tenants {
+		if err := r.mergeBackup(ctx, file, "--namespace", t.namespace); err != nil {
+			return err
+		}
+		t.restored(since(start))
+	}
+	return nil
+}
