@@ -178,7 +178,7 @@ func (t *timer) followCalendar(h holidays, at interval) {
 	next := t.runsAfter(h, interval{from: at.from - t.window, to: at.to}) // a run also comes back while its window is open
 	onGrid := t.candidates.empty() && t.rule.gridPoint(t.run) == t.run
 	if !onGrid && t.candidates.empty() {
-		t.chosen = exactly(t.run)
+		t.chosen = t.due.shifted(-t.offset)
 	}
 	if t.state == pending && onGrid && run.from > at.to {
 		t.awaitRun(next, at)

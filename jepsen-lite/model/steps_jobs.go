@@ -131,7 +131,7 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		// A calendar may have re-armed the timer, which is a change, and the list does not show a paused timer's next run.
 		t.timer(tm.id).mayHaveChanged = left.state == paused && left.rule.skipHolidays || left.mayHaveChanged
 		if left.rule.recurs() || left.mayHaveChanged || left.nextDue().from <= at.to+2*second {
-			if left.judged != 0 {
+			if left.judged != 0 && c.before.judged == 0 {
 				t.timer(tm.id).judged = left.judged // both outcomes can show the same run, which may be judged already
 			}
 			t.timer(tm.id).orElse(left) // its rule has moved it, or the cluster cannot rule out a delivery
