@@ -96,6 +96,9 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	if r.Scenario == "guards" {
 		return r.guards(ctx)
 	}
+	if r.Scenario == "notices" {
+		return r.notices(ctx), nil
+	}
 	if exhaustions[r.Scenario] != nil {
 		return r.exhaust(ctx), nil
 	}
@@ -264,7 +267,7 @@ func (r *run) attack(ctx context.Context) error {
 func scenarios() string {
 	names := slices.Concat(
 		slices.Sorted(maps.Keys(leaderFaults)),
-		[]string{"guards", "busiest", "all", "memory", "backlogs"},
+		[]string{"guards", "notices", "busiest", "all", "memory", "backlogs"},
 		slices.Sorted(maps.Keys(drills)),
 		slices.Sorted(maps.Keys(traps)),
 	)

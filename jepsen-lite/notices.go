@@ -1,0 +1,260 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+)
+
+// The scenario notices has three kinds of schedules, each with a queue of its name. A leader is killed while their
+// health changes.
+const (
+	// flaky schedules fail five times and then succeed.
+	flaky = "flaky"
+	// abandoned ones have no worker until they are missed.
+	abandoned = "abandoned"
+	// onHoliday ones have no worker, and nothing is due.
+	onHoliday = "holiday"
+)
+
+const (
+	noticeQueue = "ops"
+	// schedulesOfAKind is how many a round has, so that some are on the leader that is killed and some are not.
+	schedulesOfAKind = 12
+	flakyFailures    = 5
+	// noticePatience is how long a round waits for a notice that must come.
+	noticePatience = time.Minute
+)
+
+// wantedNotices are the notices of a schedule at the end of its round.
+var wantedNotices = map[string][]client.NoticeKind{
+	flaky:     {client.NoticeFailing, client.NoticeRecovered},
+	abandoned: {client.NoticeMissed, client.NoticeRecovered},
+	onHoliday: nil,
+}
+
+// inbox is the consumer of the notices.
+type inbox struct {
+	mu sync.Mutex
+	// byID has each notice once, however often it was delivered. Guarded by mu.
+	byID map[string]client.Notice
+}
+
+func (in *inbox) take(_ context.Context, d client.Delivery) error {
+	notice, err := client.ParseNotice(d.Payload)
+	if err != nil {
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.byID[d.ID] = notice
+	return nil
+}
+
+// about returns the notices of a timer in the order in which they were raised.
+func (in *inbox) about(id string) []client.Notice {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	notices := slices.DeleteFunc(slices.Collect(maps.Values(in.byID)), func(n client.Notice) bool { return n.ID != id })
+	slices.SortFunc(notices, func(a, b client.Notice) int { return a.At.Compare(b.At) })
+	return notices
+}
+
+// await waits until each of some timers has had a notice of a kind.
+func (in *inbox) await(ctx context.Context, ids []string, kind client.NoticeKind) error {
+	ctx, cancel := context.WithTimeout(ctx, noticePatience)
+	defer cancel()
+	for _, id := range ids {
+		for !slices.ContainsFunc(in.about(id), func(n client.Notice) bool { return n.Kind == kind }) {
+			if local.Pause(ctx, 50*time.Millisecond) != nil {
+				return fmt.Errorf("%s has had no notice %s, only %+v", id, kind, in.about(id))
+			}
+		}
+	}
+	return nil
+}
+
+// noticeRound is one round of the scenario.
+type noticeRound struct {
+	*run
+	number int
+	client *client.Client
+	inbox  *inbox
+}
+
+// notices is the run of the scenario notices. It judges itself: an error is a broken promise.
+func (r *run) notices(ctx context.Context) (green bool) {
+	c, in := r.workload.Clients[0], &inbox{byID: map[string]client.Notice{}}
+	stop := startWorker(ctx, c, noticeQueue, in.take)
+	var err error
+	for number := 1; number <= r.Rounds && err == nil; number++ {
+		err = (&noticeRound{run: r, number: number, client: c, inbox: in}).play(ctx)
+	}
+	var report Report
+	if err = errors.Join(err, stop()); err != nil {
+		report.Violations = append(report.Violations, Violation{Promise: "P9 nothing silent", Text: err.Error()})
+		r.log("%v", err)
+	}
+	r.log("%d notices, %d violations", len(in.byID), len(report.Violations))
+	r.writePage(report)
+	return err == nil
+}
+
+// startWorker works a queue until stop is called.
+func startWorker(ctx context.Context, c *client.Client, queue string, handler client.Handler) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var worker sync.WaitGroup
+	var err error
+	worker.Go(func() { err = c.Work(ctx, queue, handler, client.WorkOptions{}) })
+	return func() error {
+		cancel()
+		worker.Wait()
+		return err
+	}
+}
+
+func (n *noticeRound) ids(kind string) (ids []string) {
+	for i := range schedulesOfAKind {
+		ids = append(ids, fmt.Sprintf("%s-%d-%d", kind, n.number, i))
+	}
+	return ids
+}
+
+func (n *noticeRound) play(ctx context.Context) error {
+	if err := n.schedule(ctx); err != nil {
+		return err
+	}
+	killed, err := n.failAcrossAKill(ctx)
+	if err != nil {
+		return err
+	}
+	if err := n.inbox.await(ctx, n.ids(abandoned), client.NoticeMissed); err != nil {
+		return err
+	}
+	if err := n.nemesis.restart(ctx, killed); err != nil {
+		return err
+	}
+	stop := startWorker(ctx, n.client, abandoned, func(context.Context, client.Delivery) error { return nil })
+	if err := errors.Join(n.inbox.await(ctx, n.ids(abandoned), client.NoticeRecovered), stop()); err != nil {
+		return err
+	}
+	return n.judge(ctx)
+}
+
+func (n *noticeRound) schedule(ctx context.Context) error {
+	today := time.Now().UTC()
+	days := []string{today.Format(time.DateOnly), today.AddDate(0, 0, 1).Format(time.DateOnly)}
+	if _, err := n.client.PutCalendar(ctx, client.Calendar{Name: "holidays", Days: days}); err != nil {
+		return err
+	}
+	for kind := range wantedNotices {
+		for i, id := range n.ids(kind) {
+			t := client.Timer{ID: id, Queue: kind, KeepRuns: 10, Notify: noticeQueue}
+			t.Repeat = client.Repeat{Every: time.Hour, Start: time.Now().Add(time.Second)}
+			switch kind {
+			case flaky:
+				t.Retry = client.RetryPolicy{InitialBackoff: 200 * time.Millisecond, Multiplier: 1}
+			case abandoned:
+				t.SucceedWithin = time.Duration(i+1) * 200 * time.Millisecond // before, during and after the failover
+			case onHoliday:
+				t.Repeat = client.Repeat{Cron: "* * * * * *", Except: "holidays"}
+				t.SucceedWithin = time.Millisecond
+			}
+			if kind != onHoliday {
+				t.Due = t.Repeat.Start
+			}
+			if _, err := n.client.Schedule(ctx, t); err != nil {
+				return fmt.Errorf("schedule %s: %w", id, err)
+			}
+		}
+	}
+	return nil
+}
+
+// failAcrossAKill works the flaky schedules until all have recovered. It kills the leader of the first while one of its
+// failing attempts is in flight, in each round another, and returns that node.
+func (n *noticeRound) failAcrossAKill(ctx context.Context) (killed *local.Node, err error) {
+	first, fatalAttempt := n.ids(flaky)[0], 1+(2*n.number-2)%flakyFailures
+	var once sync.Once
+	var killErr error
+	stop := startWorker(ctx, n.client, flaky, func(_ context.Context, d client.Delivery) error {
+		if d.ID == first && d.Attempt == fatalAttempt {
+			once.Do(func() { killed, killErr = n.killLeaderOf(ctx, first) })
+		}
+		if d.Attempt <= flakyFailures {
+			return fmt.Errorf("failure %d", d.Attempt)
+		}
+		d.SetNote("done")
+		return nil
+	})
+	err = errors.Join(n.inbox.await(ctx, n.ids(flaky), client.NoticeRecovered), stop())
+	once.Do(func() { killErr = fmt.Errorf("%s has had no attempt %d", first, fatalAttempt) })
+	return killed, errors.Join(err, killErr)
+}
+
+func (n *noticeRound) killLeaderOf(ctx context.Context, id string) (*local.Node, error) {
+	for {
+		shards, err := n.client.Shards(ctx)
+		if err == nil {
+			shard := shards[carillonv1.ShardOf("default", id, len(shards))]
+			if leader := n.nemesis.node(shard.Leader); leader != nil {
+				n.nemesis.note(Event{Kind: Strike, Worker: leader.Name}, "kill -9 %s, which leads the shard of %s", leader.Name, id)
+				leader.Kill()
+				return leader, nil
+			}
+		}
+		if err := local.Pause(ctx, 50*time.Millisecond); err != nil {
+			return nil, fmt.Errorf("find the leader of %s: %w", id, err)
+		}
+	}
+}
+
+// judge checks the notices and the history of each schedule, once no notice is on its way.
+func (n *noticeRound) judge(ctx context.Context) error {
+	settled(ctx, n.client, "{", n.log) // the IDs of notices begin with a hash tag
+	var violations []error
+	for kind := range wantedNotices {
+		for _, id := range n.ids(kind) {
+			history, err := n.client.Runs(ctx, id)
+			if err == nil {
+				err = judgeSchedule(kind, n.inbox.about(id), history.Runs)
+			}
+			if err != nil {
+				violations = append(violations, fmt.Errorf("%s: %w", id, err))
+			}
+		}
+	}
+	return errors.Join(violations...)
+}
+
+// judgeSchedule checks what a schedule of a kind has told and kept at the end of its round.
+func judgeSchedule(kind string, notices []client.Notice, runs []client.Run) error {
+	var kinds []client.NoticeKind
+	for _, notice := range notices {
+		kinds = append(kinds, notice.Kind)
+	}
+	if !slices.Equal(kinds, wantedNotices[kind]) {
+		return fmt.Errorf("its notices are %v, and should be %v", kinds, wantedNotices[kind])
+	}
+	if len(runs) != 1 {
+		return fmt.Errorf("its runs are %+v, and should be one", runs)
+	}
+	switch run := runs[0]; {
+	case kind == flaky && (run.Outcome != client.RunSucceeded || run.Attempts != flakyFailures+1 || run.Note != "done"):
+		return fmt.Errorf("its run is %+v, and has succeeded after %d failures", run, flakyFailures)
+	case kind == abandoned && !strings.Contains(notices[0].Reason, "no worker"):
+		return fmt.Errorf("it was missed because %q, and had no worker", notices[0].Reason)
+	case kind == onHoliday && run.Outcome != client.RunSkipped:
+		return fmt.Errorf("its run is %+v, and was on a holiday", run)
+	}
+	return nil
+}
