@@ -91,6 +91,9 @@ func (t *timer) runsByItself(h holidays, at millis) interval {
 }
 
 func (t *timer) adopt(run, due millis) {
+	if t.judged != 0 && run != t.run {
+		t.judged = t.judgedByRule() + t.window // the policy has judged by the offset of the run that it has dropped
+	}
 	t.run = run
 	t.offset = due - run
 	t.due = exactly(due)
