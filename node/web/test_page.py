@@ -216,7 +216,11 @@ class PageTest(unittest.TestCase):
 
     def test_a_dead_timer_has_its_payload_and_is_redriven(self) -> None:
         self.bury("invoice/3", payload='{"id":12345678901234567890,"to":["a, {b}"],"cc":[]}')
+        self.bury("invoice/35", error="the older one")
         self.bury("invoice/35")
+        self.b.open("dead?search=invoice/35")
+        self.b.find("tbody tr:last-child a").click()
+        self.b.sees("the older one", "pre.error")
         self.b.open("timer?id=invoice/3")
         want = '{\n  "id": 12345678901234567890,\n  "to": [\n    "a, {b}"\n  ],\n  "cc": []\n}'
         self.assertEqual((self.b.texts(".payload"), self.b.texts(".error")), ([want], [MARKUP]))
@@ -293,7 +297,7 @@ class PageTest(unittest.TestCase):
         self.b.press("Set a retention")
         self.b.fill(retention="7d", notify="ops", maxAttempts="1" + Keys.ENTER)
         self.b.sees("Saved")
-        self.c.schedule("failed", after=0, queue="mail")
+        self.c.schedule("failed", after=0, queue="mail", keep_runs=1)
         self.nack(MARKUP)
         self.c.schedule("dropped", after="1h", queue="mail")
         self.c.cancel("dropped")
@@ -302,6 +306,9 @@ class PageTest(unittest.TestCase):
         Select(self.b.find("[name=outcome]")).select_by_value("dead")
         self.b.press("Find")
         self.b.lists(["failed"])
+        self.b.press("failed")
+        self.b.sees(MARKUP, ".note")  # its run
+        self.b.sees("dead", ".notice")
         self.b.open("namespace")
         self.assertEqual(self.b.find("[name=retention]").get_property("value"), "7d")
         self.b.fill(notify=Keys.DELETE + Keys.ENTER)
@@ -313,6 +320,7 @@ class PageTest(unittest.TestCase):
         with self.c.worker("mail", lambda _: None):
             self.b.open("workers")
             self.b.sees(f"/{os.getpid()}", "td")
+        self.b.wait.until(lambda _: self.c.call("cluster/history")["steps"][-2].get("nodes"))
         self.b.open("overview")
         self.assertIn("L", self.b.find(".line.s0").get_attribute("d"))
 
@@ -423,7 +431,7 @@ class PageTest(unittest.TestCase):
 
     def test_a_call_is_tried(self) -> None:
         self.b.open("api")
-        for call, want in {"schedule": '"revision"', "get": '"text": "tea"', "timersPreview": "Europe/Berlin"}.items():
+        for call, want in {"putTimer": '"revision"', "getTimer": '"text": "tea"', "timersPreview": "Europe/Berlin"}.items():
             self.b.find(f"#{call} summary").click()
             self.b.find(f"#{call} button").click()
             self.b.sees(want, f"#{call} [role=status]")

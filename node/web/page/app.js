@@ -60,7 +60,8 @@ const COUNT_EVERY_MS = 10000;
 
 const [menu, main, known] = [h("nav", { "aria-label": "Views" }), h("main", { tabindex: -1 }), h("datalist", { id: "namespaces" })];
 const brand = h("a.brand", {}, h("img", { src: "page/icon.svg", alt: "" }), h("span", {}, "Carillon"));
-const chooser = field("Namespace", "namespace", { list: "namespaces", onfocus: suggestNamespaces, onchange: chooseNamespace });
+const chooser = field("Namespace", "namespace",
+  { list: "namespaces", onfocus: suggestNamespaces, onchange: chooseNamespace });
 const signOut = button("Sign out", () => useToken(""), "plain");
 /** The queues that were last listed, and their namespace. */
 let listed = { namespace: "", queues: /** @type {import("./api.js").Json[]} */ ([]) };
@@ -78,7 +79,7 @@ function show() {
   brand.setAttribute("href", to("overview"));
   chooser.lastElementChild?.setAttribute("placeholder", session.namespace);
   showMenu();
-  menu.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); // on a phone the menu scrolls
+  menu.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); // for a phone
   main.replaceChildren(h("div.stack", {}, clockBar(show), view.show(params)));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);

@@ -30,7 +30,8 @@ export const cardWith = (title, aside, ...content) => card("", h("div.title", {}
 
 /** @param {string} name @param {string} value @param {string} note @param {{href?: string, tone?: string}} options */
 export const figure = (name, value, note, { href, tone = "" } = {}) =>
-  h(`${href ? "a" : "div"}.card.figure.${tone}`, { href }, h("span", {}, name), h("strong", {}, value), h("small", {}, note));
+  h(`${href ? "a" : "div"}.card.figure.${tone}`, { href },
+    h("span", {}, name), h("strong", {}, value), h("small", {}, note));
 
 /** @param {Record<string, string>} links the addresses by their text @param {string} current */
 export const tabs = (links, current) =>

@@ -24,7 +24,8 @@ const ZEROS = { number: "0", rate: "0", duration: "0s", target: "none" };
 export function settingsForm(sections, stored, save) {
   const settings = Object.values(sections).flatMap(Object.entries);
   /** @type {Json} */
-  let shown = Object.fromEntries(settings.map(([name, { kind }]) => [name, kind === "duration" ? exactSpan(stored[name]) : stored[name]]));
+  let shown = {};
+  for (const [name, { kind }] of settings) shown[name] = kind === "duration" ? exactSpan(stored[name]) : stored[name];
 
   /** @param {Record<string, string>} values */
   async function submit(values) {
@@ -34,9 +35,11 @@ export function settingsForm(sections, stored, save) {
     tell("Saved.");
   }
 
+  /** @param {[string, Setting]} entry */
+  const input = ([name, { label, unset }]) => field(label, name, { value: shown[name], placeholder: unset });
   return form("stack", submit, Object.entries(sections).map(([title, section]) => [
     h("h2", {}, title),
-    h("div.filters.wide", {}, Object.entries(section).map(([name, s]) => field(s.label, name, { value: shown[name], placeholder: s.unset }))),
+    h("div.filters.wide", {}, Object.entries(section).map(input)),
   ]), h("button.primary", {}, "Save"));
 }
 

@@ -87,5 +87,6 @@ export function strip({ recentOutcomes = [], retrying }) {
  */
 export function payload({ timer, text }) {
   if (!timer.payload) return false;
-  return text ? h("pre.payload", {}, indented(text)) : [h("small", {}, "Not text, so shown as base64:"), h("pre", {}, timer.payload)];
+  if (text) return h("pre.payload", {}, indented(text));
+  return [h("small", {}, "Not text, so shown as base64:"), h("pre", {}, timer.payload)];
 }

@@ -8,7 +8,7 @@ import { badge, card, field, form, heading, sure, table, valuesOf } from "../par
 
 const FIRST = ["Short routes", "Deliveries", "Timers"];
 /** The calls that read or schedule. All others ask first, so that a new call cannot destroy anything unasked. */
-const HARMLESS = /^\/v1\/\w+\/(get|explain|list\w*|count|preview|plan|forecast|status|members|shards|vitals|schedule\w*)$/;
+const HARMLESS = /^\/v1\/\w+\/(get|explain|list\w*|count|preview|plan|forecast|status|members|shards|vitals|history|schedule\w*)$/;
 /** @type {Record<string, string>} */
 const TONES = { GET: "good", PUT: "warn", POST: "info", DELETE: "bad" };
 

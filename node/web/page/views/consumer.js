@@ -15,7 +15,8 @@ async function receiveWhileShown(queue, element) {
   const end = new AbortController();
   const watch = new MutationObserver(() => element.isConnected || end.abort());
   watch.observe(document.body, { childList: true, subtree: true });
-  const answer = await call("deliveries/receive", { namespace: session.namespace, queue, wait: "1s" }, end).finally(() => watch.disconnect());
+  const request = { namespace: session.namespace, queue, wait: "1s" };
+  const answer = await call("deliveries/receive", request, end).finally(() => watch.disconnect());
   return answer.deliveries;
 }
 
@@ -26,7 +27,8 @@ async function receiveWhileShown(queue, element) {
 async function confirmReceiving(queue) {
   const queues = await listQueues();
   const depth = queues.find((/** @type {Json} */ q) => q.name === queue);
-  const stake = depth ? `The queue has ${count(depth.ready)} due now, of ${count(depth.timers)} in all.` : "The number of timers in the queue is unknown.";
+  const stake = depth ? `The queue has ${count(depth.ready)} due now, of ${count(depth.timers)} in all.`
+    : "The number of timers in the queue is unknown.";
   const question = `Receive and ack every timer that becomes due on the queue ${queue}, not only this one? ${stake}`;
   return sure(`${question} No worker will get them, and this cannot be undone.`, "Receive and ack");
 }
@@ -57,9 +59,14 @@ export function consumer(queue) {
       const fresh = await receiveWhileShown(queue, list);
       came.unshift(...fresh);
       came.splice(20);
-      update(list, table(came, { Timer: (d) => d.id, Delivered: (d) => local(d.handedOut), Payload: (d) => d.text ?? d.payload }, "No deliveries yet."));
+      update(list, table(came, {
+        Timer: (d) => d.id,
+        Delivered: (d) => local(d.handedOut),
+        Payload: (d) => d.text ?? d.payload,
+      }, "No deliveries yet."));
       if (fresh.length) await call("deliveries/ack", { tokens: fresh.map((d) => d.token) });
     }
   }
-  return card("Receive in the browser", h("div.row", {}, toggle, h("span.quiet", {}, `This page then acts as a worker: it receives and acks every due timer on the queue ${queue}.`)), list);
+  const about = `This page then acts as a worker: it receives and acks every due timer on the queue ${queue}.`;
+  return card("Receive in the browser", h("div.row", {}, toggle, h("span.quiet", {}, about)), list);
 }

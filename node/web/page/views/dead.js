@@ -18,12 +18,17 @@ export default function dead(params) {
   const list = live(() => find(params, change), 0);
   list.onchange = (event) => followSelection(list, /** @type {HTMLInputElement} */ (event.target));
 
+  /** @returns {Promise<void>} */
+  async function reload() {
+    await list.refresh();
+    boxesOf(list).forEach((box) => (box.checked = false)); // other letters have moved into their rows
+    followSelection(list);
+  }
+
   /** @param {Verb} verb @param {Json} which @returns {Promise<void>} */
   async function change(verb, which) {
     await changeLetters(verb, which, list);
-    boxesOf(list).forEach((box) => (box.checked = false)); // other letters move into their rows
-    await list.refresh();
-    followSelection(list);
+    await reload();
   }
 
   /** @param {Verb} verb */
@@ -36,7 +41,7 @@ export default function dead(params) {
   return [
     heading("Dead letters", "Timers that ran out of attempts, or that a worker refused. Redrive retries them; purge deletes them.",
       button("Redrive all", () => changeAll("redrive")), button("Purge all", () => changeAll("purge"), "danger")),
-    searchForm("dead", list.refresh,
+    searchForm("dead", reload,
       filterField(params, "ID or error", "search", "timeout"), filterField(params, "Queue", "queue", "any")),
     list,
   ];
@@ -44,7 +49,8 @@ export default function dead(params) {
 
 /** @param {Json} matching */
 async function countLetters(matching) {
-  if (await sortsByTime()) return (await ask("deliveries/listDeadLetters", { ...matching, newestFirst: true, limit: 1 })).total;
+  const request = { ...matching, newestFirst: true, limit: 1 };
+  if (await sortsByTime()) return (await ask("deliveries/listDeadLetters", request)).total;
   return sum((await listQueues()).filter((q) => !matching.queue || q.name === matching.queue).map((q) => q.dead));
 }
 
@@ -64,7 +70,8 @@ export async function changeLetters(verb, which, view) {
     answer = await ask(`deliveries/${verb}`, which);
     done += Number(answer[past] ?? 0);
   } while (answer.more && answer[past] && view.isConnected);
-  if (answer.failed) tell(`${count(done)} ${past}; ${answer.failed.length} failed: ${answer.failed[0].error.message}`, "bad");
+  const { failed } = answer;
+  if (failed) tell(`${count(done)} ${past}; ${failed.length} failed: ${failed[0].error.message}`, "bad");
   else tell(`${count(done)} ${past}.`);
   listQueues().catch(() => {}); // only for the count in the menu
 }
@@ -87,7 +94,8 @@ async function find(params, change) {
     (groups || group) && cardWith("By error", allErrors, h("div.scroll.low", {}, errorGroups(groups ?? [], params))),
     pages(),
     card("", letters.length > 0 && selectionBar(change), table(letters, {
-      Timer: ({ key, timer: { id } }) => h("label", {}, h("input", { type: "checkbox", value: key, "aria-label": `Select ${id}` }),
+      Timer: ({ key, timer: { id } }) => h("label", {},
+        h("input", { type: "checkbox", value: key, "aria-label": `Select ${id}` }),
         h("a.name", { href: to("timer", { id, letter: key }), title: id }, id)),
       "Last error": (l) => excerpt(l.lastError),
       Target: (l) => target(l.timer),
@@ -105,7 +113,9 @@ async function find(params, change) {
  */
 export const errorGroups = (groups, { queue, search, group }) => h("div.groups", {}, groups.map((g) =>
   h("a", { href: to("dead", { queue, search, group: g.name }), "aria-current": g.name === group },
-    h("b", {}, count(g.count)), h("code.excerpt.error", { title: g.name }, g.name), h("small.whole", {}, relative(g.lastDied)))));
+    h("b", {}, count(g.count)),
+    h("code.excerpt.error", { title: g.name }, g.name),
+    h("small.whole", {}, relative(g.lastDied)))));
 
 /** @param {Element} view */
 const boxesOf = (view) => /** @type {HTMLInputElement[]} */ ([...view.querySelectorAll("td [type=checkbox]")]);
@@ -118,10 +128,14 @@ function selectionBar(change) {
     if (!keys.length) return; // to the node, no keys mean all
     if (verb === "redrive" || await confirmChange(verb, counted(keys.length, "dead letter"))) await change(verb, { keys });
   }
-  const buttons = [button("Redrive selected", () => changeSelected("redrive")), button("Purge selected", () => changeSelected("purge"), "danger")];
+  const buttons = [
+    button("Redrive selected", () => changeSelected("redrive")),
+    button("Purge selected", () => changeSelected("purge"), "danger"),
+  ];
   buttons.forEach((b) => b.toggleAttribute("disabled"));
   return h("div.row.spread.selection", {},
-    h("label.row", {}, h("input", { type: "checkbox", name: "page" }), h("span", {}, "Select this page")), h("div.row", {}, buttons));
+    h("label.row", {}, h("input", { type: "checkbox", name: "page" }), h("span", {}, "Select this page")),
+    h("div.row", {}, buttons));
 }
 
 /**

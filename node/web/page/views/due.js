@@ -24,7 +24,8 @@ const NAMED = 5;
 export default function due(params) {
   const by = Object.hasOwn(SCALES, params.by) ? params.by : "minute";
   const scales = Object.fromEntries(Object.keys(SCALES).map((name) => [name, to("due", { by: name })]));
-  return [heading("Forecast", "Exact counts of due timers, in your time zone. A recurring timer counts once, at its next run.", tabs(scales, by)), live(async () => {
+  const about = "Exact counts of due timers, in your time zone. A recurring timer counts once, at its next run.";
+  return [heading("Forecast", about, tabs(scales, by)), live(async () => {
     const coming = await forecast(by);
     return [card(SCALES[by].title, dueChart(coming)), card("", table(coming.series, {
       Queue: (s) => h("a.name", { href: to("timers", { queue: s.queue }) }, s.name),

@@ -38,7 +38,8 @@ async function find(params) {
   });
   const pages = () => pager("finished", params, { noun: "timer", rows: timers.length, total, nextCursor });
   return [
-    !retention && h("p.health.info", {}, "This namespace has no retention, so timers that are scheduled now will not be listed here.",
+    !retention && h("p.health.info", {},
+      "This namespace has no retention, so timers that are scheduled now will not be listed here.",
       h("a", { href: to("namespace") }, "Set a retention")),
     pages(),
     card("", table(timers, {

@@ -34,9 +34,13 @@ export default function namespace() {
     return namespaces.find((/** @type {{name: string}} */ n) => n.name === name) ?? {};
   };
   /** @param {import("../api.js").Json} settings */
-  const save = async (settings) => call((await read()).created ? "admin/updateNamespace" : "admin/createNamespace", { name, settings });
+  async function save(settings) {
+    const { created } = await read();
+    await call(created ? "admin/updateNamespace" : "admin/createNamespace", { name, settings });
+  }
+  const about = "A timer takes the defaults when it is scheduled. This view needs the role admin for all namespaces.";
   return [
-    heading(`Namespace ${name}`, "A timer takes the defaults when it is scheduled. This view needs the role admin for all namespaces."),
+    heading(`Namespace ${name}`, about),
     live(async () => card("", settingsForm(SETTINGS, (await read()).settings ?? {}, save)), 0),
   ];
 }

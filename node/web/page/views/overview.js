@@ -20,6 +20,7 @@ import { lacksWorker, queuesWithWorkers, queueTable } from "./queues.js";
 const PERIODS = { "5m": "5s", "1h": "60s" };
 const MOST_FAILING = 3;
 const MOST_GROUPS = 4;
+const SEARCH_EVERY_MS = 15000;
 
 /** @param {Record<string, string>} params */
 export default function overview(params) {
@@ -29,12 +30,13 @@ export default function overview(params) {
   let shown = { alarms: "", at: -Infinity };
 
   /**
-   * A search for failures looks at all timers, so it is repeated slowly, and at once only if a kind of failure comes or goes.
+   * A search for failures looks at all timers, so it is repeated slowly. It is repeated at once when a kind of
+   * failure comes or goes.
    * @param {Json[]} queues
    */
   function followFailures(queues) {
     const alarms = String(["failing", "missed", "dead"].map((field) => total(queues, field) > 0));
-    if (alarms === shown.alarms && performance.now() - shown.at < 15000) return;
+    if (alarms === shown.alarms && performance.now() - shown.at < SEARCH_EVERY_MS) return;
     if (shown.alarms) failures.refresh();
     shown = { alarms, at: performance.now() };
   }
@@ -72,7 +74,8 @@ function figures(queues) {
       { href: to("queues"), tone: unattended ? "warn" : "" }),
     figure("Failing", count(failing), `of ${counted(total(queues, "timers"), "timer")}`,
       { href: to("timers", { state: "failing" }), tone: failing ? "bad" : "" }),
-    figure("Missed", count(missed), "did not succeed in time", { href: to("timers", { state: "missed" }), tone: missed ? "bad" : "" }),
+    figure("Missed", count(missed), "did not succeed in time",
+      { href: to("timers", { state: "missed" }), tone: missed ? "bad" : "" }),
     figure("Dead letters", count(dead), "wait for a decision", { href: to("dead"), tone: dead ? "bad" : "" }));
 }
 
@@ -86,12 +89,16 @@ async function failureCards() {
   const all = to("timers", { state: total(queues, "failing") ? "failing" : "missed" });
   const cards = [
     timers.length > 0 && cardWith("Failing and missed timers", h("a", { href: all }, "Show all"),
-      h("ul.entries", {}, timers.map((t) => h("li", {}, h("div.row.spread", {}, timerLink(t.timer.id), stateBadges(t)), cause(t))))),
+      h("ul.entries", {}, timers.map(failingEntry))),
     letters && letters.groups && cardWith("Dead letters by error", h("a", { href: to("dead") }, "Show all"),
       errorGroups(letters.groups.slice(0, MOST_GROUPS), {})),
   ];
   return cards.some(Boolean) && h("div.halves", {}, cards);
 }
+
+/** @param {Json} status */
+const failingEntry = (status) =>
+  h("li", {}, h("div.row.spread", {}, timerLink(status.timer.id), stateBadges(status)), cause(status));
 
 /**
  * Schedules and missed timers come first: there are few of them, and they would hide among many retries.
@@ -100,7 +107,8 @@ async function failureCards() {
 async function failingTimers(queues) {
   const [failing, missed] = [total(queues, "failing") > 0, total(queues, "missed") > 0];
   const filters = [failing && { failing, recurring: true }, missed && { missed }, failing && { failing }];
-  const pages = await Promise.all(filters.map((filter) => filter && ask("timers/list", { filter, sort: "due", limit: MOST_FAILING })));
+  const pages = await Promise.all(filters.map((filter) =>
+    filter && ask("timers/list", { filter, sort: "due", limit: MOST_FAILING })));
   /** @type {Json[][]} */
   const [schedules, late, others] = pages.map((page) => (page && page.timers) || []);
   const ranked = [...schedules.slice(0, MOST_FAILING - 1), ...late, ...schedules, ...others];
@@ -120,7 +128,8 @@ async function graphs(step) {
   const { latenessMedian, latenessP99 } = history.overall;
   const deliveries = h("small", {}, h("b", {}, short(activities.at(-1)?.deliveriesPerSecond ?? 0)), " deliveries now");
   const typical = h("small", {}, latenessMedian
-    ? ["median ", h("b", {}, span(latenessMedian)), ", 99 % within ", h("b", {}, span(latenessP99))] : "nothing was delivered");
+    ? ["median ", h("b", {}, span(latenessMedian)), ", 99 % within ", h("b", {}, span(latenessP99))]
+    : "nothing was delivered");
   return [
     h("div.halves", {},
       cardWith("Rates per second", deliveries, lines({ steps, show: short, least: 2, series: [

@@ -29,13 +29,15 @@ export default function queue({ name }) {
     const pause = form("filters.wide", (values) => change("queues/pause", values),
       field("Pause for", "for", { placeholder: "until resumed" }), h("button", {}, "Pause"));
     return [figures(name, q), card("Pause", h("div.stack", {},
-      h("p", {}, q.paused ? badge("paused", "warn") : badge("delivering", "good"), q.pausedUntil && [" until ", time(q.pausedUntil)]),
+      h("p", {}, q.paused ? badge("paused", "warn") : badge("delivering", "good"),
+        q.pausedUntil && [" until ", time(q.pausedUntil)]),
       q.paused ? button("Resume", () => change("queues/resume"), "primary") : pause))];
   });
   /** @param {Json} settings */
   const save = (settings) => change("queues/set", { settings });
   return [
-    heading(name, `A queue in the namespace ${session.namespace}.`, h("a.button", { href: to("timers", { queue: name }) }, "Show timers")),
+    heading(name, `A queue in the namespace ${session.namespace}.`,
+      h("a.button", { href: to("timers", { queue: name }) }, "Show timers")),
     state,
     live(async () => card("", settingsForm({ Limits: LIMITS }, (await read()).settings ?? {}, save)), 0),
     !isWebhook(name) && live(async () => card("Workers", await workerTable(name))),
@@ -47,7 +49,10 @@ function figures(queue, q) {
   const failures = to("timers", { queue, state: q.missed && !q.failing ? "missed" : "failing" });
   return h("div.figures", {},
     figure("Timers", count(q.timers), `${count(q.inFlight)} in flight`, { href: to("timers", { queue }) }),
-    figure("Ready", count(q.ready), q.ready ? `overdue by ${span(q.overdue)}` : "no backlog", { tone: lacksWorker(q) ? "warn" : "" }),
-    figure("Failing", count(q.failing), `${count(q.missed)} missed`, { href: failures, tone: q.failing || q.missed ? "bad" : "" }),
-    figure("Dead letters", count(q.dead), "wait for a decision", { href: to("dead", { queue }), tone: q.dead ? "bad" : "" }));
+    figure("Ready", count(q.ready), q.ready ? `overdue by ${span(q.overdue)}` : "no backlog",
+      { tone: lacksWorker(q) ? "warn" : "" }),
+    figure("Failing", count(q.failing), `${count(q.missed)} missed`,
+      { href: failures, tone: q.failing || q.missed ? "bad" : "" }),
+    figure("Dead letters", count(q.dead), "wait for a decision",
+      { href: to("dead", { queue }), tone: q.dead ? "bad" : "" }));
 }

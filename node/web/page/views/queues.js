@@ -12,7 +12,7 @@ export default function queues() {
   return [heading("Queues", about), live(async () => card("", queueTable(await queuesWithWorkers(), 500)))];
 }
 
-/** A queue's own count of consumers misses the workers that are between two polls, so it is raised to those that are listed. */
+/** A queue's own count of consumers misses the workers that are between two polls. The list of workers has them. */
 export async function queuesWithWorkers() {
   const [queues, connected] = await Promise.all([listQueues(), ask("queues/listWorkers")]);
   const listed = new Map();

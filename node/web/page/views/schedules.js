@@ -29,11 +29,17 @@ export default function schedules(params) {
 async function find(params) {
   const { prefix, cursor } = params;
   const filter = { ...filterOf(params), recurring: true };
-  const { timers = [], total = 0, nextCursor } = await ask("timers/list", { prefix, filter, sort: "due", cursor, limit: PAGE_ROWS });
+  const request = { prefix, filter, sort: "due", cursor, limit: PAGE_ROWS };
+  const { timers = [], total = 0, nextCursor } = await ask("timers/list", request);
   const pages = () => pager("schedules", params, { noun: "schedule", rows: timers.length, total, nextCursor });
-  const none = Object.keys(params).length ? "No schedules match." : ["No schedules yet. ", h("a", { href: to("schedule") }, "Create one.")];
+  const none = Object.keys(params).length ? "No schedules match."
+    : ["No schedules yet. ", h("a", { href: to("schedule") }, "Create one.")];
   return [pages(), card("", table(timers, {
-    Schedule: (t) => [timerLink(t.timer.id), h("small.block", {}, rule(t.timer.repeat)), h("small.target", {}, h("span.whole", {}, "to"), target(t.timer))],
+    Schedule: ({ timer }) => [
+      timerLink(timer.id),
+      h("small.block", {}, rule(timer.repeat)),
+      h("small.target", {}, h("span.whole", {}, "to"), target(timer)),
+    ],
     State: stateBadges,
     "Next run": (t) => [time(t.nextDue), t.retrying && h("small.block", {}, "next attempt")],
     "Last result": (t) => [lastResult(t), cause(t)],

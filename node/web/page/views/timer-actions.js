@@ -21,7 +21,9 @@ export function actions({ timer, state, finished }, changed) {
   /** @param {string} text @param {string} name */
   const change = (text, name) => button(text, () => ask(name, { id }).then(changed));
   async function cancel() {
-    if (await sure(`Cancel the timer ${id}?`, "Cancel it")) tell(CANCELS[word((await ask("timers/cancel", { id })).outcome)]);
+    if (!await sure(`Cancel the timer ${id}?`, "Cancel it")) return;
+    const { outcome } = await ask("timers/cancel", { id });
+    tell(CANCELS[word(outcome)]);
     changed();
   }
   /**
@@ -59,9 +61,11 @@ function reschedule({ id, repeat }, changed) {
 function editMonitoring(timer, changed) {
   /** @param {Record<string, string>} values */
   async function submit({ keepRuns, succeedWithin, notify }) {
-    const { timer: present } = await ask("timers/get", { id: timer.id }); // an apply sets all settings, so they must be fresh
+    // An apply sets all settings, so the others must be fresh.
+    const { timer: present } = await ask("timers/get", { id: timer.id });
     if (present.finished || !present.timer.repeat) throw new Error("The schedule has ended meanwhile.");
-    const { changes } = await call("timers/apply", { timer: { ...present.timer, due: undefined, keepRuns, succeedWithin, notify } });
+    const declared = { ...present.timer, due: undefined, keepRuns, succeedWithin, notify };
+    const { changes } = await call("timers/apply", { timer: declared });
     tell(changes ? `Changed: ${changes}.` : "Nothing has changed.");
     changed();
   }

@@ -12,6 +12,8 @@ import { changeLetters, confirmChange } from "./dead.js";
 const MOST_PAGES = 10;
 const MOST_NOTICES = 8;
 const SEARCH_EVERY_MS = 15000;
+/** What follows the prefix in the ID of a notice. */
+const NOTICE_NAME = /^(dead|failing|missed|recovered)@\d+$/;
 
 /**
  * These searches cost far more than reading the timer. They are repeated slowly, or when something has happened to it.
@@ -65,12 +67,15 @@ export function deadLetter({ id, key }, view, changed) {
     const isDead = word(status.state) === "dead";
     const letter = (isDead || key) && await search.find(status);
     if (!letter) {
-      return isDead && h("section.health.bad", {}, h("strong", {}, "Dead"), h("a", { href: to("dead", { search: id }) }, "Search the dead letters"),
+      return isDead && h("section.health.bad", {}, h("strong", {}, "Dead"),
+        h("a", { href: to("dead", { search: id }) }, "Search the dead letters"),
         status.lastError && h("pre.error", {}, status.lastError));
     }
     const why = word(letter.reason) === "refused" ? "its consumer refused it" : "it ran out of attempts";
     return cardWith("Dead letter",
-      h("div.row", {}, button("Redrive", () => change("redrive", letter), "primary"), button("Purge", () => change("purge", letter), "danger")),
+      h("div.row", {},
+        button("Redrive", () => change("redrive", letter), "primary"),
+        button("Purge", () => change("purge", letter), "danger")),
       facts({
         Died: [time(letter.died), h("small.block", {}, `after ${counted(letter.attempts, "attempt")}: ${why}`)],
         "Was due": time(letter.timer.due),
@@ -86,18 +91,26 @@ export function deadLetter({ id, key }, view, changed) {
  */
 const noticePrefix = (id) => (/^[^{]*\{[^}]+\}/.test(id) ? `${id}/` : `{${id}}/`);
 
-/** @param {Json} status */
-const noticeKind = ({ timer }) => /\/(dead|failing|missed|recovered)@\d+$/.exec(timer.id)?.[1];
-
-/** @param {string} id */
+/**
+ * The newest first. Other timers may have the same prefix, and so may their notices.
+ * @param {string} id @returns {Promise<{found: Json[], retention?: string, problem?: string}>}
+ */
 async function findNotices(id) {
-  const request = { prefix: noticePrefix(id), limit: 100 };
+  const prefix = noticePrefix(id);
+  const request = { prefix, limit: 100 };
   const [open, finished] = await Promise.all([ask("timers/list", request), ask("timers/listFinished", request)]);
-  /** @type {Json[]} */
-  const found = [...(open.timers ?? []), ...(finished.timers ?? [])].filter(noticeKind);
-  found.sort((a, b) => Date.parse(b.timer.due) - Date.parse(a.timer.due));
+  const found = [...(open.timers ?? []), ...(finished.timers ?? [])]
+    .map((status) => ({ ...status, kind: NOTICE_NAME.exec(status.timer.id.slice(prefix.length))?.[1] }))
+    .filter((notice) => notice.kind)
+    .sort((a, b) => Date.parse(b.timer.due) - Date.parse(a.timer.due));
   return { found, retention: finished.retention };
 }
+
+/** @param {Json} notice */
+const noticeEntry = (notice) => h("li", {}, h("div.notice", {},
+  h("a", { href: to("timer", { id: notice.timer.id }) }, badge(notice.kind, notice.kind === "recovered" ? "good" : "bad")),
+  time(notice.timer.due),
+  word(notice.state) === "fired" ? badge("delivered") : stateBadges(notice)));
 
 /**
  * Returns what shows the timer's notices.
@@ -108,13 +121,10 @@ export function notices(id) {
   return async (/** @type {Json} */ status) => {
     const { notify } = status.timer;
     if (!notify || notify === "none") return false;
-    /** @type {{found: Json[], retention?: string, problem?: string}} */
     const { found, retention, problem } = await search.find(status);
     if (problem) return card("Notices", empty(problem));
     return card("Notices",
-      h("ul.entries", {}, found.slice(0, MOST_NOTICES).map((notice) => h("li", {}, h("div.notice", {},
-        h("a", { href: to("timer", { id: notice.timer.id }) }, badge(noticeKind(notice) ?? "", noticeKind(notice) === "recovered" ? "good" : "bad")),
-        time(notice.timer.due), word(notice.state) === "fired" ? badge("delivered") : stateBadges(notice))))),
+      h("ul.entries", {}, found.slice(0, MOST_NOTICES).map(noticeEntry)),
       !found.length && h("p.quiet", {}, retention ? "None so far." : "None is waiting."),
       !retention && h("small.block", {}, "Delivered notices are listed only if the namespace has a retention."));
   };

@@ -14,7 +14,8 @@ const NEXT_RUNS = 5;
 export async function pastRuns(status) {
   const { id, keepRuns, repeat } = status.timer;
   if (!keepRuns) {
-    return repeat && !status.finished && card("Runs", h("p.quiet", {}, "This schedule keeps no runs. Turn that on under “Runs and notices”."));
+    const hint = "This schedule keeps no runs. Turn that on under “Runs and notices”.";
+    return repeat && !status.finished && card("Runs", h("p.quiet", {}, hint));
   }
   const { runs = [] } = await ask("timers/listRuns", { id });
   return cardWith("Runs", strip(status), h("div.scroll", {}, table(runs, {
@@ -29,27 +30,36 @@ export async function pastRuns(status) {
 
 /** @param {Json} status */
 export async function nextRuns(status) {
-  const { repeat, due, expiry, window } = status.timer;
+  const { repeat, due, window } = status.timer;
   if (!repeat || status.finished) return false;
   if (word(status.state) === "paused") return card("Next runs", empty("None until it is resumed."));
   const isAhead = Date.parse(due) > now();
-  const { times = [], description } = repeat.fixedDelay ? /** @type {Json} */ ({}) : await previewAfter(repeat, isAhead ? due : now());
-  const left = repeat.maxCount ? repeat.maxCount - sum([status.fired, status.deadRuns]) - 1 : Infinity; // after the present run
-  /** @type {Json[]} */
-  const later = times.slice(0, Math.max(left, 0)).filter((/** @type {Json} */ t) => !expiry || Date.parse(t.due) < Date.parse(expiry));
+  const { later, description } = await runsAfter(status, isAhead ? Date.parse(due) : now());
   const runs = [...(isAhead ? [{ due }] : []), ...later].slice(0, NEXT_RUNS);
   const remarks = [
     description && `Due ${description}.`,
     window && `Each run may be placed up to ${span(window)} later.`,
     repeat.fixedDelay && "Each further run counts from the ack of the one before.",
   ];
-  return card("Next runs", h("div.stack", {}, h("p.quiet", {}, remarks.filter(Boolean).join(" ")),
-    h("ol.story", {}, runs.map((r) => h("li", {}, time(r.due), r.notes?.map((/** @type {string} */ note) => h("p.quiet", {}, note)))))));
+  return card("Next runs", h("div.stack", {},
+    h("p.quiet", {}, remarks.filter(Boolean).join(" ")),
+    h("ol.story", {}, runs.map(nextRunLine))));
 }
 
+/** @param {Json} run */
+const nextRunLine = ({ due, notes = [] }) =>
+  h("li", {}, time(due), notes.map((/** @type {string} */ note) => h("p.quiet", {}, note)));
+
 /**
- * A preview would count maxCount from its own beginning, so that is left out.
- * @param {Json} repeat @param {string | number} from
+ * The runs that follow the present one. A preview knows neither the timer's expiry nor how many runs it has had.
+ * @param {Json} status @param {number} from @returns {Promise<{later: Json[], description?: string}>}
  */
-const previewAfter = (repeat, from) =>
-  ask("timers/preview", { repeat: { ...repeat, maxCount: undefined }, from: new Date(from).toISOString(), count: NEXT_RUNS });
+async function runsAfter({ timer, fired, deadRuns }, from) {
+  const { maxCount = Infinity, ...repeat } = timer.repeat;
+  if (repeat.fixedDelay) return { later: [] };
+  const preview = await ask("timers/preview", { repeat, from: new Date(from).toISOString(), count: NEXT_RUNS });
+  const left = Math.max(maxCount - sum([fired, deadRuns]) - 1, 0);
+  const expiry = timer.expiry ? Date.parse(timer.expiry) : Infinity;
+  const later = /** @type {Json[]} */ (preview.times ?? []).slice(0, left).filter((run) => Date.parse(run.due) < expiry);
+  return { later, description: preview.description };
+}

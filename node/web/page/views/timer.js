@@ -28,7 +28,8 @@ export default function timer({ id, letter }) {
   const noticesOf = notices(id);
   const view = live(async () => {
     const { timer: status, events = [] } = await ask("timers/explain", { id });
-    const [dead, sent, past, next] = await Promise.all([letterOf(status), noticesOf(status), pastRuns(status), nextRuns(status)]);
+    const parts = [letterOf, noticesOf, pastRuns, nextRuns];
+    const [dead, sent, past, next] = await Promise.all(parts.map((part) => part(status)));
     update(tools, actions(status, refresh));
     if (status.timer.queue && status.nextDue && !ear.firstChild) ear.append(consumer(status.timer.queue));
     const history = card("History", h("div.scroll", {}, h("ol.story", {}, events.map(storyLine))));
@@ -37,7 +38,8 @@ export default function timer({ id, letter }) {
       h("div.stack", {}, dead),
       h("div.stack", {}, past),
       h("div.halves.top", {},
-        h("div.stack", {}, card("Details", details(status)), status.timer.payload && !status.finished && card("Payload", payload(status))),
+        h("div.stack", {}, card("Details", details(status)),
+          status.timer.payload && !status.finished && card("Payload", payload(status))),
         h("div.stack", {}, h("div", {}, next), h("div", {}, sent), history)),
     ];
   }, 1000);
@@ -101,13 +103,15 @@ function retryPolicy({ guarantee, retry = {} }) {
   if (guarantee === "GUARANTEE_AT_MOST_ONCE") return "none: it is delivered at most once";
   const { maxAttempts, lease = "30s", initialBackoff = "1s", multiplier = 2 } = retry;
   const { maxBackoff = `${Math.max(300, parseFloat(initialBackoff))}s` } = retry;
+  const backOff = `${exactSpan(initialBackoff)} to ${exactSpan(maxBackoff)}`;
   return [
     maxAttempts ? `at most ${counted(maxAttempts, "attempt")}` : "unlimited attempts",
-    h("small.block", {}, `back-off from ${exactSpan(initialBackoff)} to ${exactSpan(maxBackoff)}, times ${multiplier}; lease ${exactSpan(lease)}`),
+    h("small.block", {}, `back-off from ${backOff}, times ${multiplier}; lease ${exactSpan(lease)}`),
   ];
 }
 
 /** @param {Json} event */
 function storyLine({ at, kind, node, text }) {
-  return h("li", {}, badge(kind, TONES[kind]), " ", h("small", {}, at && local(at), node && ` · ${node}`), text && h("p", {}, text));
+  return h("li", {}, badge(kind, TONES[kind]), " ", h("small", {}, at && local(at), node && ` · ${node}`),
+    text && h("p", {}, text));
 }

@@ -11,16 +11,17 @@ import { cause, failureCount, inItsZone, stateBadges, target } from "../status.j
 const MOST_CALLS = 20;
 /** The contract has fields of their own for these, but a user looks for them among the states. */
 const CONDITIONS = ["failing", "missed"];
-const STATES = { "": "any", ...Object.fromEntries([...CONDITIONS, "pending", "firing", "paused"].map((state) => [state, state])) };
+const STATES = { "": "any", failing: "failing", missed: "missed", pending: "pending", firing: "firing", paused: "paused" };
 
 /** @param {Record<string, string>} params */
 export default function timers(params) {
   const found = live(() => find(params), 0);
   const { cursor: _cursor, skipped: _skipped, sort, ...selection } = params;
+  const [order, otherOrder, otherSort] = sort === "id" ? ["ID", "due time", ""] : ["due time", "ID", "id"];
   return [
-    heading("Timers", `Sorted by ${sort === "id" ? "ID" : "due time"}.`,
+    heading("Timers", `Sorted by ${order}.`,
       timerTabs(params.state === "failing" ? "Failing" : "Unfinished"),
-      h("a.button", { href: to("timers", { ...selection, sort: sort === "id" ? "" : "id" }) }, `Sort by ${sort === "id" ? "due time" : "ID"}`),
+      h("a.button", { href: to("timers", { ...selection, sort: otherSort }) }, `Sort by ${otherOrder}`),
       h("a.button", { href: to("bulk", selection) }, "Change all matches")),
     searchForm("timers", found.refresh, filterFields(params), h("input", { type: "hidden", name: "sort", value: sort })),
     found,
@@ -87,16 +88,19 @@ async function finishedMatch({ search, prefix, sort: _sort, ...others }) {
 async function find(params) {
   const { prefix, cursor, sort, state } = params;
   const selection = { prefix, filter: filterOf(params) };
-  const { timers = [], total = 0, nextCursor } = sort !== "id" && await sortsByTime()
+  const byDue = sort !== "id" && await sortsByTime();
+  const { timers = [], total = 0, nextCursor } = byDue
     ? await ask("timers/list", { ...selection, sort: "due", cursor, limit: PAGE_ROWS })
     : await pageByID(selection, cursor);
   const finished = await finishedMatch(params);
   /** @type {Json[]} */
   const rows = [...finished, ...timers];
-  const pages = () => pager("timers", params, { noun: "timer", rows: timers.length, total: Number(total) + finished.length, nextCursor });
+  const page = { noun: "timer", rows: timers.length, total: Number(total) + finished.length, nextCursor };
+  const pages = () => pager("timers", params, page);
+  const remark = sort !== "id" && !byDue && h("p.health.info", {}, "Until the upgrade is finalized, timers are sorted by ID.");
   const none = CONDITIONS.includes(state) ? `No ${state} timers match.`
     : "No timers match. A complete ID also finds a timer that finished recently.";
-  return [pages(), card("", table(rows, {
+  return [remark, pages(), card("", table(rows, {
     ID: (t) => [timerLink(t.timer.id), h("div", {}, tags(t.timer.labels))],
     State: (t) => [stateBadges(t), t.failing && h("small.block", {}, failureCount(t))],
     "Next due": (t) => [time(t.nextDue), h("small.block", {}, inItsZone(t))],

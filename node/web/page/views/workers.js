@@ -14,7 +14,8 @@ export default function workers() {
     const [queues, connected] = await Promise.all([queuesWithWorkers(), workerTable()]);
     const unattended = queues.filter(lacksWorker);
     return [
-      unattended.length > 0 && h("section.health.warn", {}, h("strong", {}, `${counted(unattended.length, "queue")} without a worker`),
+      unattended.length > 0 && h("section.health.warn", {},
+        h("strong", {}, `${counted(unattended.length, "queue")} without a worker`),
         h("ul", {}, unattended.slice(0, MOST_UNATTENDED).map((q) =>
           h("li", {}, queueLink(q.name), `: ${count(q.ready)} overdue, the oldest for ${span(q.overdue)}`)))),
       card("", connected),
@@ -37,7 +38,8 @@ export async function workerTable(queue) {
   const { workers = [], more, silent } = await ask("queues/listWorkers", { queue });
   return [
     table(workers, {
-      Worker: (w) => [h("b.name", {}, w.name), h("small.block", {}, [w.address, w.polls ? "polls" : "streams"].filter(Boolean).join(", "))],
+      Worker: (w) => [h("b.name", {}, w.name),
+        h("small.block", {}, [w.address, w.polls ? "polls" : "streams"].filter(Boolean).join(", "))],
       ...(!queue && { Queue: (w) => queueLink(w.queue) }),
       Nodes: (w) => w.nodes.join(", "),
       "#Connected": (w) => ago(w.since),
