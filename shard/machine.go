@@ -41,8 +41,8 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 		}
 		total += sizes[i]
 		n := addedBy(cmd)
-		if nearlyFull && m.s.hasTimerOf(cmd.GetSchedule()) {
-			n = 0 // a touch, an apply or a replacement must pass the limit
+		if nearlyFull && m.s.hasTimerOf(cmd) {
+			n = 0 // a touch, an apply, a replacement or the merge of a timer that exists must pass the limit
 		}
 		adds += n
 		only = only && n > 0
@@ -57,8 +57,9 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 	return adds, only, nil
 }
 
-// hasTimerOf says whether a schedule is for a timer that is pending or paused; false for nil.
-func (s *Shard) hasTimerOf(m *logv1.Schedule) bool {
+// hasTimerOf says whether a command is a schedule or a merge of a timer that is pending or paused.
+func (s *Shard) hasTimerOf(cmd *raftfsm.Command) bool {
+	m := cmp.Or(cmd.GetSchedule(), cmd.GetMerge().GetRecord().GetTimer())
 	return m != nil && s.fsm.UsageOf(cmp.Or(m.Namespace, raftfsm.DefaultNamespace), m.Id).Timers > 0
 }
 
