@@ -12,7 +12,6 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
-	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
 // The scenario notices has three kinds of schedules, each with a queue of its name. A leader is killed while their
@@ -202,11 +201,14 @@ func (n *noticeRound) failAcrossAKill(ctx context.Context) (killed *local.Node, 
 }
 
 func (n *noticeRound) killLeaderOf(ctx context.Context, id string) (*local.Node, error) {
+	timer, err := n.client.Get(ctx, id)
+	if err != nil {
+		return nil, err
+	}
 	for {
 		shards, err := n.client.Shards(ctx)
 		if err == nil {
-			shard := shards[carillonv1.ShardOf("default", id, len(shards))]
-			if leader := n.nemesis.node(shard.Leader); leader != nil {
+			if leader := n.nemesis.node(shards[timer.Shard].Leader); leader != nil {
 				n.nemesis.note(Event{Kind: Strike, Worker: leader.Name}, "kill -9 %s, which leads the shard of %s", leader.Name, id)
 				leader.Kill()
 				return leader, nil
