@@ -24,7 +24,7 @@ var harmlessSettings = []string{
 	"ClientAddr", "PeerAddr", "GossipAddr", "HTTPAddr", "HTTPHosts",
 	"AdvertiseHost", "AdvertiseClientAddr", "AdvertisePeerAddr", "AdvertiseGossipAddr", "AdvertiseHTTPAddr",
 	"TLS.Dir", "TLS.Mode", "Auth.JWTIssuer", "Webhooks.Allow",
-	"LogStore", "ZoneInfo", "Traces",
+	"LogStore", "ZoneInfo", "Traces", "Backups.To",
 }
 
 func (n *Node) buildDiagnostics() {

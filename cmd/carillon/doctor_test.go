@@ -62,6 +62,7 @@ func startNodeWithSecrets(t *testing.T) (secrets []string) {
 			JWTAudience:    planted,
 		}
 		c.Webhooks.SecretsFile = write("webhooks", "default whsec_"+planted)
+		c.Backups.To = "s3://bucket/" + planted + "?region=eu&endpoint=" + server.URL
 		c.Traces = server.URL + "/" + planted
 	})
 	mustRun(t, "schedule", "id-"+planted, "--in", "1ms", "--queue", "mail", "--data", planted,

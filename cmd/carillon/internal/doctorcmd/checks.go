@@ -38,6 +38,7 @@ var checks = []check{
 	{"disk", needsCheckups, checkDisk},
 	{"flush", needsCheckups, checkFlush},
 	{"open-files", needsCheckups, checkOpenFiles},
+	{"backups", needsMetadata, checkBackups},
 	{"monitoring", needsCheckups, checkMonitoring},
 }
 

@@ -244,6 +244,36 @@ func checkVersions(f *facts, o *outcome) string {
 	return fmt.Sprintf("%s, feature level %d", f.status.Version, f.status.Level)
 }
 
+func checkBackups(f *facts, o *outcome) string {
+	backups := f.status.Backups
+	if backups == nil {
+		o.add(finding{
+			Severity: warning,
+			Problem:  "takes no scheduled backups",
+			Remedy:   "Start all nodes with --backup-to. If a job of your own runs carillon backup, use --skip backups.",
+			Docs:     "docs/operations/backup.md",
+		}, f.status.NodeID)
+		return ""
+	}
+	age := max(0, f.status.Now.Sub(backups.Last))
+	newest := fmt.Sprintf("the newest backup is %s old; one is due every %s", roughly(age), render.Duration(backups.Every))
+	overdue := finding{
+		Severity: critical,
+		Problem:  newest,
+		Remedy:   "Read why in carillon cluster status, and repair that. Meanwhile run carillon backup by hand.",
+		Docs:     "docs/operations/troubleshooting.md#backups-fail-or-are-too-old",
+	}
+	switch {
+	case backups.Last.IsZero():
+		overdue.Severity = warning
+		overdue.Problem = "there is no complete backup yet in " + backups.Destination
+		o.add(overdue)
+	case age > 2*backups.Every:
+		o.add(overdue)
+	}
+	return newest
+}
+
 // checkBootstrap looks for options that were needed to create the cluster, and can now create a second one.
 func checkBootstrap(f *facts, o *outcome) string {
 	const docs = "docs/operations/install.md#pin-the-cluster-id"

@@ -19,6 +19,7 @@ func fitCluster() *facts {
 		status: client.ClusterStatus{
 			ClusterID: "c1", NodeID: "n1", Now: now, Ready: true, DirectoryLeader: "n1",
 			Members: 3, Shards: 2, Copies: 6, CopiesWhole: 6,
+			Backups:  &client.BackupStatus{Every: time.Hour, Last: now.Add(-time.Hour)},
 			Survives: client.Survival{NodeFailures: 1, DomainFailures: 1, Domains: []string{"a", "b", "c"}},
 		},
 	}
@@ -117,6 +118,9 @@ var flaws = []flaw{
 	{"open-files", warning, "only 1,024", func(_ *facts, n *node) { n.OpenFilesLimit = 1024 }},
 	{"open-files", warning, "60,000 of", func(_ *facts, n *node) { n.OpenFiles = 60_000 }},
 	{"open-files", critical, "refuses", func(_ *facts, n *node) { n.OpenFilesLow = true }},
+	{"backups", warning, "--backup-to", func(f *facts, _ *node) { f.status.Backups = nil }},
+	{"backups", warning, "no complete backup", func(f *facts, _ *node) { f.status.Backups.Last = time.Time{} }},
+	{"backups", critical, "1h old", func(f *facts, _ *node) { f.status.Backups.Every = time.Minute }},
 	{"monitoring", note, "recent start", func(_ *facts, n *node) { n.Scraped = false }},
 	{"monitoring", warning, "in the last", func(_ *facts, n *node) { n.SinceScrape = time.Hour }},
 }
