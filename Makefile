@@ -161,7 +161,7 @@ model: build ## compare a real cluster with a plain model, on random seeds FOR (
 
 alerts: build ## break real clusters under Prometheus, and check which alerts fire; needs .ci/tools; ALERTFLAGS are in jepsen-lite/alerts/doc.go
 	go build -o bin/clocked ./jepsen-lite/clocked
-	go test ./jepsen-lite/alerts -count=1 -v -timeout 0 -parallel 8 -binary $(abspath $(BIN)) -clocked $(abspath bin/clocked) \
+	go test ./jepsen-lite/alerts -count=1 -v -timeout 0 -parallel 6 -binary $(abspath $(BIN)) -clocked $(abspath bin/clocked) \
 	  -prometheus $(abspath bin/tools/usr/bin/prometheus) $(ALERTFLAGS)
 
 jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md

@@ -127,6 +127,22 @@ groups:
         annotations:
           summary: "The replicas of shard {{ $labels.shard }} hold different timers, and no majority says which are right."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#replicas-differ
+      - alert: CarillonBackupTooOld
+        expr: |
+          min by (job) (carillon_backup_age_seconds and carillon_backup_interval_seconds > 0)
+            > 2 * max by (job) (carillon_backup_interval_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No scheduled backup has succeeded for two intervals. carillon cluster status says why."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#backups-fail-or-are-too-old
+      # A single failure is tried again soon.
+      - alert: CarillonBackupFailing
+        expr: sum by (job) (increase(carillon_backup_failures_total[1h])) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups keep failing. carillon cluster status says why."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#backups-fail-or-are-too-old
       - alert: CarillonReplicasNotInSync
         expr: max by (job) (carillon_replicas_wanted) - max by (job) (carillon_replicas_in_sync) > 0
         for: 10m
@@ -342,3 +358,35 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost at-most-once timers before it could send them ({{ $labels.reason }}). Its log names each timer."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#an-at-most-once-timer-was-lost
+
+  # The relays of one PostgreSQL outbox share a job of their own.
+  - name: carillon-outbox
+    interval: 15s
+    rules:
+      - alert: CarillonOutboxRelayDown
+        expr: group by (job) (last_over_time(carillon_outbox_active[1d])) unless on (job) carillon_outbox_active
+        for: 45s
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus gets metrics from no outbox relay. Unless one runs, rows do not become timers."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#run-the-relay
+      - alert: CarillonOutboxDatabaseDown
+        expr: max by (job) (carillon_outbox_database_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No relay can read the outbox. A relay's /readyz says why."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#run-the-relay
+      - alert: CarillonOutboxBehind
+        expr: max by (job) (carillon_outbox_oldest_row_age_seconds) > 1 * 60
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The oldest row of the outbox has waited for {{ $value | humanizeDuration }} to reach the cluster."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#rows-that-wait
+      - alert: CarillonOutboxRefusals
+        expr: sum by (job) (increase(carillon_outbox_sends_total{result="refused"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has refused rows of the outbox, so their timers do not exist."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#rows-that-are-refused

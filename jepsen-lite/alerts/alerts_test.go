@@ -22,7 +22,8 @@ type scenario struct {
 	// nodes is 3 by default. args are further options of all of them.
 	nodes int
 	args  []string
-	// prepare runs before the nodes start, and mend after the alerts have fired. Both may be nil.
+	// prepare runs before the nodes start, and mend after the alerts have fired. Both may be nil. So may strike, if
+	// the nodes start with the fault.
 	prepare, strike, mend func(*drill)
 	// fires are the alerts that must fire. mayFire are those that are true as well, depending on timing.
 	fires, mayFire string
@@ -31,7 +32,9 @@ type scenario struct {
 // ofTheMachine are the alerts that the test's own machine can rightly raise, if it is busy or its disk is filling.
 var ofTheMachine = []string{"DiskSlow", "DiskFills", "LeadersChangeOften", "FiringLate"}
 
-func scenarios() []scenario { return slices.Concat(outages, damage, operations, shortages, deliveries) }
+func scenarios() []scenario {
+	return slices.Concat(outages, damage, operations, shortages, deliveries, outboxes)
+}
 
 func TestScenarios(t *testing.T) {
 	if *binary == "" {
@@ -56,10 +59,11 @@ func (s scenario) run(d *drill) {
 		s.prepare(d)
 	}
 	d.start()
-	d.rejectAlerts(nil)
-
-	d.began = time.Now()
-	s.strike(d)
+	if s.strike != nil {
+		d.awaitQuiet()
+		d.began = time.Now()
+		s.strike(d)
+	}
 	fires := strings.Fields(s.fires)
 	d.awaitAlerts(fires)
 	d.stopBackground()
@@ -75,7 +79,7 @@ func (d *drill) awaitAlerts(names []string) {
 	for _, name := range names {
 		for _, server := range d.monitoring.servers {
 			d.await(func() error {
-				fired, err := server.firing(d.job, d.began)
+				fired, err := server.fired(d.job, d.began)
 				if err == nil && !slices.Contains(fired, name) {
 					err = fmt.Errorf("the %s server has raised %q, but not %s", server.Name, fired, name)
 				}
@@ -86,23 +90,23 @@ func (d *drill) awaitAlerts(names []string) {
 	}
 }
 
-// awaitQuiet waits until no alert fires.
+// awaitQuiet waits until no alert fires, or is about to.
 func (d *drill) awaitQuiet() {
 	for _, server := range d.monitoring.servers {
 		d.await(func() error {
-			firing, err := server.firing(d.job, time.Time{})
-			if firing = without(firing, ofTheMachine); len(firing) > 0 {
-				return fmt.Errorf("on the %s server, %q outlast the fault", server.Name, firing)
+			active, err := server.active(d.job)
+			if active = without(active, ofTheMachine); len(active) > 0 {
+				return fmt.Errorf("the cluster is healthy, and the %s server has %q", server.Name, active)
 			}
 			return err
 		})
 	}
 }
 
-// rejectAlerts fails if any but the allowed alerts has fired since the current phase began.
+// rejectAlerts fails if any but the allowed alerts has fired since the fault began.
 func (d *drill) rejectAlerts(allowed []string) {
 	for _, server := range d.monitoring.servers {
-		fired, err := server.firing(d.job, d.began)
+		fired, err := server.fired(d.job, d.began)
 		d.check(err)
 		if wrong := without(fired, slices.Concat(allowed, ofTheMachine)); len(wrong) > 0 {
 			d.Errorf("the %s server has wrongly raised %q", server.Name, wrong)

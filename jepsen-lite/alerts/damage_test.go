@@ -87,9 +87,9 @@ var damage = []scenario{
 // rotLog changes a bit in the middle of the log of n3.
 func rotLog(d *drill) {
 	const marker = "the bit that rots"
-	d.mustSchedule("marked", fmt.Sprintf(`"queue": "q", "after": "1h", "labels": {"note": %q}`, marker))
+	d.mustSchedule("marked", fmt.Sprintf(`"queue": "q", "delay": "1h", "labels": {"note": %q}`, marker))
 	for i := range 50 {
-		d.mustSchedule(fmt.Sprint("later", i), `"queue": "q", "after": "1h"`)
+		d.mustSchedule(fmt.Sprint("later", i), `"queue": "q", "delay": "1h"`)
 	}
 	d.n3.Stop()
 	files, err := filepath.Glob(filepath.Join(d.n3.Dir, "log", "*"))
@@ -111,7 +111,7 @@ func rotLog(d *drill) {
 func swapSnapshots(d *drill) {
 	snapshots := func(shard string) string { return filepath.Join(d.n2.Dir, "shards", shard, "snapshots") }
 	for i := range 300 {
-		d.mustSchedule(fmt.Sprint("t", i), `"queue": "q", "after": "1h"`)
+		d.mustSchedule(fmt.Sprint("t", i), `"queue": "q", "delay": "1h"`)
 	}
 	d.await(func() error {
 		for _, shard := range []string{"0", "1"} {

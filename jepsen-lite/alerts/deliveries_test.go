@@ -14,7 +14,7 @@ import (
 // work runs a worker on a queue until the alerts have fired. Its handler is a command.
 func (d *drill) work(queue, handler string) {
 	d.backgroundWork.Go(func() {
-		if out, err := d.command(d.background, "work "+queue+" --exec "+handler).CombinedOutput(); d.background.Err() == nil {
+		if out, err := d.command(d.background, "work "+queue+" -- "+handler).CombinedOutput(); d.background.Err() == nil {
 			d.Errorf("the worker has ended: %v\n%s", err, out)
 		}
 	})
@@ -38,7 +38,7 @@ var deliveries = []scenario{
 		nodes: 1,
 		strike: func(d *drill) {
 			d.repeat(time.Second, func(round int) {
-				d.schedule(fmt.Sprint(round), `"queue": "q", "after": "1ms"`)
+				d.schedule(fmt.Sprint(round), `"queue": "q", "delay": "1ms"`)
 				if round >= 12 {
 					d.receive(`"max": 1, "ack": true`)
 				}
@@ -53,19 +53,20 @@ var deliveries = []scenario{
 		args:  []string{"--timeouts", "10"},
 		strike: func(d *drill) {
 			for i := range 600 {
-				d.mustSchedule(fmt.Sprint(i), fmt.Sprintf(`"queue": "q", "after": "%dms"`, 1+200*i))
+				d.mustSchedule(fmt.Sprint(i), fmt.Sprintf(`"queue": "q", "delay": "%dms"`, 1+200*i))
 			}
 			d.repeat(100*time.Millisecond, func(int) { d.receive(`"max": 100, "ack": true`) })
 			d.repeat(1200*time.Millisecond, func(int) { d.freeze(d.n1, 1800*time.Millisecond) })
 		},
-		fires: "FiringLate",
+		fires:   "FiringLate",
+		mayFire: "ClusterDown", // scrapes time out
 	},
 	{
 		// The timer is scheduled, delivered and dead between two scrapes, so one server never sees its counter at 0.
 		name:  "deliveries/the-first-dead-letter-of-a-new-queue",
 		nodes: 1,
 		strike: func(d *drill) {
-			d.mustSchedule("doomed", `"queue": "q", "after": "1ms", "retry": {"maxAttempts": 1, "lease": "100ms"}`)
+			d.mustSchedule("doomed", `"queue": "q", "delay": "1ms", "retry": {"maxAttempts": 1, "lease": "100ms"}`)
 			d.receive(`"wait": "10s"`)
 		},
 		fires:   "DeadLetters",
@@ -127,7 +128,7 @@ var deliveries = []scenario{
 // completeWithoutMajority has a leader complete an at-most-once timer just after its followers have stopped.
 func completeWithoutMajority(d *drill) {
 	for i := range 16 { // each shard gets some
-		d.mustSchedule(fmt.Sprint(i), `"queue": "q", "after": "1ms", "atMostOnce": true`)
+		d.mustSchedule(fmt.Sprint(i), `"queue": "q", "delay": "1ms", "guarantee": "GUARANTEE_AT_MOST_ONCE"`)
 	}
 	var leader *local.Node
 	d.await(func() error {

@@ -23,7 +23,7 @@ const (
 	// patience is far beyond what any wait takes. It is multiplied for the rules as they are shipped.
 	patience         = 3 * time.Minute
 	realTimePatience = 15 * patience
-	pollEvery        = 500 * time.Millisecond
+	pollEvery        = time.Second
 	shards           = 2
 )
 
@@ -33,7 +33,7 @@ type drill struct {
 	*local.Cluster
 	monitoring *monitoring
 	job, dir   string
-	// began is when the current phase began: the healthy one, or that of the fault.
+	// began is when the fault began.
 	began time.Time
 	// n1 to n3 are the first nodes, as far as there are any.
 	n1, n2, n3 *local.Node

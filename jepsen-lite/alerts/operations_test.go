@@ -73,12 +73,29 @@ var operations = []scenario{
 		fires: "DuplicateNodeID",
 	},
 	{
-		name:   "operations/the-feature-level-is-held",
-		nodes:  1,
-		args:   []string{"--hold-feature-level", "3", "--timeouts", "3"},
-		strike: func(*drill) {},
-		fires:  "UpgradeNotFinalized",
-		mend:   func(d *drill) { d.carillon("cluster finalize") },
+		name: "operations/backups-cannot-be-written",
+		prepare: func(d *drill) {
+			d.check(os.Mkdir(filepath.Join(d.dir, "backups"), 0o700))
+			for _, n := range d.Nodes {
+				n.Args = append(n.Args, "--backup-to", filepath.Join(d.dir, "backups"), "--backup-every", "3s")
+			}
+		},
+		strike: func(d *drill) {
+			d.check(os.Rename(filepath.Join(d.dir, "backups"), filepath.Join(d.dir, "away")))
+			d.check(os.WriteFile(filepath.Join(d.dir, "backups"), nil, 0o600))
+		},
+		fires: "BackupTooOld BackupFailing",
+		mend: func(d *drill) {
+			d.check(os.Remove(filepath.Join(d.dir, "backups")))
+			d.check(os.MkdirAll(filepath.Join(d.dir, "backups"), 0o700))
+		},
+	},
+	{
+		name:  "operations/the-feature-level-is-held",
+		nodes: 1,
+		args:  []string{"--hold-feature-level", "3", "--timeouts", "3"},
+		fires: "UpgradeNotFinalized",
+		mend:  func(d *drill) { d.carillon("cluster finalize") },
 	},
 	{
 		name: "operations/only-one-node-has-tls",

@@ -95,7 +95,7 @@ var outages = []scenario{
 	{
 		name: "lasting/a-node-keeps-crashing",
 		strike: func(d *drill) {
-			d.repeat(3*time.Second, func(int) {
+			d.repeat(5*time.Second, func(int) {
 				d.n3.Kill()
 				if err := d.n3.Start(); err != nil {
 					d.Error(err)

@@ -42,7 +42,7 @@ func startMonitoring(t *testing.T) *monitoring {
 	m := &monitoring{targetsDir: filepath.Join(dir, "targets")}
 	rules, interval := readRules(t), "15s"
 	if !*realTime {
-		rules, interval = shortenRules(rules), "1s"
+		rules, interval = shortenRules(rules), shortInterval
 	}
 	program, err := filepath.Abs(*prometheusBinary)
 	err = errors.Join(err,
@@ -104,13 +104,19 @@ func (p *prometheus) query(expr string) ([]map[string]string, error) {
 	return series, nil
 }
 
-// firing lists the alerts of a job that fire, without the prefix of their names. With a time, it lists all that have
-// fired since then.
-func (p *prometheus) firing(job string, since time.Time) ([]string, error) {
-	expr := fmt.Sprintf(`ALERTS{job=%q, alertstate="firing"}`, job)
-	if !since.IsZero() {
-		expr = fmt.Sprintf("last_over_time(%s[%dms])", expr, time.Since(since).Milliseconds()+1)
-	}
+// active lists the alerts of a job that fire or are pending.
+func (p *prometheus) active(job string) ([]string, error) {
+	return p.alertNames(fmt.Sprintf(`ALERTS{job=%q}`, job))
+}
+
+// fired lists the alerts of a job that have fired since some time.
+func (p *prometheus) fired(job string, since time.Time) ([]string, error) {
+	millis := time.Since(since).Milliseconds() + 1
+	return p.alertNames(fmt.Sprintf(`last_over_time(ALERTS{job=%q, alertstate="firing"}[%dms])`, job, millis))
+}
+
+// alertNames returns the names of the alerts that an expression selects, without their prefix.
+func (p *prometheus) alertNames(expr string) ([]string, error) {
 	series, err := p.query(expr)
 	var names []string
 	for _, labels := range series {

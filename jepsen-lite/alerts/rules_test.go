@@ -22,14 +22,17 @@ var (
 	unitSeconds     = map[string]float64{"s": 1, "m": 60, "h": 3600, "d": 86400, "60": 60, "3600": 3600}
 )
 
-// shorten makes 45 seconds 4, 5 minutes 10 and an hour 36, and nothing longer than a minute. A common factor would make
-// the short times shorter than a scrape. This keeps their order, on which some rules rely.
+// shortInterval is the time between two scrapes, and two evaluations, that goes with the shortened rules.
+const shortInterval = "2s"
+
+// shorten takes the square root of the seconds, up to a minute: 45 seconds become 7, and 15 minutes 30. A common factor
+// would make the short times shorter than a scrape. This keeps their order, on which some rules rely.
 func shorten(count, unit string) time.Duration {
 	n, _ := strconv.ParseFloat(count, 64) // the patterns match only digits
-	return min(time.Duration(0.6*math.Sqrt(n*unitSeconds[unit])*float64(time.Second)), time.Minute)
+	return min(time.Duration(math.Sqrt(n*unitSeconds[unit])*float64(time.Second)), time.Minute)
 }
 
-// shortenRules returns the rules with all their times shortened, to be evaluated every second.
+// shortenRules returns the rules with all their times shortened.
 func shortenRules(rules string) string {
 	rules = durationPattern.ReplaceAllStringFunc(rules, func(text string) string {
 		parts := durationPattern.FindStringSubmatch(text)
@@ -39,7 +42,7 @@ func shortenRules(rules string) string {
 		parts := secondsPattern.FindStringSubmatch(text)
 		return fmt.Sprintf("%.1f", shorten(parts[1], parts[2]).Seconds())
 	})
-	return strings.ReplaceAll(rules, "interval: 15s", "interval: 1s")
+	return strings.ReplaceAll(rules, "interval: 15s", "interval: "+shortInterval)
 }
 
 func readRules(t *testing.T) string {

@@ -16,7 +16,7 @@ import (
 )
 
 // largeTimer has the fields of a timer with a payload of 60 KiB.
-var largeTimer = fmt.Sprintf(`"queue": "q", "after": "1h", "payload": %q`,
+var largeTimer = fmt.Sprintf(`"queue": "q", "delay": "1h", "payload": %q`,
 	base64.StdEncoding.EncodeToString(slices.Repeat([]byte{0xfe, 0x01, 0x80}, 20<<10)))
 
 var shortages = []scenario{
@@ -57,7 +57,7 @@ var shortages = []scenario{
 		args:    []string{},
 		prepare: mountOwnDisk,
 		strike: func(d *drill) {
-			d.repeat(50*time.Millisecond, func(round int) { d.schedule(fmt.Sprint(round), `"queue": "q", "after": "1h"`) })
+			d.repeat(50*time.Millisecond, func(round int) { d.schedule(fmt.Sprint(round), `"queue": "q", "delay": "1h"`) })
 			d.repeat(500*time.Millisecond, func(int) {
 				err := exec.Command("fsfreeze", "--freeze", ownDisk(d)).Run()
 				d.pause(500 * time.Millisecond)
@@ -88,7 +88,7 @@ var shortages = []scenario{
 		name:   "shortage/a-shard-is-full",
 		nodes:  1,
 		args:   []string{"--max-pending", "5", "--timeouts", "3"},
-		strike: func(d *drill) { d.scheduleUntilRefused(0, `"queue": "q", "after": "1h"`) },
+		strike: func(d *drill) { d.scheduleUntilRefused(0, `"queue": "q", "delay": "1h"`) },
 		fires:  "ShardFull",
 		mend: func(d *drill) {
 			setOption(d.n1, "--max-pending", "1000")
@@ -100,7 +100,7 @@ var shortages = []scenario{
 		nodes: 1,
 		strike: func(d *drill) {
 			d.carillon("namespace create shop --max-timers 3")
-			d.scheduleUntilRefused(0, `"namespace": "shop", "queue": "q", "after": "1h"`)
+			d.scheduleUntilRefused(0, `"namespace": "shop", "queue": "q", "delay": "1h"`)
 		},
 		fires: "QuotaReached",
 		mend:  func(*drill) {},
