@@ -84,18 +84,19 @@ func (s *state) mergeDecided(c *command, m *logv1.Merge) *Result {
 }
 
 // endedSince says how a timer that is not pending has ended since the backup. An earlier end does not count: it is that
-// of an earlier timer with the same ID.
+// of an earlier timer with the same ID. The time of the backup comes from another node's clock, so the end of a timer
+// that was created with the backup's counts whenever it was.
 func (s *state) endedSince(c *command, t *target, m *logv1.Merge) (how State, ended bool) {
 	end := s.finishedItem(t)
 	if end == nil && s.receipts.count > 0 {
 		end = s.receipt(t.namespace, t.id)
 	}
-	if end != nil && end.at >= m.TakenMs {
+	if end != nil && (end.at >= m.TakenMs || end.created == m.Record.CreatedMs) {
 		return end.state, true
 	}
 	// Under a test clock only the comparison with the creation means something.
-	diedSince := func(_ *body, d *logv1.Dead) bool {
-		return !d.Child && d.AtMs >= m.TakenMs && d.AtMs > m.Record.CreatedMs
+	diedSince := func(letter *body, d *logv1.Dead) bool {
+		return !d.Child && d.AtMs > m.Record.CreatedMs && (d.AtMs >= m.TakenMs || letter.created == m.Record.CreatedMs)
 	}
 	return Dead, s.hasLetter(c, diedSince)
 }

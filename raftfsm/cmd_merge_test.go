@@ -100,6 +100,27 @@ func TestMergeAddsOnlyWhatIsMissing(t *testing.T) {
 	}
 }
 
+// The clock of the node that takes a backup may be ahead of a shard leader's. A timer that ended just after the backup
+// then seemed to have ended before it, and the merge brought it back.
+func TestMergeKnowsATimerThatEndedByASlowerClock(t *testing.T) {
+	t.Parallel()
+	const ended, longAfter = mergeTaken - 100, 24 * 3600 * 1000
+	for state, at := range map[State]int64{Cancelled: mergeTaken, Dead: longAfter} {
+		r := newestReplica(t)
+		revision := r.one(1, 1500, schedule("a", 1600)).Revision
+		m := mergesOf(t, r)[0]
+		end := cancel("a")
+		if state == Dead {
+			end = retry("a", revision, 0, 1)
+			end.GetRetry().Dead = true
+		}
+		r.one(1, ended, end)
+		if got := r.one(1, at, mergeCommand(m)); got.Code != NotPending || got.State != state {
+			t.Errorf("got %+v, want it to stay %v", got, state)
+		}
+	}
+}
+
 // One ID can have several dead letters and a pending timer. Each is added once, and none keeps another out.
 func TestMergeAddsEachDeadLetterOnce(t *testing.T) {
 	t.Parallel()
