@@ -164,6 +164,53 @@ func TestANoticeTakesThePlaceOfTheLastOfItsKind(t *testing.T) {
 	}
 }
 
+// A handler that puts a notice off schedules a timer with the notice's ID. The next notice once cancelled that timer.
+func TestANoticeLeavesAClientsTimerAlone(t *testing.T) {
+	t.Parallel()
+	for _, dies := range []bool{false, true} {
+		w := newFlight(t, 0)
+		w.do(declared(&logv1.Repeat{EveryMs: hour}, reported(0, 0)))
+		w.attempt("a", "!no")
+		id := w.notices()[0].ID
+		w.expectNotices("failing", "failing")
+		w.do(oneShot(w.now, withAttempts(1), func(m *logv1.Schedule) { m.Id = id }))
+		if dies {
+			w.attempt(id, "!no")
+		}
+		before := w.f.Stats()
+		w.attempt("a", "")
+		w.attempt("a", "!again")
+		if got := w.expectNotices("failing again", "recovered", "failing"); got["replaces"] != nil {
+			t.Errorf("the notice replaces %v", got["replaces"])
+		}
+		if after := w.f.Stats(); after.Pending != before.Pending || after.Dead != before.Dead {
+			t.Errorf("the shard has %+v, and had %+v", after, before)
+		}
+	}
+}
+
+// A full namespace can still replace and touch its timers. Each of them once began with no notice to withdraw, so the
+// notices grew without bound, and past the quota.
+func TestNoticesStayBoundedWhileATimerIsReplaced(t *testing.T) {
+	t.Parallel()
+	for name, again := range map[string]func(*logv1.Schedule){
+		"replace":         func(m *logv1.Schedule) { m.IfExists = ifExistsReplace },
+		"touch in flight": func(m *logv1.Schedule) { m.Touch, m.IsDelay = &logv1.Touch{}, true },
+	} {
+		w := newFlight(t, 0)
+		for range 5 {
+			w.do(oneShot(w.now, reported(0, 0), again))
+			w.attempt("a", "!no")
+			w.now += hour
+			w.fire("a")
+		}
+		w.failOver()
+		if got := w.expectNotices(name, "failing"); got["failures_in_a_row"] != 1.0 || got["replaces"] == nil {
+			t.Errorf("%s: the payload is %v", name, got)
+		}
+	}
+}
+
 func TestATimerThatDiesRecoversByARedrive(t *testing.T) {
 	t.Parallel()
 	w := newFlight(t, 0)

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -38,6 +39,8 @@ type NoticeCounts [noticeKinds]atomic.Int64
 
 // NoticeLabel is the label that marks a notice. Its value is the kind.
 const NoticeLabel = "carillon.notice"
+
+func (k NoticeKind) labels() []*Pair { return []*Pair{{Key: NoticeLabel, Value: k.String()}} }
 
 // MaxNotifyingIDBytes bounds the ID of a timer with notices, since theirs begin with it.
 const MaxNotifyingIDBytes = MaxIDBytes - len("{}/recovered@") - len("99999999999999")
@@ -99,7 +102,7 @@ func (f *FSM) raise(m monitored, kind NoticeKind, run *logv1.Run) {
 		Queue:       notify.Queue,
 		Payload:     content.payload(),
 		ContentType: "application/json",
-		Labels:      []*logv1.Pair{{Key: NoticeLabel, Value: kind.String()}},
+		Labels:      kind.labels(),
 		Extra:       &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention},
 	})
 	if f.o.Notices != nil && f.leads() {
@@ -124,17 +127,43 @@ func (s *state) placeForNotice(about *target, kind NoticeKind, from int64) (t ta
 // withdrawNotice removes an earlier notice that nobody has acked, or its dead letter. It returns its ID if there was one.
 func (f *FSM) withdrawNotice(about *target, kind NoticeKind, number int64) (id string) {
 	id, _ = noticeID(about.id, kind, number)
-	if t := f.s.find(about.namespace, id); t.pending {
+	if t := f.s.find(about.namespace, id); f.s.isNotice(&t, kind) {
 		const mayBeInFlight = true // only the leader could tell
 		f.end(&t, nil, Cancelled, mayBeInFlight, life{})
 		return id
 	}
-	if letter := f.s.newestLetter(about.namespace, id); letter != nil {
-		t := f.s.find(letter.Namespace, letter.ID)
-		f.s.remove(&t)
-		return id
+	letter := f.s.newestLetter(about.namespace, id)
+	if letter == nil {
+		return ""
 	}
-	return ""
+	t := f.s.find(letter.Namespace, letter.ID)
+	if !f.s.isNotice(&t, kind) {
+		return ""
+	}
+	f.s.remove(&t)
+	return id
+}
+
+// isNotice tells a notice, or its dead letter, from a client's timer that has taken its ID.
+func (s *state) isNotice(t *target, kind NoticeKind) bool {
+	return t.pending && hasPairs(s.table.body(&t.record).labels, kind.labels())
+}
+
+// inheritNotices lets a timer that replaces another withdraw the other's notices. A full namespace can still replace its
+// timers, so each replacement would otherwise add notices past the quota. None is open: the new timer has not failed.
+func (s *state) inheritNotices(replaced *target, m *logv1.Schedule) {
+	if !s.table.profiles[replaced.record.profile].extra {
+		return
+	}
+	notices := s.edit(replaced).extra.Health.GetNotices()
+	if len(notices) == 0 {
+		return
+	}
+	for _, notice := range notices {
+		notice.Open = false
+	}
+	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
+	m.Extra.Health = &logv1.Health{Notices: notices}
 }
 
 // raiseRecovered closes the open notices of a timer whose run has succeeded, and says so if there were any.

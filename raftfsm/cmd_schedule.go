@@ -97,6 +97,9 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 
 // create puts the timer of a schedule in the target's place, and returns its revision.
 func (f *FSM) create(t *target, c *command, m *logv1.Schedule) uint64 {
+	if t.pending {
+		f.s.inheritNotices(t, m)
+	}
 	var r record
 	var b body
 	f.recordOf(c, m, &r, &b)

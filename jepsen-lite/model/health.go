@@ -46,7 +46,7 @@ type health struct {
 // that. It knows when it may happen and when it must have, and adopts what the cluster shows.
 type period struct {
 	timerID string
-	// life is the first period of the timer. A timer that takes the ID later has another.
+	// life is the first period of the timer, or of one that it has replaced. One that takes a free ID has another.
 	life *period
 	// lastSuccess has begun the period; empty in the first.
 	lastSuccess interval

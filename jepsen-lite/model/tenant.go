@@ -93,8 +93,12 @@ func (t *tenant) all(match func(*timer) bool) []*timer {
 
 // put makes a timer take the place of the one with its ID.
 func (t *tenant) put(next *timer, at interval) {
-	next.version = t.timer(next.id).version
+	replaced := t.timer(next.id)
+	next.version = replaced.version
 	t.beginHealth(next, at)
+	if replaced.live() {
+		next.life = replaced.life
+	}
 	next.noteChange(at)
 	t.timers[next.id] = next
 }
