@@ -324,6 +324,36 @@ func TestAHolidayMissesNothingAndShowsInTheHistory(t *testing.T) {
 	w.expectNotices("the day after", "missed")
 }
 
+// countedRules counts the calls of Count.
+type countedRules struct {
+	Repeats
+	counts int
+}
+
+func (c *countedRules) Count(r *logv1.Repeat, due, to int64) int64 {
+	c.counts++
+	return c.Repeats.Count(r, due, to)
+}
+
+// Counting takes up to 2,000 steps of a rule under the table's lock. A list once did that for each of its timers.
+func TestAListShowsAHolidayWithoutCountingItsRuns(t *testing.T) {
+	t.Parallel()
+	w, h := newHolidayFlight(t)
+	start := w.now + hour
+	h.from, h.to = start+day, start+3*day
+	w.do(declared(daily(start), reported(5, 0)))
+	w.attempt("a", "")
+	w.now = start + 2*day
+	w.expectRuns(start, "0: succeeded 1 ", "24: skipped 2 excepted")
+
+	rules := &countedRules{Repeats: h}
+	w.f.o.Repeats = rules
+	runs := w.f.List(ListQuery{}).Timers[0].Record.Extra.Health.Runs
+	if len(runs) != 2 || runs[1].Outcome != runSkipped || rules.counts != 0 {
+		t.Errorf("the runs are %v, after %d counts", runs, rules.counts)
+	}
+}
+
 func TestSkippedRunsHaveTheirReason(t *testing.T) {
 	t.Parallel()
 	w := newFlight(t, 0)

@@ -30,6 +30,7 @@ func (f *FSM) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.
 	}
 	e := f.s.edit(t)
 	if excepted := f.exceptedRuns(e.extra, e.body.created, f.lead.now); excepted != nil {
+		excepted.Skipped = f.countExcepted(e.extra.Repeat, excepted.DueMs, f.lead.now)
 		n.SkippedRuns = append(n.SkippedRuns, excepted)
 	}
 	if n.Skipped == nil {
@@ -64,14 +65,13 @@ func skippedRuns(reason SkipReason, first, count int64) *logv1.Run {
 }
 
 // exceptedRuns is the due times that the except of a rule has left out between the last run and now; nil if there are
-// none.
+// none. It does not count them, which may take thousands of steps.
 func (f *FSM) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 	r, health := x.GetRepeat(), x.GetHealth()
 	if r.GetExcept() == "" || f.o.Repeats == nil || !f.ready(r) {
 		return nil
 	}
-	everyDay := proto.CloneOf(r)
-	everyDay.Except = ""
+	everyDay := withoutExcept(r)
 	after := max(created, health.GetExceptedUntilMs(), health.GetLastSuccessMs())
 	first, ok := f.o.Repeats.Next(everyDay, after)
 	if ok && first <= now && !f.excluded(r, first) { // that run was late, and may have a holiday behind it
@@ -80,11 +80,22 @@ func (f *FSM) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 	if !ok || first > now || !f.excluded(r, first) {
 		return nil
 	}
+	return skippedRuns(SkipExcepted, first, 0)
+}
+
+// countExcepted counts the due times in a row that a rule leaves out, from the first until now.
+func (f *FSM) countExcepted(r *logv1.Repeat, first, now int64) int64 {
 	last := now
 	if next, ok := f.o.Repeats.Next(r, first); ok {
 		last = min(now, next-1)
 	}
-	return skippedRuns(SkipExcepted, first, f.o.Repeats.Count(everyDay, first, last))
+	return f.o.Repeats.Count(withoutExcept(r), first, last)
+}
+
+func withoutExcept(r *logv1.Repeat) *logv1.Repeat {
+	everyDay := proto.CloneOf(r)
+	everyDay.Except = ""
+	return everyDay
 }
 
 // showExceptedRuns adds to a reader's copy of a timer the holidays that its history gets only with the next run.
@@ -96,6 +107,15 @@ func (f *FSM) showExceptedRuns(r *Record) {
 	if excepted := f.exceptedRuns(x, r.Created, f.readerNow(r.Namespace)); excepted != nil {
 		e := edit{extra: x}
 		e.monitored(&target{}).addRun(excepted)
+	}
+}
+
+// countShownRuns counts what showExceptedRuns has added. A list shows only outcomes, and does without.
+func (f *FSM) countShownRuns(r *Record) {
+	for _, run := range r.Extra.GetHealth().GetRuns() {
+		if SkipReason(run.SkipReason) == SkipExcepted && run.Skipped == 0 && r.Extra.Repeat != nil {
+			run.Skipped = f.countExcepted(r.Extra.Repeat, run.DueMs, f.readerNow(r.Namespace))
+		}
 	}
 }
 

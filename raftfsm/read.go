@@ -14,6 +14,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	t := f.s.find(namespace, id)
 	if t.pending {
 		st := f.pending(t.slot, &t.record)
+		f.countShownRuns(st.Record)
 		st.Epochs, st.Returned = f.s.epochs, f.returnedOf(namespace, id, st.Record.Created)
 		return st, true
 	}
