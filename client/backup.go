@@ -125,7 +125,8 @@ type Merged struct {
 // Merge adds to a cluster that is in use what it lacks of a backup. It changes no timer that exists. The added timers
 // can fire at once. After an error, what was added so far stays, and Merge can be called again.
 func (c *Client) Merge(ctx context.Context, from io.Reader, o MergeOptions) (Merged, error) {
-	pb, err := c.sendBackup(ctx, from, false, &carillonv1.MergeOptions{Namespace: o.Namespace, IncludeCancelled: o.IncludeCancelled})
+	options := &carillonv1.MergeOptions{Namespace: o.Namespace, IncludeCancelled: o.IncludeCancelled}
+	pb, err := c.sendBackup(ctx, from, false, options)
 	return Merged{
 		Restored:  restoredOf(pb),
 		Existing:  pb.GetExisting(),

@@ -98,7 +98,7 @@ func (o *operator) storeMuch() {
 	for _, args := range [][]string{
 		{"calendar", "set", name, "--days", "2030-12-24..2030-12-26"},
 		{"queue", "set", "nobody", "--per-key-rate", "1/m"},
-		{"apply", id(0), "--queue", "nobody", "--cron", "0 9 * * 1-5", "--zone", "Europe/Berlin", "--except", name, "--window", "5m"},
+		{"apply", id(0), "--queue", "nobody", "--cron", "0 9 * * 1-5", "--except", name, "--window", "5m"},
 		{"apply", id(1), "--queue", "nobody", "--every", "1h"},
 		{"apply", id(1), "--queue", "nobody", "--every", "2h"},
 		{"touch", id(2), "--queue", "nobody", "--in", "1h", "--max-wait", "2h"},

@@ -53,7 +53,8 @@ func newBucket(location string) (*bucket, error) {
 		return nil, errors.New("expected a URL without keys; give them in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	if u.Port() != "" || s3utils.CheckValidBucketName(u.Host) != nil {
-		return nil, errors.New("expected the name of a bucket after s3://; name a server as in s3://bucket?endpoint=https://host:9000")
+		return nil, errors.New("expected the name of a bucket after s3://; " +
+			"name a server as in s3://bucket?endpoint=https://host:9000")
 	}
 	parameters, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -73,7 +74,12 @@ func newBucket(location string) (*bucket, error) {
 
 // configure takes the endpoint, the region and the keys from the URL, or else from the variables of the AWS tools.
 func (b *bucket) configure(parameters url.Values) error {
-	address := cmp.Or(parameters.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), amazonEndpoint)
+	address := cmp.Or(
+		parameters.Get("endpoint"),
+		os.Getenv("AWS_ENDPOINT_URL_S3"),
+		os.Getenv("AWS_ENDPOINT_URL"),
+		amazonEndpoint,
+	)
 	endpoint, err := url.Parse(address)
 	valid := err == nil && (endpoint.Scheme == "http" || endpoint.Scheme == "https") && endpoint.Host != "" &&
 		endpoint.User == nil && endpoint.RawQuery == "" && strings.Trim(endpoint.Path, "/") == ""
@@ -82,7 +88,10 @@ func (b *bucket) configure(parameters url.Values) error {
 	}
 	switch parameters.Get("credentials") {
 	case "":
-		b.keys = credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
+		b.keys = credentials.NewChainCredentials([]credentials.Provider{
+			&credentials.EnvAWS{},
+			&credentials.FileAWSCredentials{},
+		})
 	case "iam": // only on request: elsewhere, asking the metadata service turns a missing key into a long wait
 		b.keys = credentials.NewIAM("")
 	default:

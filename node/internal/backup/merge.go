@@ -41,7 +41,9 @@ type mergeItem struct {
 
 // Merge adds to a cluster that is in use what it lacks of a backup. After an error, what was added so far stays; the
 // same merge can be run again.
-func (s *Service) Merge(ctx context.Context, from io.Reader, options *carillonv1.MergeOptions) (*carillonv1.RestoreResponse, error) {
+func (s *Service) Merge(
+	ctx context.Context, from io.Reader, options *carillonv1.MergeOptions,
+) (*carillonv1.RestoreResponse, error) {
 	if err := s.deps.Metadata.RequireLevel(mergeLevel); err != nil {
 		return nil, err
 	}
@@ -163,15 +165,14 @@ func (m *merge) prepare(ctx context.Context) error {
 		return err
 	}
 	m.response.MapVersion = int64(state.Version)
-	ownBackup := state.ClusterID == header.ClusterId
-	if !ownBackup {
+	if state.ClusterID == header.ClusterId {
+		m.dropWhatWasRemoved(state.Tenancy)
+	} else {
 		m.epoch = state.FirstTerms[0]
 		for id := range state.Placement {
 			m.epoch = min(m.epoch, state.FirstTerms[id])
 		}
 		m.revision = max(m.epoch, header.Revision) // revisions leap with the terms, as in a restore
-	} else {
-		m.dropWhatWasRemoved(state.Tenancy)
 	}
 	m.response.Tokens, err = m.addSettings(ctx, m.tenancy)
 	return err

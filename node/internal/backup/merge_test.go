@@ -67,15 +67,18 @@ func TestMergeIntoAnotherCluster(t *testing.T) {
 			t.Errorf("a mistyped namespace: %v, and the first terms %v", err, to.store.State().FirstTerms)
 		}
 
-		to.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog"}, &carillonv1.RestoreResponse{Timers: 2, Paused: 1, Tokens: 1})
+		to.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog"},
+			&carillonv1.RestoreResponse{Timers: 2, Paused: 1, Tokens: 1})
 		state := to.store.State()
-		if state.FirstTerms[2] < directory.TermLeap || state.Tenancy.Queue("blog", "q") == nil || state.Tenancy.Queue("shop", "q") != nil {
+		if state.FirstTerms[2] < directory.TermLeap || state.Tenancy.Queue("blog", "q") == nil ||
+			state.Tenancy.Queue("shop", "q") != nil {
 			t.Errorf("got the first terms %v and %v", state.FirstTerms, state.Tenancy.Stored)
 		}
 
 		time.Sleep(time.Minute)
 		to.unavailable = 5
-		to.merge(t, file, &carillonv1.MergeOptions{}, &carillonv1.RestoreResponse{Timers: 2 * raftfsm.MaxBatchItems, Existing: 3, Tokens: 1})
+		to.merge(t, file, &carillonv1.MergeOptions{},
+			&carillonv1.RestoreResponse{Timers: 2 * raftfsm.MaxBatchItems, Existing: 3, Tokens: 1})
 		if after := to.store.State().FirstTerms; !maps.Equal(after, state.FirstTerms) {
 			t.Errorf("the second merge has cost another election: %v after %v", after, state.FirstTerms)
 		}
@@ -102,11 +105,14 @@ func TestMergeIntoItsOwnCluster(t *testing.T) {
 		}
 		c.change(t, func(all *logv1.Tenancy) { directory.FinishDeletion(all, "blog") })
 
-		c.merge(t, file, &carillonv1.MergeOptions{}, &carillonv1.RestoreResponse{Existing: 2*raftfsm.MaxBatchItems + 2, Cancelled: 1})
-		c.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog", IncludeCancelled: true}, &carillonv1.RestoreResponse{Timers: 1, Existing: 1})
+		c.merge(t, file, &carillonv1.MergeOptions{},
+			&carillonv1.RestoreResponse{Existing: 2*raftfsm.MaxBatchItems + 2, Cancelled: 1})
+		c.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog", IncludeCancelled: true},
+			&carillonv1.RestoreResponse{Timers: 1, Existing: 1})
 		state := c.store.State()
 		revoked := directory.ByName(state.Tenancy.Stored.Tokens, "blog").Revoked
-		if len(state.FirstTerms) > 0 || state.Tenancy.Queue("shop", "q") != nil || state.Tenancy.Queue("blog", "q") == nil || !revoked {
+		if len(state.FirstTerms) > 0 || state.Tenancy.Queue("shop", "q") != nil ||
+			state.Tenancy.Queue("blog", "q") == nil || !revoked {
 			t.Errorf("got the first terms %v and %v", state.FirstTerms, state.Tenancy.Stored)
 		}
 	})

@@ -33,7 +33,9 @@ type attempt struct {
 // Backup sends a backup in chunks. The request may be nil.
 //
 // Even if it may be partial, it first tries for as long as an election takes. Otherwise any failover would cost a shard.
-func (s *Service) Backup(ctx context.Context, request *carillonv1.BackupRequest, send func(*carillonv1.BackupChunk) error) error {
+func (s *Service) Backup(
+	ctx context.Context, request *carillonv1.BackupRequest, send func(*carillonv1.BackupChunk) error,
+) error {
 	if err := s.deps.Metadata.RequireLevel(directory.UpdatesLevel); err != nil {
 		return err
 	}

@@ -65,7 +65,8 @@ func NewBackupCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.request.IncludeTokens, "tokens", false, "include the access tokens")
-	f.StringSliceVar(&o.encryptTo, "encrypt-to", nil, "encrypt the backup to these public `keys` of age-keygen, separated by commas")
+	f.StringSliceVar(&o.encryptTo, "encrypt-to", nil,
+		"encrypt the backup to these public `keys` of age-keygen, separated by commas")
 	f.BoolVar(&o.request.AllowPartial, "allow-partial", false,
 		"leave out the shards that have no leader, where the backup would otherwise fail")
 	o.connection.Register(f)
@@ -93,9 +94,9 @@ func (o *backupOptions) backUpToFile(ctx context.Context, s *conn.Session, locat
 	if err != nil {
 		return err
 	}
-	summary := backupFile{File: location, Encrypted: len(o.recipients) > 0}
+	var info node.BackupInfo
 	err = retryFromStart(ctx, s, func() (err error) {
-		summary.BackupInfo, err = o.take(ctx, s, func(content archive.Content) error {
+		info, err = o.take(ctx, s, func(content archive.Content) error {
 			_, err := parent.Save(ctx, name, content)
 			return err
 		})
@@ -104,11 +105,14 @@ func (o *backupOptions) backUpToFile(ctx context.Context, s *conn.Session, locat
 	if err != nil {
 		return err
 	}
-	return s.Print(summary.withPartial(), summary.rows())
+	summary := summarize(location, info, len(o.recipients) > 0)
+	return s.Print(summary, summary.rows())
 }
 
 // take streams one backup from the cluster to store, and warns if it is partial.
-func (o *backupOptions) take(ctx context.Context, s *conn.Session, store func(archive.Content) error) (node.BackupInfo, error) {
+func (o *backupOptions) take(
+	ctx context.Context, s *conn.Session, store func(archive.Content) error,
+) (node.BackupInfo, error) {
 	stream := archive.Pipe(ctx, func(ctx context.Context, to io.Writer) error {
 		return backUp(ctx, s, o.connection.Timeout, o.request, to)
 	})

@@ -33,7 +33,10 @@ func (m mergedFile) rows() []render.Row {
 		render.Row{Name: "existing", Value: fmt.Sprint(m.Existing)},
 	)
 	if m.Finished > 0 {
-		rows = append(rows, render.Row{Name: "finished", Value: fmt.Sprint(m.Finished, " have fired, expired or died since the backup")})
+		rows = append(rows, render.Row{
+			Name:  "finished",
+			Value: fmt.Sprint(m.Finished, " have fired, expired or died since the backup"),
+		})
 	}
 	if m.Cancelled > 0 {
 		rows = append(rows, render.Row{

@@ -72,7 +72,7 @@ func (b *checkedBackup) copy(ctx context.Context, name string, pipe io.Reader) (
 
 // check reads the content to its end. It returns b, or closes b and returns the error.
 func (b *checkedBackup) check(ctx context.Context, name string, content io.Reader) (*checkedBackup, error) {
-	summary, err := checkUntilDone(ctx, content, b.identities)
+	summary, err := b.readUntilDone(ctx, name, content)
 	switch {
 	case errors.Is(err, node.ErrNewerBackup):
 		b.tooNew = fmt.Errorf("%s: %w", name, err)
@@ -83,21 +83,21 @@ func (b *checkedBackup) check(ctx context.Context, name string, content io.Reade
 		b.close()
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	b.summary = summary.withPartial()
-	b.summary.File = name
+	b.summary = summary
 	return b, nil
 }
 
-// checkUntilDone is node.CheckBackup that gives up with the context. A read from a terminal cannot be interrupted, so in
-// that case the goroutine is left to the end of the process.
-func checkUntilDone(ctx context.Context, content io.Reader, identities archive.Identities) (backupFile, error) {
+// readUntilDone decrypts and checks a backup, but gives up with the context. A read from a terminal cannot be
+// interrupted, so in that case the goroutine is left to the end of the process.
+func (b *checkedBackup) readUntilDone(ctx context.Context, name string, content io.Reader) (backupFile, error) {
 	var summary backupFile
 	checked := make(chan error, 1)
 	new(sync.WaitGroup).Go(func() {
-		plain, encrypted, err := archive.Decrypt(content, identities)
+		plain, encrypted, err := archive.Decrypt(content, b.identities)
 		if err == nil {
-			summary.Encrypted = encrypted
-			summary.BackupInfo, err = node.CheckBackup(plain)
+			var info node.BackupInfo
+			info, err = node.CheckBackup(plain)
+			summary = summarize(name, info, encrypted)
 		}
 		checked <- err
 	})

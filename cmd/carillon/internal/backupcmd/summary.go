@@ -15,7 +15,7 @@ type backupFile struct {
 	node.BackupInfo
 	File      string
 	Encrypted bool
-	// LeftOutShards and StaleSettings repeat BackupInfo.Partial for JSON; withPartial sets them.
+	// LeftOutShards and StaleSettings repeat BackupInfo.Partial for JSON.
 	LeftOutShards []int
 	StaleSettings bool
 	// Paused and TokensAdded are the result of a restore.
@@ -28,7 +28,8 @@ func (backupFile) JSONFields() string {
 	return `file timers taken cluster_id paused? tokens? tokens_added? encrypted? left_out_shards? stale_settings?`
 }
 
-func (b backupFile) withPartial() backupFile {
+func summarize(file string, info node.BackupInfo, encrypted bool) backupFile {
+	b := backupFile{BackupInfo: info, File: file, Encrypted: encrypted}
 	if b.Partial != nil {
 		b.LeftOutShards = b.Partial.LeftOut
 		b.StaleSettings = b.Partial.StaleSettings
@@ -79,7 +80,8 @@ func describePartial(p *node.PartialBackup) string {
 	var lacks []string
 	if len(p.LeftOut) > 0 {
 		ids := strings.ReplaceAll(strings.Trim(fmt.Sprint(p.LeftOut), "[]"), " ", ", ")
-		lacks = append(lacks, fmt.Sprintf("it lacks the timers of %d of %d shards, which had no leader: %s", len(p.LeftOut), p.Shards, ids))
+		lacks = append(lacks, fmt.Sprintf("it lacks the timers of %d of %d shards, which had no leader: %s",
+			len(p.LeftOut), p.Shards, ids))
 	}
 	if p.StaleSettings {
 		lacks = append(lacks, "its settings may be out of date, because the metadata group had no leader")

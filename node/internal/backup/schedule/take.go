@@ -80,7 +80,9 @@ func (s *Scheduler) save(ctx context.Context) (archive.Backup, error) {
 	}
 	log := s.deps.Logger.With("location", b.Location, "timers", header.Timers, "took", s.deps.Monotonic().Sub(began))
 	if b.Partial {
-		log.Warn("partial backup saved", "left_out_shards", header.Partial.LeftOut, "stale_settings", header.Partial.StaleSettings)
+		log.Warn("partial backup saved",
+			"left_out_shards", header.Partial.LeftOut,
+			"stale_settings", header.Partial.StaleSettings)
 	} else {
 		log.Info("backup saved")
 	}
