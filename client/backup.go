@@ -125,6 +125,9 @@ type Merged struct {
 // Merge adds to a cluster that is in use what it lacks of a backup. It changes no timer that exists. The added timers
 // can fire at once. After an error, what was added so far stays, and Merge can be called again.
 func (c *Client) Merge(ctx context.Context, from io.Reader, o MergeOptions) (Merged, error) {
+	if err := c.checkCanMerge(ctx); err != nil {
+		return Merged{}, err
+	}
 	options := &carillonv1.MergeOptions{Namespace: o.Namespace, IncludeCancelled: o.IncludeCancelled}
 	pb, err := c.sendBackup(ctx, from, false, options)
 	return Merged{
@@ -133,6 +136,25 @@ func (c *Client) Merge(ctx context.Context, from io.Reader, o MergeOptions) (Mer
 		Finished:  pb.GetFinished(),
 		Cancelled: pb.GetCancelled(),
 	}, err
+}
+
+// mergeLevel is the feature level from which every node knows merges.
+const mergeLevel = 4
+
+// checkCanMerge keeps a merge from an older node, which would ignore its options and restore the whole backup.
+func (c *Client) checkCanMerge(ctx context.Context) error {
+	status, err := c.Status(ctx)
+	if err != nil || status.Level >= mergeLevel {
+		return err
+	}
+	if status.ClusterID == "" {
+		return wrap("merge", "", fmt.Errorf("%w: %s", ErrUnavailable, status.NotReady))
+	}
+	return wrap("merge", "", &InvalidError{
+		Field: "feature level",
+		Value: fmt.Sprint(status.Level),
+		Limit: fmt.Sprintf("a merge needs %d: upgrade all nodes, and finalize the upgrade if it is held", mergeLevel),
+	})
 }
 
 func (c *Client) sendBackup(

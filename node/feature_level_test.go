@@ -139,6 +139,11 @@ func TestHeldLevelRisesOnlyWhenFinalized(t *testing.T) {
 	if err := c.nodes["n1"].directory.RequireLevel(raftfsm.NewestLevel); !strings.Contains(fmt.Sprint(err), "cluster finalize") {
 		t.Errorf("what needs the new level: %v", err)
 	}
+	// The SDK refuses this by itself, because a node of the old version would take a merge for a restore.
+	_, err := c.client().Merge(ctx, strings.NewReader(""), client.MergeOptions{})
+	if !strings.Contains(fmt.Sprint(err), "a merge needs 4") {
+		t.Errorf("a merge: %v", err)
+	}
 
 	c.stopAll()
 	start("n1", 3, 0)

@@ -125,8 +125,12 @@ func (o *backupOptions) take(
 		return err
 	}
 	err := errors.Join(store(archive.Content{From: stream, Verify: verify, Recipients: o.recipients}), stream.Close())
-	if err == nil {
-		warnIfPartial(s.Errs, info)
+	if err != nil {
+		return info, err
 	}
-	return info, err
+	warnIfPartial(s.Errs, info)
+	if o.request.IncludeTokens && info.Tokens == 0 {
+		render.Warn(s.Errs, "the backup has no tokens: the cluster has none, or the node is too old for --tokens")
+	}
+	return info, nil
 }
