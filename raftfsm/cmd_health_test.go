@@ -324,14 +324,16 @@ func TestAHolidayMissesNothingAndShowsInTheHistory(t *testing.T) {
 	w.expectNotices("the day after", "missed")
 }
 
-// countedRules counts the calls of Count.
+// countedRules counts the calls of Count that are about more than one due time.
 type countedRules struct {
 	Repeats
 	counts int
 }
 
 func (c *countedRules) Count(r *logv1.Repeat, due, to int64) int64 {
-	c.counts++
+	if to > due {
+		c.counts++
+	}
 	return c.Repeats.Count(r, due, to)
 }
 
