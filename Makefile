@@ -32,7 +32,7 @@ ZONEINFO   ?= /usr/share/zoneinfo
 ARCHES     ?= amd64 arm64
 # Debian's, which sees Debian's Selenium.
 PYTHON     ?= /usr/bin/python3
-BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN) timeout 300
+BESIDE     := PYTHONPATH=client/python deploy/with-cluster.sh $(BIN)
 # What make proto writes for the Python and JavaScript SDKs.
 SDK_GENERATED := client/python/carillon/_contract.py client/python/carillon/models.py client/js/lib/contract.cjs client/js/lib/models.d.ts
 # Helm brings all types of Kubernetes along: without optimizing they compile much sooner.
@@ -111,13 +111,13 @@ proxies: build ## run the examples for nginx and HAProxy before a real cluster
 	CARILLON_BIN=$(abspath $(BIN)) PATH=$$PATH:/usr/sbin:$(CURDIR)/bin/tools/usr/sbin go test -count=1 ./deploy/proxy
 
 page: build ## test the web page in headless Chromium
-	$(BESIDE) $(PYTHON) -m unittest discover node/web
+	$(BESIDE) timeout 300 $(PYTHON) -m unittest discover node/web
 
 outbox: build ## test the PostgreSQL outbox, with one round of faults; OUTBOXFLAGS='-for 10m' repeats them
 	go test ./jepsen-lite/outbox -count=1 -timeout 0 -parallel 8 -binary $(abspath $(BIN)) -python $(PYTHON) $(OUTBOXFLAGS)
 
-screenshots: build ## take the pictures of the README anew
-	$(BESIDE) $(PYTHON) node/web/screenshots.py node/web
+screenshots: build ## take the pictures of the README and the manual anew (6 min)
+	$(BESIDE) timeout 600 $(PYTHON) node/web/screenshots.py node/web
 
 shipping: ARCHES = $(shell go env GOARCH)
 shipping: dist tools ## test the deb, the Helm chart, the alerts and the dashboard

@@ -6,6 +6,7 @@ Without views it takes the pictures of the manual. A view is taken at both sizes
 """
 
 import itertools
+import logging
 import random
 import sys
 import threading
@@ -16,7 +17,7 @@ from typing import Any
 from carillon import Client, Delivery, Refuse
 from test_page import Browser
 
-SIZES = {"desk": (1280, 900, "light"), "phone": (390, 900, "dark")}
+SIZES = {"desk": (1280, 960, "light"), "phone": (390, 960, "dark")}
 MANUAL = [("overview", "phone"), *((view, "desk") for view in ["overview", "schedules", "timer?id=sync/crm", "dead"])]
 TRACE = "".join(f'\n  File "/srv/shop/{name}.py", line {17 * len(name)}, in {name}' for name in ["run", "sync", "upload"])
 REFUSALS = [
@@ -69,6 +70,7 @@ def load(c: Client) -> None:
 
 
 def main(folder: str, *views: str) -> None:
+    logging.disable(logging.ERROR)  # the handlers fail on purpose
     c, stop = Client(), threading.Event()
     load(c)
     queues = ["orders", "mail", "reminders", "invoices", "jobs", "ops"]
