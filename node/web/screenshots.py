@@ -17,7 +17,7 @@ from typing import Any
 from carillon import Client, Delivery, Refuse
 from test_page import Browser
 
-SIZES = {"desk": (1280, 960, "light"), "phone": (390, 960, "dark")}
+SIZES = {"desk": (1280, 848, "light"), "phone": (390, 848, "dark")}
 MANUAL = [("overview", "phone"), *((view, "desk") for view in ["overview", "schedules", "timer?id=sync/crm", "dead"])]
 TRACE = "".join(f'\n  File "/srv/shop/{name}.py", line {17 * len(name)}, in {name}' for name in ["run", "sync", "upload"])
 REFUSALS = [

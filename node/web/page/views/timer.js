@@ -49,6 +49,7 @@ export default function timer({ id, letter }) {
 /** @param {Json} status */
 function problems(status) {
   const { failing, missed, lastSuccess, retrying, nextDue } = status;
+  const isCut = !status.lastError && status.deadRuns; // of a run that has ended, a timer keeps only the error's beginning
   const summary = [
     failureCount(status),
     lastSuccess && `last success ${relative(lastSuccess)}`,
@@ -56,6 +57,7 @@ function problems(status) {
   ];
   return [
     failing && h("section.health.bad", {}, h("strong", {}, "Failing"), summary.filter(Boolean).join(" · "),
+      isCut && h("a", { href: to("dead", { search: status.timer.id }) }, "Whole errors are in the dead letters"),
       errorOf(status) && h("pre.error", {}, errorOf(status))),
     missed && h("section.health.bad", {}, h("strong", {}, "Missed"),
       `No run has succeeded since the one due at ${local(missed.due).slice(0, 19)}: ${missed.reason}`),
