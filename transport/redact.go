@@ -42,8 +42,11 @@ func redactTimer(grant *auth.Grant, t *carillonv1.Timer) {
 	if t == nil || grant.Allows(auth.Schedule, convert.Namespace(t.Namespace), t.Id) == nil {
 		return
 	}
-	if strings.Contains(t.GetNotify(), "://") {
-		t.Notify = redactQuery(t.Notify)
+	if scheme, rest, isURL := strings.Cut(t.GetNotify(), "://"); isURL {
+		// Notices often go to a chat service, whose secret is the path.
+		if end := strings.IndexAny(rest, "/?"); end >= 0 {
+			t.Notify = scheme + "://" + rest[:end] + "/" + convert.Redacted
+		}
 	}
 	if t.GetWebhook() == "" {
 		return

@@ -17,11 +17,15 @@ func TestReadersSeeNoCredentials(t *testing.T) {
 	t.Parallel()
 	h := serve(t, authConfig(), &fakeBackend{onGet: func(id string) (raftfsm.Status, error) {
 		return raftfsm.Status{State: raftfsm.Pending, Record: &raftfsm.Record{
-			ID: id, Extra: &logv1.Extra{Webhook: "https://example.com/in?order=7&api_key=hidden"},
+			ID: id,
+			Extra: &logv1.Extra{
+				Webhook:   "https://example.com/in?order=7&api_key=hidden",
+				Reporting: &logv1.Reporting{Notify: &logv1.NoticeTarget{Queue: "chat", Webhook: "https://example.com/hidden"}},
+			},
 			Headers: []*raftfsm.Pair{{Key: "Authorization", Value: "hidden"}, {Key: "X-Order", Value: "7"}},
 		}}, nil
 	}})
-	for role, want := range map[string]int{"read": 0, "admin": 2} {
+	for role, want := range map[string]int{"read": 0, "admin": 3} {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", role)
 		got, err := h.timers.Get(ctx, &carillonv1.GetRequest{Id: "a"})
 		if err != nil {

@@ -79,7 +79,7 @@ func webhookQueue(url string, checkURL func(url string) (origin string, err erro
 		return "", err
 	case len(origin) > maxOriginBytes:
 		return "", apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(maxOriginBytes))
-	case strings.Contains(url, "="+Redacted):
+	case strings.Contains(url, Redacted):
 		return "", errRedacted("webhook")
 	}
 	return webhookQueuePrefix + origin, nil
