@@ -3,6 +3,8 @@ package convert
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -16,6 +18,14 @@ import (
 
 // NoNotices is the value of notify that turns notices off.
 const NoNotices = "none"
+
+// mistypedNotify matches what would be a valid queue, but is hardly meant as one. Nobody would read the notices there,
+// and nobody would learn of that.
+var mistypedNotify = regexp.MustCompile(`(?i)^none$` +
+	`|^https?:` + // a URL that lacks a slash
+	`|^(localhost|[\w-]+(\.[\w-]+)+)(:\d+$|(:\d+)?/)` + // a URL that lacks its scheme
+	`|^\S+@\S+\.\w+$` + // an e-mail address
+	`|,`) // a list
 
 // setReporting needs the ID and the rule of the Schedule.
 func setReporting(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
@@ -43,6 +53,9 @@ func NoticeTarget(notify string, checkURL func(url string) (origin string, err e
 		return nil, nil
 	case notify == NoNotices:
 		return &logv1.NoticeTarget{}, nil
+	case !strings.Contains(notify, "://") && mistypedNotify.MatchString(notify):
+		expected := fmt.Sprintf("the name of one queue, a URL that begins with http:// or https://, or %q", NoNotices)
+		return nil, apierr.Invalid(field, apierr.Quote(notify), expected)
 	case !strings.Contains(notify, "://"):
 		return &logv1.NoticeTarget{Queue: notify}, CheckText(field, notify, raftfsm.MaxQueueBytes)
 	}
@@ -71,9 +84,21 @@ func CheckNotifyingID(s *logv1.Schedule) error {
 	if s.Extra.GetReporting().GetNotify().GetQueue() == "" || raftfsm.CanNotify(s) {
 		return nil
 	}
-	expected := fmt.Sprintf("for a timer with notices at most %d bytes (18 fewer with overlap allow), "+
-		"and braces only as a hash tag; or notify %q", raftfsm.MaxNotifyingIDBytes, NoNotices)
-	return apierr.Invalid("id", apierr.Quote(s.Id), expected)
+	problem := fmt.Sprintf("it has more than %d bytes (with overlap allow, the IDs of its runs count)", raftfsm.MaxNotifyingIDBytes)
+	if carillonv1.HashTag(s.Id) == s.Id && strings.Contains(s.Id, "}") {
+		problem = "it has braces that are no hash tag"
+	}
+	reason := fmt.Sprintf("the IDs of its notices cannot begin with it, because %s; choose another ID, or set notify to %q",
+		problem, NoNotices)
+	return apierr.InvalidBecause("id", apierr.Quote(s.Id), reason)
+}
+
+// historyWarning warns that an apply, which has changed some settings, deletes a history. It is empty if it does not.
+func historyWarning(t *carillonv1.Timer, changes string) string {
+	if t.KeepRuns != 0 || !slices.Contains(strings.Split(changes, ", "), "keep_runs") {
+		return ""
+	}
+	return "the timer has kept its runs so far; an apply without keep_runs deletes that history"
 }
 
 func fillReporting(t *carillonv1.Timer, reporting *logv1.Reporting) {

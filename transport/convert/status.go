@@ -170,7 +170,11 @@ func FillScheduleResponse(resp *carillonv1.ScheduleResponse, timer *carillonv1.T
 		return
 	}
 	resp.Due = Timestamp(r.Due)
-	resp.Warnings = timerWarnings(timer, env)
+	warnings := timerWarnings(timer, env)
+	if r.Answer == raftfsm.AnswerChanged {
+		warnings.Add(historyWarning(timer, r.Detail))
+	}
+	resp.Warnings = warnings
 	if resp.Kept { // the zone and the end in the request are not those of the existing timer
 		return
 	}

@@ -235,7 +235,7 @@ func quotaError(ns *logv1.Namespace, err error) error {
 	case isFull && full.Quota == quota.MaxTimers:
 		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxTimers, "timers")}
 	case isFull:
-		const unit = "bytes of payloads and attributes such as headers"
+		unit := fmt.Sprintf("bytes of payloads and attributes such as headers, with %d for each run to keep", raftfsm.RunBytes)
 		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxBytes, unit)}
 	case errors.Is(err, quota.ErrBusy):
 		return &shard.OverloadedError{Limit: fmt.Sprintf("namespace %s: %v", ns.Name, err), RetryAfter: quotaRetry}
