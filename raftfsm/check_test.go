@@ -117,6 +117,7 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		slack:         x.GetTouched().GetSlackMs(),
 		tokenRevision: x.GetTokenRevision(),
 		lateLimit:     x.GetLateLimitMs(),
+		follows:       len(x.GetFollows()) > 0,
 	}
 	switch {
 	case want != *p:

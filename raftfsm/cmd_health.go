@@ -122,7 +122,7 @@ func (f *FSM) recordLastFailure(t *target, e *edit) {
 func (m monitored) countFailure(failed *edit) *logv1.Run {
 	run := failed.unsuccessfulRun(runFailed)
 	m.health.LastFailureMs = failed.lastFailure().AtMs
-	m.health.LastFailureError = run.Note
+	m.health.LastFailureError = cmp.Or(failed.body.lastError, run.Note)
 	m.health.FailuresInARow++
 	return run
 }
@@ -175,7 +175,7 @@ func (e *edit) fitHealth() {
 func validReporting(m *logv1.Schedule) *Result {
 	r := m.Extra.Reporting
 	switch {
-	case m.Extra.Health != nil || m.Extra.RunOf != nil:
+	case m.Extra.Health != nil || m.Extra.RunOf != nil || m.Extra.Follows != nil:
 		return invalid("extra", "it has fields that a schedule cannot set")
 	case r.GetKeepRuns() > MaxKeepRuns:
 		return invalid("keep_runs", "%d; 0 to %d are allowed", r.KeepRuns, MaxKeepRuns)

@@ -94,20 +94,37 @@ func (f *FSM) raise(m monitored, kind NoticeKind, run *logv1.Run) {
 	} else {
 		content.replaces = f.withdrawNotice(&m.target, kind, last.Number)
 	}
-	last.Number, last.Open = number, kind != NoticeRecovered
-
 	notify := m.extra.Reporting.Notify
+	extra := &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention, Follows: f.s.pendingNotices(m)}
+	last.Number, last.Open = number, kind != NoticeRecovered
 	f.create(&t, &command{namespace: t.namespace, id: t.id}, &logv1.Schedule{
 		DueMs:       f.s.now(),
 		Queue:       notify.Queue,
 		Payload:     content.payload(),
 		ContentType: "application/json",
 		Labels:      kind.labels(),
-		Extra:       &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention},
+		Extra:       extra,
 	})
 	if f.o.Notices != nil && f.leads() {
 		f.o.Notices[kind].Add(1)
 	}
+}
+
+// pendingNotices returns the IDs of a timer's notices that are still on their way to its present target.
+func (s *state) pendingNotices(m monitored) (ids []string) {
+	notify := m.extra.Reporting.Notify
+	for _, notice := range m.health.Notices {
+		kind := NoticeKind(notice.Kind)
+		id, _ := noticeID(m.target.id, kind, notice.Number)
+		t := s.find(m.target.namespace, id)
+		if !s.isNotice(&t, kind) {
+			continue
+		}
+		if e := s.edit(&t); e.profile.queue == notify.Queue && e.extra.Webhook == notify.Webhook {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // placeForNotice finds the first ID, from a number on, that no timer has or is remembered to have had.

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,5 +90,40 @@ func TestIDsOfNoticesStayOnTheShard(t *testing.T) {
 		if notice, ok := noticeID(id, NoticeRecovered, 99_999_999_999_999); want && (!ok || hashTag(notice) != hashTag(id)) {
 			t.Errorf("%q has the notice %q", id, notice)
 		}
+	}
+}
+
+// After an outage of the receiver, "recovered" arrived before the "failing" that it ended.
+func TestANoticeDoesNotOvertakeAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	for name, webhook := range map[string]string{"queue": "", "webhook": "https://example.com/pager"} {
+		t.Run(name, func(t *testing.T) {
+			w := newFlight(t, 0)
+			w.do(declared(&logv1.Repeat{EveryMs: day}, reported(0, 0), func(m *logv1.Schedule) {
+				if webhook != "" {
+					m.Extra.Reporting.Notify = &logv1.NoticeTarget{Queue: "\x00https://example.com:443", Webhook: webhook}
+				}
+			}))
+			w.attempt("a", "!broken")
+			w.attempt("a", "")
+			notices := ids(w.f.List(ListQuery{Prefix: "{a}/"}))
+			failing, recovered := notices[0], notices[1]
+			if webhook == "" {
+				w.attempt(failing, "!the pager is down")
+			}
+			w.failOver()
+			if w.dispatch(w.epoch, recovered) {
+				t.Fatal("recovered is dispatched first")
+			}
+			if status, _ := w.f.Get("default", recovered); !strings.Contains(status.Waits, failing) {
+				t.Errorf("it waits because %q", status.Waits)
+			}
+			w.feed.take()
+			w.attempt(failing, "")
+			if !slices.ContainsFunc(w.feed.take(), func(op Op) bool { return op.Kind == Arm && op.Slot == w.slot(recovered) }) {
+				t.Error("it is not armed when its turn has come")
+			}
+			w.attempt(recovered, "")
+		})
 	}
 }

@@ -294,6 +294,9 @@ func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
 	f.s.void(t, f.s.revision)
 	f.lead.vacate(t)
 	f.ops = append(f.ops, Op{Kind: Disarm, Slot: t.slot})
+	if len(f.lead.followers) > 0 {
+		f.armFollowers(t.slot)
+	}
 	return Result{Revision: f.s.revision}
 }
 

@@ -27,6 +27,8 @@ type leaderState struct {
 	locks  lockNumbers
 	// touches are those that were not written, by slot.
 	touches map[uint32]unwrittenTouch
+	// followers has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
+	followers map[uint32][]uint32
 	// spawns is what one call of Prepare has let become timers.
 	spawns spawns
 }
@@ -144,7 +146,7 @@ func (l *leaderState) vacate(t *target) {
 
 // reset forgets all flags, locks and unwritten touches.
 func (l *leaderState) reset() {
-	l.flags, l.touches = flagTable{}, nil
+	l.flags, l.touches, l.followers = flagTable{}, nil, nil
 	clear(l.absent)
 	l.locks.endAll()
 }
@@ -218,7 +220,7 @@ func (f *FSM) enter(epoch uint64) {
 	f.rearm(func(slotFlags) slotFlags { return 0 })
 	clear(f.lead.absent)
 	f.lead.locks.endAll()
-	f.lead.epoch, f.lead.touches = epoch, nil
+	f.lead.epoch, f.lead.touches, f.lead.followers = epoch, nil, nil
 }
 
 // rearm changes the flags of all slots, and arms those that were in flight or locked in the order of (NextDue,
@@ -312,7 +314,7 @@ func (f *FSM) Dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []De
 			out = append(out, Decision{})
 			continue
 		}
-		verdict := f.verdict(&r, now)
+		verdict := f.verdict(ref.Slot, &r, now)
 		if verdict == Refused {
 			out = append(out, Decision{})
 			continue
@@ -327,7 +329,7 @@ func (f *FSM) Dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []De
 }
 
 // verdict decides about a timer that could be dispatched. Most have nothing to decide about.
-func (f *FSM) verdict(r *record, now int64) Verdict {
+func (f *FSM) verdict(slot uint32, r *record, now int64) Verdict {
 	p := &f.s.table.profiles[r.profile]
 	switch {
 	case p.parked || f.s.owns.Closed || !f.owns(r):
@@ -345,6 +347,8 @@ func (f *FSM) verdict(r *record, now int64) Verdict {
 		return Missed
 	case g.AtMostOnce:
 		return Ahead
+	case g.follows && f.waitsForNotice(slot, r):
+		return Refused
 	}
 	return Deliver
 }

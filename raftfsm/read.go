@@ -16,6 +16,9 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 		st := f.pending(t.slot, &t.record)
 		f.countShownRuns(st.Record)
 		st.Epochs, st.Returned = f.s.epochs, f.returnedOf(namespace, id, st.Record.Created)
+		if st.State == Pending && len(st.Record.Extra.GetFollows()) > 0 {
+			st.Waits = f.s.noticeWaitReason(&t.record)
+		}
 		return st, true
 	}
 	it := f.s.finishedItem(&t)

@@ -74,7 +74,7 @@ func (c *body) settings() *logv1.Extra {
 	}
 	x.Repeat, x.Receipt, x.Local, x.Touched, x.Before, x.TokenRevision = nil, nil, nil, nil, nil, 0 // it is about one due time
 	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
-	x.KeyUsedMs, x.Health, x.RunOf = 0, nil, nil
+	x.KeyUsedMs, x.Health, x.RunOf, x.Follows = 0, nil, nil, nil
 	x.LateLimitMs = 0 // a run that is redriven is never too late
 	return x
 }
@@ -97,6 +97,8 @@ type Header struct {
 	tokenRevision uint64
 	// lateLimit is that of the Extra.
 	lateLimit int64
+	// follows says that it is a notice which may have to wait for earlier ones.
+	follows bool
 }
 
 // Numbers of the fields of logv1.Extra, Repeat and Touched that are read without decoding the message.
@@ -112,6 +114,7 @@ const (
 	extraTouchedField       = 20
 	extraTokenRevisionField = 21
 	extraLateLimitField     = 30
+	extraFollowsField       = 33
 
 	repeatCronField    = 2
 	repeatOverlapField = 12
@@ -155,6 +158,8 @@ func decodeHeader(b []byte) (g Header) {
 			g.tokenRevision = value
 		case extraLateLimitField:
 			g.lateLimit = int64(value)
+		case extraFollowsField:
+			g.follows = true
 		}
 	})
 	return g
@@ -231,6 +236,12 @@ func childID(id string, due int64) (string, *Result) {
 		return "", invalid("id", "braces without a hash tag: a due time could not be a timer on the same shard")
 	}
 	return child, nil
+}
+
+// RunIDPrefix is what the IDs of the runs begin with that a recurring timer has made timers of their own.
+func RunIDPrefix(id string) (prefix string, ok bool) {
+	child, refused := childID(id, 0)
+	return strings.TrimSuffix(child, "0"), refused == nil
 }
 
 // validTarget checks the name of a queue; that of a webhook begins with NUL.

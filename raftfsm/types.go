@@ -98,7 +98,7 @@ type Status struct {
 	Epochs []EpochStart
 	// Returned is the last delivery that came back without having failed, for Get alone; nil if none is remembered.
 	Returned *Returned
-	// Waits says why a timer that is due is not dispatched; who delivers fills it in, for Get alone.
+	// Waits says why a timer that is due is not dispatched; as a rule, who delivers fills it in. For Get alone.
 	Waits string
 }
 
@@ -165,7 +165,8 @@ type Verdict uint8
 // Verdicts of Dispatch. Only Deliver marks the timer as in flight. The others ask for a command, and Prepare locks the
 // timer for it.
 const (
-	// Refused: the ref is stale, locked, dispatched already or parked, or the epoch does not lead.
+	// Refused: the ref is stale, locked, dispatched already, parked or behind an earlier notice, or the epoch does not
+	// lead.
 	Refused Verdict = iota
 	// Deliver: send it to a consumer.
 	Deliver

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -55,7 +57,24 @@ func (t *timerService) ListRuns(ctx context.Context, r *carillonv1.ListRunsReque
 	if env.TestClock != nil {
 		status = convert.InTestTime(status, now)
 	}
-	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, now), Timer: t.timerStatus(status)}, nil
+	separate, err := t.separateRuns(ctx, status)
+	if err != nil {
+		return nil, err
+	}
+	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, separate, now), Timer: t.timerStatus(status)}, nil
+}
+
+// separateRuns returns the oldest pending runs that a recurring timer has made timers of their own.
+func (t *timerService) separateRuns(ctx context.Context, parent raftfsm.Status) ([]raftfsm.Status, error) {
+	prefix, ok := raftfsm.RunIDPrefix(parent.Record.ID)
+	if !ok || parent.Fired == 0 {
+		return nil, nil
+	}
+	query := raftfsm.ListQuery{Namespace: parent.Record.Namespace, Prefix: prefix, Limit: raftfsm.MaxKeepRuns}
+	page, err := t.server.backend.List(ctx, query)
+	return slices.DeleteFunc(page.Timers, func(s raftfsm.Status) bool {
+		return strings.Trim(strings.TrimPrefix(s.Record.ID, prefix), "0123456789") != "" // such as the notice of a run
+	}), err
 }
 
 func (t *timerService) List(ctx context.Context, r *carillonv1.ListRequest) (*carillonv1.ListResponse, error) {

@@ -9,12 +9,16 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
 // This file shows clients how the runs of a timer have gone.
 
 // recentOutcomes is how many outcomes a TimerStatus has.
 const recentOutcomes = 20
+
+// maxExceptInNote is how much of a rule's except the note of a holiday quotes.
+const maxExceptInNote = 100
 
 // skipNotes are the notes of skipped runs.
 var skipNotes = map[raftfsm.SkipReason]string{
@@ -81,24 +85,41 @@ func endedRuns(health *logv1.Health) []*logv1.Run {
 	return runs
 }
 
-// Runs returns the runs of a timer at an instant in Unix milliseconds: the one that has not ended, then its history.
-func Runs(s raftfsm.Status, now int64) []*carillonv1.Run {
+// Runs returns the runs of a timer at an instant in Unix milliseconds: those that have not ended, then its history.
+// separate are its runs that are pending as timers of their own, the oldest first.
+func Runs(s raftfsm.Status, separate []raftfsm.Status, now int64) []*carillonv1.Run {
 	var runs []*carillonv1.Run
-	if present := presentRun(s, now); present != nil {
-		runs = append(runs, present)
+	for _, timer := range slices.Backward(append(separate, s)) {
+		if present := presentRun(timer, now); present != nil {
+			runs = append(runs, present)
+		}
 	}
 	for _, ended := range endedRuns(s.Record.Extra.GetHealth()) {
 		run := &carillonv1.Run{
 			Due:      Timestamp(ended.DueMs),
 			Attempts: int32(ended.Attempts),
 			Outcome:  carillonv1.RunOutcome(ended.Outcome),
-			Note:     cmp.Or(skipNotes[raftfsm.SkipReason(ended.SkipReason)], ended.Note),
+			Note:     noteOf(ended, s.Record.Extra.GetRepeat()),
 			Count:    max(1, ended.Skipped),
 		}
 		setLastAttempt(run, ended.StartedMs, ended.StartedMs+ended.DurationMs)
 		runs = append(runs, run)
 	}
 	return runs
+}
+
+// noteOf is the consumer's note, or why there was no consumer. rule may be nil.
+func noteOf(run *logv1.Run, rule *logv1.Repeat) string {
+	reason := raftfsm.SkipReason(run.SkipReason)
+	switch {
+	case reason == raftfsm.SkipExcepted && rule.GetExcept() != "":
+		return skipNotes[reason] + " (" + apierr.Truncate(rule.Except, maxExceptInNote) + ")"
+	case reason != 0:
+		return skipNotes[reason]
+	case run.Attempts == 0 && carillonv1.RunOutcome(run.Outcome) == carillonv1.RunOutcome_RUN_OUTCOME_EXPIRED:
+		return "nobody acked it before its expiry"
+	}
+	return run.Note
 }
 
 // presentRun is the run that is due and has not ended; nil if there is none.

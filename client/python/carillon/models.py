@@ -634,8 +634,8 @@ class TimerStatus:
     succeed_within or notify.
     """
     last_failure: datetime | None
-    """LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike
-    last_error they outlast their run.
+    """LastFailure is when an attempt last failed, and last_failure_error what it said. Unlike last_error they
+    outlast their run.
     """
     last_failure_error: str
     missed: Missed | None
@@ -719,7 +719,8 @@ class Timer:
     is a timer in the same namespace, with the ID '{ID}/KIND@NUMBER', the label carillon.notice=KIND and a
     JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people),
     namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error,
-    reason (of missed) and replaces (an earlier notice of its kind that nobody had acked).
+    reason (of missed) and replaces (an earlier notice of its kind that nobody had acked). The failures and
+    the error of 'recovered' are those that it ends.
     """
 
 

@@ -35,7 +35,7 @@ func (r *Router) Get(ctx context.Context, namespace, id string) (raftfsm.Status,
 // getLocally reads a timer at the leader, which alone knows why a due timer is not delivered.
 func (r *Router) getLocally(ctx context.Context, local Shard, namespace, id string) (raftfsm.Status, error) {
 	status, err := local.Get(ctx, namespace, id)
-	if err == nil {
+	if err == nil && status.Waits == "" {
 		status.Waits = r.deps.WaitReason(status)
 	}
 	return status, err

@@ -390,7 +390,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timers.Explain":
 		return "Explain tells a timer's life from what the cluster has kept."
 	case "carillon.v1.Timers.ListRuns":
-		return "ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has kept. It finds a finished timer for as long as Get does."
+		return "ListRuns returns the runs of a timer, the newest first: those that are due or under way, and those that keep_runs has kept. It finds a finished timer for as long as Get does."
 	case "carillon.v1.Timers.Preview":
 		return "Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself."
 	case "carillon.v1.Timer":
@@ -438,7 +438,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timer.succeed_within":
 		return "SucceedWithin, 1 ms to 100 years, makes the timer missed if no run has succeeded that long after a due time. It does not change deliveries. A paused timer, and a day that the repeat leaves out, miss nothing."
 	case "carillon.v1.Timer.notify":
-		return "Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or missed, and when it has recovered. Empty means the namespace's default, and \"none\" no notices. A notice is a timer in the same namespace, with the ID \"{ID}/KIND@NUMBER\", the label carillon.notice=KIND and a JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people), namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error, reason (of missed) and replaces (an earlier notice of its kind that nobody had acked)."
+		return "Notify is the queue, or the http or https URL, that gets a notice when the timer becomes failing, dead or missed, and when it has recovered. Empty means the namespace's default, and \"none\" no notices. A notice is a timer in the same namespace, with the ID \"{ID}/KIND@NUMBER\", the label carillon.notice=KIND and a JSON payload. So the ID may have at most 228 bytes. The payload has kind, text (a sentence for people), namespace, id, queue, at, due, attempts and failures_in_a_row; where they apply also last_success, error, reason (of missed) and replaces (an earlier notice of its kind that nobody had acked). The failures and the error of \"recovered\" are those that it ends."
 	case "carillon.v1.RetryPolicy":
 		return "RetryPolicy says when a delivery that was not acked is tried again."
 	case "carillon.v1.RetryPolicy.lease":
@@ -522,7 +522,7 @@ func Comment(name string) string {
 	case "carillon.v1.TimerStatus.last_success":
 		return "LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs, succeed_within or notify."
 	case "carillon.v1.TimerStatus.last_failure":
-		return "LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike last_error they outlast their run."
+		return "LastFailure is when an attempt last failed, and last_failure_error what it said. Unlike last_error they outlast their run."
 	case "carillon.v1.TimerStatus.missed":
 		return "Missed is set from when succeed_within has passed until the next success."
 	case "carillon.v1.TimerStatus.recent_outcomes":

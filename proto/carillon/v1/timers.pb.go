@@ -714,6 +714,7 @@ type Timer struct {
 	// with the ID "{ID}/KIND@NUMBER", the label carillon.notice=KIND and a JSON payload. So the ID may have at most 228 bytes.
 	// The payload has kind, text (a sentence for people), namespace, id, queue, at, due, attempts and failures_in_a_row; where
 	// they apply also last_success, error, reason (of missed) and replaces (an earlier notice of its kind that nobody had acked).
+	// The failures and the error of "recovered" are those that it ends.
 	Notify        string `protobuf:"bytes,22,opt,name=notify,proto3" json:"notify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1313,7 +1314,7 @@ type TimerStatus struct {
 	FailuresInARow int64 `protobuf:"varint,25,opt,name=failures_in_a_row,json=failuresInARow,proto3" json:"failures_in_a_row,omitempty"`
 	// LastSuccess is when a run was last acked; it is kept of a repeat, and of a timer with keep_runs, succeed_within or notify.
 	LastSuccess *timestamppb.Timestamp `protobuf:"bytes,26,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
-	// LastFailure is when an attempt last failed, and last_failure_error the beginning of what it said. Unlike last_error they
+	// LastFailure is when an attempt last failed, and last_failure_error what it said. Unlike last_error they
 	// outlast their run.
 	LastFailure      *timestamppb.Timestamp `protobuf:"bytes,27,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
 	LastFailureError string                 `protobuf:"bytes,28,opt,name=last_failure_error,json=lastFailureError,proto3" json:"last_failure_error,omitempty"`

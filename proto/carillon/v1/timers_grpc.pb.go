@@ -88,8 +88,8 @@ type TimersClient interface {
 	FireNow(ctx context.Context, in *FireNowRequest, opts ...grpc.CallOption) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
-	// ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has
-	// kept. It finds a finished timer for as long as Get does.
+	// ListRuns returns the runs of a timer, the newest first: those that are due or under way, and those that keep_runs
+	// has kept. It finds a finished timer for as long as Get does.
 	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself.
 	Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*PreviewResponse, error)
@@ -321,8 +321,8 @@ type TimersServer interface {
 	FireNow(context.Context, *FireNowRequest) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
-	// ListRuns returns the runs of a timer, the newest first: the one that is due or under way, and those that keep_runs has
-	// kept. It finds a finished timer for as long as Get does.
+	// ListRuns returns the runs of a timer, the newest first: those that are due or under way, and those that keep_runs
+	// has kept. It finds a finished timer for as long as Get does.
 	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// Preview says when a repeat would be due. Nothing is scheduled or read; any node answers by itself.
 	Preview(context.Context, *PreviewRequest) (*PreviewResponse, error)

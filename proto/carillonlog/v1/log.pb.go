@@ -1632,6 +1632,8 @@ type Extra struct {
 	Health *Health `protobuf:"bytes,31,opt,name=health,proto3" json:"health,omitempty"`
 	// RunOf is set in a run of a recurring timer that is a timer, or a dead letter, of its own.
 	RunOf *RunOf `protobuf:"bytes,32,opt,name=run_of,json=runOf,proto3" json:"run_of,omitempty"`
+	// Follows is set in a notice: the IDs of the earlier notices about its timer that were pending when it was raised.
+	Follows []string `protobuf:"bytes,33,rep,name=follows,proto3" json:"follows,omitempty"`
 	// KeyUsedMs is all that is set in the record of a KeyUse: its at_ms.
 	KeyUsedMs     int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1839,6 +1841,13 @@ func (x *Extra) GetHealth() *Health {
 func (x *Extra) GetRunOf() *RunOf {
 	if x != nil {
 		return x.RunOf
+	}
+	return nil
+}
+
+func (x *Extra) GetFollows() []string {
+	if x != nil {
+		return x.Follows
 	}
 	return nil
 }
@@ -5961,7 +5970,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xc3\b\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xe3\b\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -5989,7 +5998,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06before\x18\x16 \x01(\v2\x16.carillonlog.v1.BeforeB\x04\x88\xb5\x18\x03R\x06before\x12(\n" +
 	"\rlate_limit_ms\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\vlateLimitMs\x124\n" +
 	"\x06health\x18\x1f \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\x122\n" +
-	"\x06run_of\x18  \x01(\v2\x15.carillonlog.v1.RunOfB\x04\x88\xb5\x18\x04R\x05runOf\x12$\n" +
+	"\x06run_of\x18  \x01(\v2\x15.carillonlog.v1.RunOfB\x04\x88\xb5\x18\x04R\x05runOf\x12\x1e\n" +
+	"\afollows\x18! \x03(\tB\x04\x88\xb5\x18\x04R\afollows\x12$\n" +
 	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"\x8a\x01\n" +
 	"\tReporting\x12\x1b\n" +
 	"\tkeep_runs\x18\x01 \x01(\rR\bkeepRuns\x12*\n" +
