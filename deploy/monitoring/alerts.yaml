@@ -56,10 +56,10 @@ groups:
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#the-cluster-is-not-ready
       - alert: CarillonRestoreUnfinished
         expr: max by (job) (carillon_restore_phase) == 1
-        for: 5m
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A restore is held or was cut off: writes are refused and nothing fires."
+          summary: "A restore is under way, held or cut off: writes are refused and nothing fires."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/backup.md#if-a-restore-is-interrupted
       - alert: CarillonNodeNotReady
         expr: carillon_ready == 0
@@ -135,14 +135,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No scheduled backup has succeeded for two intervals. carillon cluster status says why."
-          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#backups-fail-or-are-too-old
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/backup.md#if-scheduled-backups-fail
       # A single failure is tried again soon.
       - alert: CarillonBackupFailing
         expr: sum by (job) (increase(carillon_backup_failures_total[1h])) > 2
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups keep failing. carillon cluster status says why."
-          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#backups-fail-or-are-too-old
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/backup.md#if-scheduled-backups-fail
       - alert: CarillonReplicasNotInSync
         expr: max by (job) (carillon_replicas_wanted) - max by (job) (carillon_replicas_in_sync) > 0
         for: 10m

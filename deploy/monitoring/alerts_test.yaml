@@ -11,7 +11,7 @@ tests:
       - {series: 'carillon_shard_open{job="ill", shard="0"}', values: '1x30'}
       - {series: 'carillon_ready{job="well"}', values: '1x30'}
       - {series: 'carillon_ready{job="ill"}', values: '0x30'}
-      - {series: 'carillon_restore_phase{job="well", phase="held"}', values: '0x26 1x3'}
+      - {series: 'carillon_restore_phase{job="well", phase="held"}', values: '0x29 1'}
       - {series: 'carillon_restore_phase{job="ill", phase="held"}', values: '1x30'}
       - {series: 'carillon_data_directory_missing{job="well"}', values: '0x30'}
       - {series: 'carillon_data_directory_missing{job="ill"}', values: '1x30'}

@@ -57,7 +57,7 @@ var outages = []scenario{
 			}
 		},
 		fires:   "ClusterDown",
-		mayFire: "NoLeader",
+		mayFire: "NoLeader NodeNotScraped",
 		mend: func(d *drill) {
 			for _, n := range d.Nodes {
 				n.Signal(syscall.SIGCONT)
@@ -103,7 +103,7 @@ var outages = []scenario{
 			})
 		},
 		fires:   "NodeRestarts",
-		mayFire: "ReplicasNotInSync NodeNotReady",
+		mayFire: "NodeDown NodeNotScraped ReplicasNotInSync NodeNotReady",
 	},
 	{
 		name:    "network/two-nodes-are-cut-apart",

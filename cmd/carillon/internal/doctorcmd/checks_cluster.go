@@ -22,9 +22,10 @@ const (
 )
 
 func checkAvailability(f *facts, o *outcome) string {
+	reason := cmp.Or(f.status.NotReady, "some shards have no leader that fires")
 	notReady := finding{
 		Severity: critical,
-		Problem:  "the cluster is not ready: " + cmp.Or(f.status.NotReady, "some shards have no leader that fires"),
+		Problem:  fmt.Sprintf("as %s sees it, the cluster is not ready: %s", f.status.NodeID, reason),
 		Remedy:   "Start the nodes that are down, with their data directories. Wipe nothing.",
 		Docs:     "docs/operations/troubleshooting.md#the-cluster-is-not-ready",
 	}
@@ -228,7 +229,7 @@ func checkVersions(f *facts, o *outcome) string {
 			Severity: warning,
 			Problem:  fmt.Sprintf("--hold-feature-level keeps the cluster at level %d, without the newer features", f.status.Level),
 			Remedy:   "Once you trust the new version, run carillon cluster finalize. Otherwise roll back.",
-			Docs:     docs,
+			Docs:     "docs/operations/upgrade.md#finalize",
 		})
 	}
 	for _, node := range f.silent {
@@ -251,7 +252,7 @@ func checkBackups(f *facts, o *outcome) string {
 			Severity: warning,
 			Problem:  "takes no scheduled backups",
 			Remedy:   "Start all nodes with --backup-to. If a job of your own runs carillon backup, use --skip backups.",
-			Docs:     "docs/operations/backup.md",
+			Docs:     "docs/operations/backup.md#schedule-backups",
 		}, f.status.NodeID)
 		return ""
 	}
@@ -261,7 +262,7 @@ func checkBackups(f *facts, o *outcome) string {
 		Severity: critical,
 		Problem:  newest,
 		Remedy:   "Read why in carillon cluster status, and repair that. Meanwhile run carillon backup by hand.",
-		Docs:     "docs/operations/troubleshooting.md#backups-fail-or-are-too-old",
+		Docs:     "docs/operations/backup.md#if-scheduled-backups-fail",
 	}
 	switch {
 	case backups.Last.IsZero():
