@@ -12,11 +12,11 @@ type check struct {
 	run   func(f *facts, o *outcome) (summary string)
 }
 
-// need names the facts without which a check is unknown.
+// need is a set of facts without which a check is unknown.
 type need int
 
 const (
-	needsStatus need = iota
+	needsStatus need = 1 << iota
 	needsMetadata
 	needsCheckups
 )
@@ -27,7 +27,7 @@ var checks = []check{
 	{"nodes", needsStatus, checkNodes},
 	{"replicas", needsMetadata, checkReplicas},
 	{"moves", needsMetadata, checkMoves},
-	{"domains", needsMetadata, checkDomains},
+	{"domains", needsMetadata | needsCheckups, checkDomains},
 	{"versions", needsMetadata, checkVersions},
 	{"bootstrap", needsCheckups, checkBootstrap},
 	{"tls", needsCheckups, checkTLS},
@@ -66,10 +66,10 @@ func judge(f *facts, skip []string) report {
 func (c check) judge(f *facts) outcome {
 	o := outcome{Name: c.name}
 	switch {
-	case c.needs == needsMetadata && !f.knowsCluster():
+	case c.needs&needsMetadata != 0 && !f.knowsCluster():
 		o.Result = unknown
 		o.Summary = f.status.NodeID + " does not have the cluster's metadata"
-	case c.needs == needsCheckups && len(f.nodes) == 0:
+	case c.needs&needsCheckups != 0 && len(f.nodes) == 0:
 		o.Result = unknown
 		o.Summary = f.status.NodeID + " runs a version that cannot tell"
 	default:
@@ -78,7 +78,7 @@ func (c check) judge(f *facts) outcome {
 			break
 		}
 		o.Summary = summary
-		if c.needs == needsCheckups && len(f.silent) > 0 {
+		if c.needs&needsCheckups != 0 && len(f.silent) > 0 {
 			o.Summary += " (not checked: " + strings.Join(f.silent, ", ") + ")"
 		}
 	}
