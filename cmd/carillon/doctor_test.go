@@ -116,6 +116,9 @@ func TestABundleHasNoSecretsAndNoPayloads(t *testing.T) {
 	if err := json.Unmarshal([]byte(created), &reader); err != nil || reader.Secret == "" {
 		t.Fatal(created, err)
 	}
+	for status := ""; !strings.Contains(status, "Problems:"); { // the backups fail, and their error may quote the URL
+		status = mustRun(t, "cluster", "status")
+	}
 	name := filepath.Join(t.TempDir(), "bundle.zip")
 	mustRun(t, "doctor", "--fail-on", "never", "--bundle", name, "--cpu-profile", "50ms")
 	files := readBundle(t, name)
