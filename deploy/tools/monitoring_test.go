@@ -59,6 +59,6 @@ func TestQueries(t *testing.T) {
 
 	known := strings.ReplaceAll(string(sure(os.ReadFile("../../docs/reference/metrics.md"))), "{", "`")
 	for _, name := range regexp.MustCompile(`carillon_\w+`).FindAllString(rules+string(sure(os.ReadFile("../monitoring/alerts.yaml"))), -1) {
-		contains(t, known, "`"+strings.TrimSuffix(name, "_bucket")+"`")
+		contains(t, known, "`"+strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")+"`")
 	}
 }
