@@ -728,6 +728,7 @@ const MESSAGES = {
     nextCursor: "string",
     total: "int",
     retention: "duration?",
+    warnings: "string[]",
   },
   CancelRequest: {
     namespace: "string",

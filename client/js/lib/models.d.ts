@@ -806,7 +806,10 @@ export interface Missed {
   due: Date;
   /** At is when the timer became missed. */
   at: Date;
-  /** Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. */
+  /**
+   * Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. It is as
+   * of at, and does not change afterwards.
+   */
   reason: string;
 }
 
@@ -826,6 +829,8 @@ export interface ListFinishedResponse {
   total: number;
   /** Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed. */
   retention?: Milliseconds;
+  /** Warnings say why the list is probably not what the caller meant. */
+  warnings: string[];
 }
 
 export interface CancelResponse {

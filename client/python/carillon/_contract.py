@@ -732,6 +732,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "next_cursor": "string",
         "total": "int",
         "retention": "duration?",
+        "warnings": "string[]",
     },
     "CancelRequest": {
         "namespace": "string",

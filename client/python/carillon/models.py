@@ -818,7 +818,9 @@ class Missed:
     at: datetime
     """At is when the timer became missed."""
     reason: str
-    """Reason says why, for people: no worker was connected, the queue was paused, the attempts failed."""
+    """Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. It is as
+    of at, and does not change afterwards.
+    """
 
 
 @dataclass(frozen=True)
@@ -839,6 +841,8 @@ class ListFinishedResponse:
     """Total counts the timers of all pages."""
     retention: timedelta | None
     """Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed."""
+    warnings: list[str]
+    """Warnings say why the list is probably not what the caller meant."""
 
 
 @dataclass(frozen=True)

@@ -534,7 +534,7 @@ func Comment(name string) string {
 	case "carillon.v1.Missed.at":
 		return "At is when the timer became missed."
 	case "carillon.v1.Missed.reason":
-		return "Reason says why, for people: no worker was connected, the queue was paused, the attempts failed."
+		return "Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. It is as of at, and does not change afterwards."
 	case "carillon.v1.Run":
 		return "Run is one due time of a timer, or several in a row that were skipped for the same reason."
 	case "carillon.v1.Run.started":
@@ -622,7 +622,7 @@ func Comment(name string) string {
 	case "carillon.v1.Filter.search":
 		return "Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error may contain it instead."
 	case "carillon.v1.Filter.failing":
-		return "Failing and missed choose the timers whose TimerStatus says so, recurring those with a repeat."
+		return "Failing and missed choose the timers whose TimerStatus says so; if both are set, either is enough. Recurring chooses those with a repeat."
 	case "carillon.v1.ListResponse.next_cursor":
 		return "NextCursor is empty on the last page."
 	case "carillon.v1.ListResponse.total":
@@ -645,6 +645,8 @@ func Comment(name string) string {
 		return "Total counts the timers of all pages."
 	case "carillon.v1.ListFinishedResponse.retention":
 		return "Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed."
+	case "carillon.v1.ListFinishedResponse.warnings":
+		return "Warnings say why the list is probably not what the caller meant."
 	case "carillon.v1.CancelBatchRequest.atomic":
 		return "Atomic: as in ScheduleBatchRequest. A timer that is not known fails the batch."
 	case "carillon.v1.RescheduleResponse.warnings":

@@ -1545,7 +1545,8 @@ type Missed struct {
 	Due *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
 	// At is when the timer became missed.
 	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
-	// Reason says why, for people: no worker was connected, the queue was paused, the attempts failed.
+	// Reason says why, for people: no worker was connected, the queue was paused, the attempts failed. It is as of at, and
+	// does not change afterwards.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2691,7 +2692,8 @@ type Filter struct {
 	// Search is a text that the ID must contain, in upper or lower case; at most 255 bytes. Of a dead letter, the last error
 	// may contain it instead.
 	Search string `protobuf:"bytes,35,opt,name=search,proto3" json:"search,omitempty"`
-	// Failing and missed choose the timers whose TimerStatus says so, recurring those with a repeat.
+	// Failing and missed choose the timers whose TimerStatus says so; if both are set, either is enough. Recurring chooses
+	// those with a repeat.
 	Failing       bool `protobuf:"varint,6,opt,name=failing,proto3" json:"failing,omitempty"`
 	Missed        bool `protobuf:"varint,7,opt,name=missed,proto3" json:"missed,omitempty"`
 	Recurring     bool `protobuf:"varint,8,opt,name=recurring,proto3" json:"recurring,omitempty"`
@@ -3080,7 +3082,9 @@ type ListFinishedResponse struct {
 	// Total counts the timers of all pages.
 	Total int64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	// Retention is that of the namespace. If it is unset, timers that are scheduled now will not be listed.
-	Retention     *durationpb.Duration `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	Retention *durationpb.Duration `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Warnings say why the list is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3139,6 +3143,13 @@ func (x *ListFinishedResponse) GetTotal() int64 {
 func (x *ListFinishedResponse) GetRetention() *durationpb.Duration {
 	if x != nil {
 		return x.Retention
+	}
+	return nil
+}
+
+func (x *ListFinishedResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -4674,13 +4685,14 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\rfinished_from\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\ffinishedFrom\x12C\n" +
 	"\x0ffinished_before\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x0efinishedBefore\x12\x14\n" +
 	"\x05limit\x18\b \x01(\x05R\x05limit\x12\x16\n" +
-	"\x06cursor\x18\t \x01(\tR\x06cursor\"\xb8\x01\n" +
+	"\x06cursor\x18\t \x01(\tR\x06cursor\"\xd4\x01\n" +
 	"\x14ListFinishedResponse\x120\n" +
 	"\x06timers\x18\x01 \x03(\v2\x18.carillon.v1.TimerStatusR\x06timers\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x03R\x05total\x127\n" +
-	"\tretention\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\x89\x01\n" +
+	"\tretention\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tretention\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x89\x01\n" +
 	"\rCancelRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
