@@ -162,6 +162,7 @@ func (t *timerService) ListFinished(
 	if retention := t.server.config.Retention; retention != nil && retention(namespace) > 0 {
 		resp.Retention = convert.Duration(retention(namespace))
 	}
+	resp.Warnings = convert.FinishedWarnings(r, resp.Retention != nil, t.server.Env().In(r.Namespace).Now)
 	return resp, nil
 }
 

@@ -92,6 +92,20 @@ func recurrenceWarnings(r *carillonv1.Repeat, namespace string, env Env) Warning
 	return w
 }
 
+// FinishedWarnings says why a list of finished timers is likely to be empty. hasRetention is about its namespace.
+func FinishedWarnings(r *carillonv1.ListFinishedRequest, hasRetention bool, now time.Time) Warnings {
+	const clockSlack = time.Second // a caller may mean "from now on" by a clock that is a little ahead
+	var w Warnings
+	if !hasRetention {
+		w.Add("this namespace has no retention, so it does not list the timers that finish; " +
+			"set --retention with carillon namespace create or update")
+	}
+	if r.FinishedFrom != nil && r.FinishedFrom.AsTime().After(now.Add(clockSlack)) {
+		w.Add("the list starts in the future, at " + formatTimestamp(r.FinishedFrom) + "; twelve hours ago is written -12h")
+	}
+	return w
+}
+
 // AddWarnings appends to the warnings of a response, if its message has that field.
 func AddWarnings(resp proto.Message, warnings []string) {
 	if len(warnings) == 0 {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/convert"
@@ -125,13 +126,16 @@ var shortRoutes = []route{
 		pattern:   "/v1/finished",
 		longPath:  "/v1/timers/listFinished",
 		operation: "getFinished",
-		example:   "GET /v1/finished?queue=kitchen&state=dead&finishedFrom=-12h",
+		example:   "GET /v1/finished?queue=kitchen&outcome=dead&since=12h",
 		query: map[string]string{
 			"namespace":      "namespace",
 			"prefix":         "prefix",
 			"search":         "search",
 			"queue":          "queue",
 			"state":          "states",
+			"outcome":        "states",
+			"since":          "finishedFrom",
+			"until":          "finishedBefore",
 			"finishedFrom":   "finishedFrom",
 			"finishedBefore": "finishedBefore",
 			"limit":          "limit",
@@ -245,10 +249,10 @@ func (rt route) addQuery(request object, rawQuery string) error {
 	return nil
 }
 
-// queryValue returns the JSON value of a query parameter. Only state and label may be repeated.
+// queryValue returns the JSON value of a query parameter. Only state, outcome and label may be repeated.
 func queryValue(name string, values []string) (any, error) {
 	switch {
-	case name == "state":
+	case name == "state" || name == "outcome":
 		return strings.Split(strings.Join(values, ","), ","), nil
 	case name == "label":
 		return parseLabels(values)
@@ -260,6 +264,10 @@ func queryValue(name string, values []string) (any, error) {
 			return nil, apierr.Invalid(name, apierr.Quote(values[0]), "true, false or no value")
 		}
 		return on, nil
+	case name == "since" || name == "until": // only the past makes sense, so "12h" means the same as "-12h"
+		if ago, relative := input.FromNow(values[0]); relative {
+			return (-ago.Abs()).String(), nil
+		}
 	case name == "limit":
 		if _, err := strconv.ParseInt(values[0], 10, 32); err != nil {
 			return nil, apierr.Invalid(name, apierr.Quote(values[0]), "a number from 1 to 1,000")

@@ -179,6 +179,8 @@ func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 	message := field.Message()
 	var read func(text string) (string, error)
 	switch {
+	case field.FullName() == "carillon.v1.ListFinishedRequest.states" && n.peek() == '"':
+		read = func(text string) (string, error) { return normalizeEnum(field.Enum(), input.FinishedState(text)) }
 	case field.Enum() != nil && n.peek() == '"':
 		read = func(text string) (string, error) { return normalizeEnum(field.Enum(), text) }
 	case message == nil:

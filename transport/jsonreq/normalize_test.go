@@ -80,6 +80,19 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
+// The outcomes that a list of runs shows were refused as filters of finished timers.
+func TestFinishedStatesMayBeOutcomesOfRuns(t *testing.T) {
+	t.Parallel()
+	got := &carillonv1.ListFinishedRequest{}
+	err := decodeJSON([]byte(`{"states":["succeeded","failed","expired"]}`), got, clockAt(time.Now()))
+	want := &carillonv1.ListFinishedRequest{States: []carillonv1.State{
+		carillonv1.State_STATE_FIRED, carillonv1.State_STATE_DEAD, carillonv1.State_STATE_EXPIRED,
+	}}
+	if err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
 // In a batch the item is named.
 func TestNormalizeOfItems(t *testing.T) {
 	t.Parallel()

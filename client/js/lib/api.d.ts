@@ -223,7 +223,9 @@ export interface Filter {
 }
 
 /** Chooses finished timers. "-12h" is twelve hours ago. */
-export interface FinishedFilter extends Pick<Filter, "prefix" | "search" | "queue" | "states"> {
+export interface FinishedFilter extends Pick<Filter, "prefix" | "search" | "queue"> {
+  /** "succeeded" means "fired", and "failed" means "dead". */
+  states?: (State | "succeeded" | "failed")[] | undefined;
   finishedFrom?: Instant | undefined;
   finishedBefore?: Instant | undefined;
 }

@@ -131,6 +131,12 @@ def test_only_what_is_idempotent_is_repeated() -> None:
     assert Attempts(Call("deliveries/receive", {"wait": "2m"}), "", 30, token_changes=False).timeout() > 120
 
 
+def test_an_empty_list_of_finished_timers_says_why(carillon_client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    assert list(carillon_client.finished(states=["succeeded", "failed"], finished_from="12h")) == []
+    assert "this namespace has no retention" in caplog.text
+    assert "the list starts in the future" in caplog.text
+
+
 def test_a_quota_is_final_and_warnings_are_shown(caplog: pytest.LogCaptureFixture) -> None:
     quota = {"details": [{"reason": "LIMIT_REACHED", "metadata": {"quota": "max_timers"}}]}
     with scripted((429, quota), (200, {"due": "2050-01-01T00:00:00Z", "warnings": ["odd"]})) as (url, _), Client(url) as c:

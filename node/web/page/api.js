@@ -40,8 +40,9 @@ export async function call(name, request = {}, end = new AbortController()) {
   const answer = await response.json().catch(() => ({ message: `The node answered with ${response.status} ${response.statusText}.` }));
   if (response.status === 401 && token === session.token) dispatchEvent(new CustomEvent("locked", { detail: answer.message }));
   if (!response.ok) throw new Error(answer.message);
-  // A preview is asked for at each key stroke, and its view shows the warnings beside the times.
-  if (answer.warnings && name !== "timers/preview") dispatchEvent(new CustomEvent("warned", { detail: answer.warnings }));
+  // The views that ask for these do so again and again, and show the warnings in place.
+  const shownInPlace = name === "timers/preview" || name === "timers/listFinished";
+  if (answer.warnings && !shownInPlace) dispatchEvent(new CustomEvent("warned", { detail: answer.warnings }));
   return answer;
 }
 

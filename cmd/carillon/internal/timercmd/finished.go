@@ -45,7 +45,8 @@ A recurring timer is listed once it has ended. For its single runs, see "carillo
 		f.StringVar(&o.query.Search, "search", "", searchUsage)
 		f.StringVar(&o.query.Queue, "queue", "", queueUsage)
 		f.StringArrayVar(&o.outcomes, "outcome", nil,
-			"only timers that ended in this `state`: fired, cancelled, dead or expired; if repeated, any may match")
+			"only timers that ended in this `state`: fired (or succeeded), dead (or failed), cancelled or expired; "+
+				"if repeated, any may match")
 		f.StringVar(&o.since, "since", "", "only timers that finished at or after this `timestamp`, or this long ago")
 		f.StringVar(&o.until, "until", "", "only timers that finished before this `timestamp`, or this long ago")
 		markAsFilters(f)
@@ -57,7 +58,8 @@ A recurring timer is listed once it has ended. For its single runs, see "carillo
 func (o *finishedOptions) read(cmd *cobra.Command, _ []string) (err error) {
 	o.query.States = nil // with a test clock, the flags are read twice
 	for _, text := range o.outcomes {
-		state, err := cliflag.OneOf("--outcome", text, client.Fired, client.Cancelled, client.Dead, client.Expired)
+		state, err := cliflag.OneOf("--outcome", input.FinishedState(text),
+			client.Fired, client.Cancelled, client.Dead, client.Expired)
 		if err != nil {
 			return err
 		}
@@ -109,10 +111,6 @@ func (o *finishedOptions) run(ctx context.Context, s *conn.Session, _ []string) 
 	if page.Next != "" {
 		fmt.Fprintf(s.Errs, "carillon: showing the newest %d of %s; use --limit or --all for more\n",
 			printer.count, render.Thousands(page.Total))
-	}
-	if page.Retention == 0 {
-		fmt.Fprintln(s.Errs, "carillon: this namespace has no retention, so it does not list the timers that finish; "+
-			"set --retention with carillon namespace create or update")
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ export default function finished(params) {
 /** @param {Record<string, string>} params */
 async function find(params) {
   const { search, prefix, queue, outcome, from, before, cursor } = params;
-  const { timers = [], total = 0, nextCursor, retention } = await ask("timers/listFinished", {
+  const { timers = [], total = 0, nextCursor, retention, warnings } = await ask("timers/listFinished", {
     search, prefix, queue, cursor,
     states: outcome ? [outcome] : [],
     finishedFrom: instantOf(from),
@@ -41,6 +41,7 @@ async function find(params) {
     !retention && h("p.health.info", {},
       "This namespace has no retention, so timers that are scheduled now will not be listed here.",
       h("a", { href: to("namespace") }, "Set a retention")),
+    retention && warnings && h("p.health.info", {}, warnings.join(" ")),
     pages(),
     card("", table(timers, {
       ID: (t) => timerLink(t.timer.id),
