@@ -22,7 +22,8 @@ type Filter struct {
 	Queue string
 	// Search is a text that the ID must contain, in upper or lower case.
 	Search string
-	// Failing and Missed select the timers whose Health says so, and Recurring those with a Repeat.
+	// Failing and Missed select the timers whose Health says so; if both are set, either is enough. Recurring selects
+	// those with a Repeat.
 	Failing, Missed, Recurring bool
 }
 

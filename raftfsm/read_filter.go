@@ -54,10 +54,17 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	}
 }
 
-// hasHealth says that a timer is failing, missed and recurring, as far as a filter asks for that.
+// hasHealth says that a timer is failing, missed and recurring, as far as a filter asks for that. A filter for both failing
+// and missed timers asks for all that is wrong, so either is enough.
 func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
 	h, active := v.reportingOf(r), !v.profiles[r.profile].parked
-	return (!q.Failing || active && h.failing(r)) && (!q.Missed || active && h.missed) && (!q.Recurring || h.recurs)
+	switch {
+	case q.Recurring && !h.recurs:
+		return false
+	case !q.Failing && !q.Missed:
+		return true
+	}
+	return active && (q.Failing && h.failing(r) || q.Missed && h.missed)
 }
 
 // inDueRange says that a due time is within the bounds of a filter.

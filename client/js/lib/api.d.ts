@@ -216,7 +216,7 @@ export interface Filter {
   dueBefore?: Instant | undefined;
   /** A text that the ID contains, in upper or lower case. */
   search?: string | undefined;
-  /** Only the timers that are failing, missed or recurring. False is the same as not given. */
+  /** Only the timers that are failing, missed or recurring; with failing and missed, either. False is as if not given. */
   failing?: boolean | undefined;
   missed?: boolean | undefined;
   recurring?: boolean | undefined;

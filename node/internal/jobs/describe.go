@@ -89,10 +89,12 @@ func selectionText(job *logv1.Job) string {
 	for _, state := range filter.States {
 		parts = append(parts, raftfsm.State(state).String())
 	}
-	if filter.Failing {
+	switch {
+	case filter.Failing && filter.Missed:
+		parts = append(parts, "failing or missed")
+	case filter.Failing:
 		parts = append(parts, "failing")
-	}
-	if filter.Missed {
+	case filter.Missed:
 		parts = append(parts, "missed")
 	}
 	if filter.Recurring {

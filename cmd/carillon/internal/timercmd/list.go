@@ -52,7 +52,8 @@ func (l *filterFlags) register(f *pflag.FlagSet) {
 		f.StringVar(&l.dueFrom, "due-from", "", "only timers that are next due at or after this `timestamp`")
 		f.StringVar(&l.dueBefore, "due-before", "", "only timers that are next due before this `timestamp`")
 		f.BoolVar(&l.failing, "failing", false, "only timers that are retrying, or have not succeeded since a run failed")
-		f.BoolVar(&l.missed, "missed", false, "only timers that have not succeeded in time; see --succeed-within")
+		f.BoolVar(&l.missed, "missed", false,
+			"only timers that have not met their --succeed-within; with --failing, either may match")
 		f.BoolVar(&l.recurring, "recurring", false, "only recurring timers")
 		markAsFilters(f)
 	})
@@ -146,7 +147,7 @@ func (l *limitFlags) most() int {
 }
 
 const listHelp = `List unfinished timers, sorted by ID or by due time. If you give several filters, a timer must match
-all of them.
+all of them. The exception is --failing with --missed, which lists the timers that are either.
 
 NEXT is the time until the next delivery: until the due time, or until the end of a backoff. If it
 is in the past, the timer is waiting for a worker or is in flight ("firing"). FAILED counts failed
@@ -166,7 +167,7 @@ func NewListCommand() *cobra.Command {
 		Short: "List unfinished timers",
 		Long:  listHelp,
 		Example: `  carillon list
-  carillon list --failing
+  carillon list --failing --missed
   carillon list --recurring --sort due
   carillon list --prefix order-42/ --limit 10
   carillon list --label customer=7 --state paused
