@@ -235,12 +235,9 @@ func timerCells(t client.TimerStatus, now time.Time) []string {
 }
 
 func healthCells(t client.TimerStatus, now time.Time) []string {
-	lastSuccess, problem := "-", t.Missed.Reason
+	lastSuccess := "-"
 	if !t.LastSuccess.IsZero() {
 		lastSuccess = render.Relative(t.LastSuccess.Sub(now))
-	}
-	if t.Failing {
-		problem = cmp.Or(problem, t.LastError, t.LastFailureError)
 	}
 	return []string{
 		render.Safe(t.ID),
@@ -250,8 +247,16 @@ func healthCells(t client.TimerStatus, now time.Time) []string {
 		render.Safe(target(t.Timer)),
 		fmt.Sprint(t.FailuresInARow),
 		lastSuccess,
-		render.OrDash(shortError(problem)),
+		render.OrDash(shortError(latestProblem(t))),
 	}
+}
+
+// latestProblem is the last error or the reason for the miss, whichever is newer.
+func latestProblem(t client.TimerStatus) string {
+	if t.Failing && !t.LastFailure.Before(t.Missed.At) {
+		return cmp.Or(t.LastFailureError, t.LastError, t.Missed.Reason)
+	}
+	return t.Missed.Reason
 }
 
 // nextText is the time until the next delivery.

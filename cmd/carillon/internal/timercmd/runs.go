@@ -89,7 +89,8 @@ func stateText(t client.TimerStatus) string {
 func healthRows(t client.TimerStatus, now time.Time) []render.Row {
 	var missed, lastFailure, failures string
 	if t.Missed != (client.Missed{}) {
-		missed = "the run of " + render.TimestampFrom(t.Missed.Due, now) + ": " + render.Safe(t.Missed.Reason)
+		missed = fmt.Sprintf("the run of %s; as of %s: %s",
+			render.Timestamp(t.Missed.Due), render.TimestampFrom(t.Missed.At, now), render.Safe(t.Missed.Reason))
 	}
 	if !t.LastFailure.IsZero() {
 		lastFailure = render.TimestampFrom(t.LastFailure, now)
