@@ -67,6 +67,7 @@ func printExplanation(w io.Writer, f render.Format, x client.Explanation, now ti
 		{Name: "fired", Value: firedText(t)},
 		{Name: "target", Value: render.Safe(target(t.Timer))},
 		{Name: "shard", Value: fmt.Sprint(t.Shard)},
+		failedAttemptsRow(t),
 	}, healthRows(t, now)...))
 	if err != nil {
 		return err

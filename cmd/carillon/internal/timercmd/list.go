@@ -150,11 +150,11 @@ const listHelp = `List unfinished timers, sorted by ID or by due time. If you gi
 all of them. The exception is --failing with --missed, which lists the timers that are either.
 
 NEXT is the time until the next delivery: until the due time, or until the end of a backoff. If it
-is in the past, the timer is waiting for a worker or is in flight ("firing"). FAILED counts failed
-attempts, and BYTES is the size of the payload.
+is in the past, the timer is waiting for a worker or is in flight ("firing"). FAILED counts the
+failed attempts since the last success, and BYTES is the size of the payload.
 
 With --failing, --missed or --recurring, the table shows how the runs are going instead. FAILURES
-counts the failed attempts since the last success.`
+is the same count as FAILED. PROBLEM is the last error or the reason for a miss, whichever is newer.`
 
 // NewListCommand returns the list command.
 func NewListCommand() *cobra.Command {
@@ -228,7 +228,7 @@ func timerCells(t client.TimerStatus, now time.Time) []string {
 		cmp.Or(localDue(t), render.Timestamp(t.Due)),
 		nextText(t, now),
 		render.Safe(target(t.Timer)),
-		fmt.Sprint(t.Attempt),
+		fmt.Sprint(failedAttempts(t)),
 		fmt.Sprint(len(t.Payload)),
 		render.ShortPairs(t.Labels),
 	}

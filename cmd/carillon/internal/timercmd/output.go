@@ -91,6 +91,9 @@ func firedText(t client.TimerStatus) string {
 	if t.Fired == 0 && t.DeadRuns == 0 && t.Repeat == (client.Repeat{}) {
 		return ""
 	}
+	if t.DeadRuns > 0 && t.Repeat.Overlap != client.OverlapAllow {
+		return fmt.Sprint(t.Fired, ", not counting dead runs")
+	}
 	return fmt.Sprint(t.Fired)
 }
 
@@ -194,7 +197,7 @@ func timerRows(t client.TimerStatus, now time.Time) []render.Row {
 		{Name: "keep runs", Value: keepRuns},
 		{Name: "succeed within", Value: render.OptionalDuration(t.SucceedWithin)},
 		{Name: "notify", Value: render.Safe(t.Notify)},
-		{Name: "failed attempts", Value: fmt.Sprint(t.Attempt)},
+		failedAttemptsRow(t),
 		{Name: "last error", Value: render.Safe(t.LastError)},
 	}
 	return slices.Concat(rows, healthRows(t, now), []render.Row{

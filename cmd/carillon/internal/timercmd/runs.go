@@ -85,9 +85,27 @@ func stateText(t client.TimerStatus) string {
 	return t.State.String() + " (" + strings.Join(problems, ", ") + ")"
 }
 
+// failedAttempts counts the attempts that have failed since the last success, or those of a timer that has finished.
+func failedAttempts(t client.TimerStatus) int64 {
+	return max(t.FailuresInARow, int64(t.Attempt))
+}
+
+// failedAttemptsRow shows failedAttempts. Where the count can span several runs, it says so.
+func failedAttemptsRow(t client.TimerStatus) render.Row {
+	count, ofThisRun := failedAttempts(t), int64(t.Attempt)
+	text := fmt.Sprint(count)
+	if count > ofThisRun || (t.Repeat != client.Repeat{} && t.Finished.IsZero()) {
+		text += " in a row"
+	}
+	if count > ofThisRun && ofThisRun > 0 {
+		text += fmt.Sprintf(", %d of them in this run", ofThisRun)
+	}
+	return render.Row{Name: "failed attempts", Value: text}
+}
+
 // healthRows show how a timer's runs are going. All are empty for a timer that has not run.
 func healthRows(t client.TimerStatus, now time.Time) []render.Row {
-	var missed, lastFailure, failures string
+	var missed, lastFailure string
 	if t.Missed != (client.Missed{}) {
 		missed = fmt.Sprintf("the run of %s; as of %s: %s",
 			render.Timestamp(t.Missed.Due), render.TimestampFrom(t.Missed.At, now), render.Safe(t.Missed.Reason))
@@ -98,9 +116,6 @@ func healthRows(t client.TimerStatus, now time.Time) []render.Row {
 			lastFailure += ": " + render.Safe(firstLine(t.LastFailureError))
 		}
 	}
-	if t.FailuresInARow > int64(t.Attempt) {
-		failures = fmt.Sprint(t.FailuresInARow, " in a row")
-	}
 	var recent []string
 	for _, outcome := range t.RecentOutcomes[:min(len(t.RecentOutcomes), recentRunsShown)] {
 		recent = append(recent, outcome.String())
@@ -109,7 +124,6 @@ func healthRows(t client.TimerStatus, now time.Time) []render.Row {
 		{Name: "missed", Value: missed},
 		{Name: "last success", Value: render.TimestampFrom(t.LastSuccess, now)},
 		{Name: "last failure", Value: lastFailure},
-		{Name: "failures", Value: failures},
 		{Name: "recent runs", Value: strings.Join(recent, ", ")},
 	}
 }
