@@ -23,7 +23,8 @@ func NewRunsCommand() *cobra.Command {
 as the timer's --keep-runs.
 
 STARTED and DURATION are those of the run's last attempt. NOTE is the consumer's result or error, or
-the reason why the run was skipped or waits. See docs/guides/runs-and-notices.md.`,
+the reason why the run was skipped or waits. Dots follow the first line of a longer note, and -o json
+has all of it. See docs/guides/runs-and-notices.md.`,
 		Example: `  carillon runs nightly
   carillon runs nightly -o json | jq '.[] | select(.outcome == "failed")'`,
 		Args: cliflag.Args("ID"),
@@ -32,12 +33,31 @@ the reason why the run was skipped or waits. See docs/guides/runs-and-notices.md
 		if err != nil {
 			return err
 		}
-		if history.Timer.KeepRuns == 0 && history.Timer.Finished.IsZero() {
-			defer s.Notef("This timer keeps no runs that have ended. To keep some, give it --keep-runs.")
+		if hint := runsHint(history, s.Now()); hint != "" {
+			defer s.Notef("%s", hint)
+		}
+		if len(history.Runs) == 0 && s.Format == render.FormatTable {
+			return nil
 		}
 		header := []string{"DUE", "STARTED", "DURATION", "ATTEMPTS", "OUTCOME", "NOTE"}
 		return render.List(s.Out, s.Format, history.Runs, header, runCells)
 	})
+}
+
+// runsHint says why a list of runs is empty or incomplete. It is empty if the list speaks for itself.
+func runsHint(history client.RunHistory, now time.Time) string {
+	t, none := history.Timer, len(history.Runs) == 0
+	switch {
+	case !t.Finished.IsZero() && none:
+		return "This timer has finished without a recorded run. Runs are recorded only with --keep-runs."
+	case t.Finished.IsZero() && t.KeepRuns == 0:
+		return "This timer keeps no runs that have ended. To keep some, give it --keep-runs."
+	case none && t.State == client.Paused:
+		return "No run has been recorded yet, and the timer is paused."
+	case none:
+		return "No run has been recorded yet. The next is due at " + render.TimestampFrom(t.Due, now) + "."
+	}
+	return ""
 }
 
 func runCells(run client.Run) []any {
@@ -52,8 +72,12 @@ func runCells(run client.Run) []any {
 	return []any{render.Timestamp(run.Due), render.Timestamp(run.Started), duration, run.Attempts, outcome, firstLine(run.Note)}
 }
 
+// firstLine is the first line of a text, with dots if more lines follow.
 func firstLine(text string) string {
-	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	line, _, more := strings.Cut(strings.TrimSpace(text), "\n")
+	if more {
+		return strings.TrimSpace(line) + " ..."
+	}
 	return strings.TrimSpace(line)
 }
 
