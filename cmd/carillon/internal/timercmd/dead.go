@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -144,9 +145,14 @@ Pass the name as --error-group to list, redrive or purge.`,
 		if err != nil {
 			return err
 		}
+		const maxNameBytes = 90
+		isLong := func(g client.ErrorGroup) bool { return len(g.Name) > maxNameBytes }
+		if s.Format == render.FormatTable && slices.ContainsFunc(groups, isLong) {
+			defer s.Notef("Long names are shortened. --error-group needs the whole name, which -o json has.")
+		}
 		header := []string{"COUNT", "LAST DIED", "ERROR GROUP"}
 		return render.List(s.Out, s.Format, groups, header, func(g client.ErrorGroup) []any {
-			return []any{render.Thousands(g.Count), render.Relative(g.LastDied.Sub(s.Now())), g.Name}
+			return []any{render.Thousands(g.Count), render.Relative(g.LastDied.Sub(s.Now())), shorten(g.Name, maxNameBytes)}
 		})
 	})
 }

@@ -63,6 +63,20 @@ func markAsFilters(f *pflag.FlagSet) {
 	f.VisitAll(func(flag *pflag.Flag) { cliflag.Annotate(flag, cliflag.FilterAnnotation, "") })
 }
 
+// meantByState has what people want who give --state a word that is not the state of an unfinished timer.
+var meantByState = map[string]string{
+	"failing":   "--failing",
+	"retrying":  "--failing",
+	"failed":    `--failing or "carillon dead list"`,
+	"missed":    "--missed",
+	"recurring": "--recurring",
+	"dead":      `"carillon dead list"`,
+	"fired":     `"carillon finished"`,
+	"succeeded": `"carillon finished"`,
+	"cancelled": `"carillon finished"`,
+	"expired":   `"carillon finished"`,
+}
+
 func (l *filterFlags) filter(cmd *cobra.Command) (f client.Filter, err error) {
 	f = client.Filter{Queue: l.queue, Search: l.search, Failing: l.failing, Missed: l.missed, Recurring: l.recurring}
 	f.Labels, err = cliflag.ParsePairs("--label", l.labels)
@@ -71,6 +85,9 @@ func (l *filterFlags) filter(cmd *cobra.Command) (f client.Filter, err error) {
 	}
 	for _, text := range l.states {
 		state, err := cliflag.OneOf("--state", text, client.Pending, client.Firing, client.Paused)
+		if meant := meantByState[text]; meant != "" {
+			return f, fmt.Errorf("%w; did you mean %s?", err, meant)
+		}
 		if err != nil {
 			return f, err
 		}

@@ -57,7 +57,7 @@ func ruleText(r client.Repeat) string {
 		}
 	}
 	if r.MaxCount > 0 {
-		text += fmt.Sprintf(", %d times", r.MaxCount)
+		text += ", " + render.Plural(int(r.MaxCount), "time")
 	}
 	return text
 }
@@ -135,7 +135,7 @@ func retryText(r client.RetryPolicy) string {
 	text := fmt.Sprintf("lease %s, back-off %s to %s, times %g",
 		render.Duration(r.Lease), render.Duration(r.InitialBackoff), render.Duration(r.MaxBackoff), r.Multiplier)
 	if r.MaxAttempts > 0 {
-		text += fmt.Sprintf(", at most %d attempts", r.MaxAttempts)
+		text += ", at most " + render.Plural(int(r.MaxAttempts), "attempt")
 	}
 	return text
 }

@@ -84,7 +84,11 @@ func firstLine(text string) string {
 // shortError is the beginning of an error, for a column of a table.
 func shortError(text string) string {
 	const maxBytes = 60
-	line := firstLine(text)
+	return shorten(firstLine(text), maxBytes)
+}
+
+// shorten replaces what is beyond maxBytes with dots.
+func shorten(line string, maxBytes int) string {
 	if len(line) > maxBytes {
 		return render.Truncate(line, maxBytes) + "..."
 	}
