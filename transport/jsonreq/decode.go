@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -37,7 +38,11 @@ func Decode(body []byte, request any, clock input.Clock, zones *recur.Zones) ([]
 		return nil, err
 	}
 	if err := protojson.Unmarshal(normalized, message); err != nil {
-		if broken := syntaxError(body); broken != nil {
+		broken := syntaxError(body)
+		if broken == nil && notes.unknownField != nil {
+			return nil, notes.unknownField
+		}
+		if broken != nil {
 			err = broken // which has its position in the original body
 		}
 		cause := err.Error()
@@ -59,6 +64,26 @@ func Decode(body []byte, request any, clock input.Clock, zones *recur.Zones) ([]
 	return notes.warnings, nil
 }
 
+// unknownFieldError refuses a field that a message does not have. It says where the field belongs if one of the message's
+// own messages has it, and otherwise which fields there are.
+func unknownFieldError(message protoreflect.MessageDescriptor, name string) error {
+	value := "with the unknown field " + input.Quote(name)
+	var names []string
+	for i := range message.Fields().Len() {
+		field := message.Fields().Get(i)
+		inner := field.Message()
+		isObject := inner != nil && !field.IsMap() && inner.ParentFile().Package() != "google.protobuf"
+		if isObject && inner.Fields().ByJSONName(Camel(name)) != nil {
+			return invalid("body", value, fmt.Sprintf("it inside %q", field.JSONName()))
+		}
+		names = append(names, field.JSONName())
+	}
+	if len(names) == 0 {
+		return invalid("body", value, "no fields in "+string(message.Name()))
+	}
+	return invalid("body", value, fmt.Sprintf("a field of %s: %s", message.Name(), strings.Join(names, ", ")))
+}
+
 // syntaxError says where a text stops being JSON; nil if it is JSON.
 func syntaxError(text []byte) error {
 	if len(bytes.TrimSpace(text)) == 0 {
@@ -71,6 +96,8 @@ func syntaxError(text []byte) error {
 // jsonNotes is what the JSON of a request says beyond what its message can hold.
 type jsonNotes struct {
 	warnings []string
+	// unknownField is the error about the first field that its message does not have.
+	unknownField error
 	// written has the timestamps that name a zone or an offset, or are a date alone, by their path: "timer.repeat.start".
 	written map[string]input.Written
 }

@@ -142,6 +142,9 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 		if field == nil {
 			field = m.Fields().ByTextName(name)
 		}
+		if field == nil && n.notes.unknownField == nil {
+			n.notes.unknownField = unknownFieldError(m, name)
+		}
 		isNull := n.peek() == 'n'
 		if field == nil || field.IsMap() || isNull {
 			n.skipValue()

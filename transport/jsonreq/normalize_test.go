@@ -93,6 +93,23 @@ func TestFinishedStatesMayBeOutcomesOfRuns(t *testing.T) {
 	}
 }
 
+// Protobuf's own error gave a position in the body, and no word on what to write instead.
+func TestUnknownFieldsAreExplained(t *testing.T) {
+	t.Parallel()
+	const begin = "invalid body with the unknown field "
+	for body, want := range map[string]string{
+		`{"queue":"q","rate":"5/s"}`: begin + `"rate": expected it inside "settings"`,
+		`{"name":"q"}`:               begin + `"name": expected a field of SetQueueRequest: namespace, queue, settings`,
+		`{"settings":{"speed":5}}`:   begin + `"speed": expected a field of QueueSettings: `,
+		`{queue:"q"}`:                "invalid body JSON of 11 bytes",
+	} {
+		err := decodeJSON([]byte(body), &carillonv1.SetQueueRequest{}, clockAt(time.Now()))
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%s:\n got %v\nwant %s", body, err, want)
+		}
+	}
+}
+
 // In a batch the item is named.
 func TestNormalizeOfItems(t *testing.T) {
 	t.Parallel()
