@@ -153,7 +153,15 @@ export interface Timer extends Content {
   failing: boolean;
   /** Set from when succeedWithin has passed until the next success. */
   missed?: models.Missed | undefined;
-  /** All fields of the contract, such as details.timer.repeat and details.lastSuccess. */
+  /** The failed attempts since the last success, over all runs. */
+  failuresInARow: number;
+  /** When a run was last acked; kept of a recurring timer, and with keepRuns, succeedWithin or notify. */
+  lastSuccess?: Date | undefined;
+  /** When an attempt last failed. */
+  lastFailure?: Date | undefined;
+  /** The error of lastFailure. Unlike lastError, it outlasts its run. */
+  lastFailureError: string;
+  /** All fields of the contract, such as details.timer.repeat and details.recentOutcomes. */
   details: models.TimerStatus;
   /** The same as the server sent them. */
   raw: Json;

@@ -32,6 +32,10 @@ function timerOf(raw) {
     retrying: details.retrying,
     failing: details.failing,
     missed: details.missed,
+    failuresInARow: details.failuresInARow,
+    lastSuccess: details.lastSuccess,
+    lastFailure: details.lastFailure,
+    lastFailureError: details.lastFailureError,
     details,
     raw,
   };

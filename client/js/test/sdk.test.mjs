@@ -111,6 +111,21 @@ test("a result is a note if it is a text or plain data", async () => {
   assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "", "a\ufffd"]);
 });
 
+test("a schedule knows its last success and failure", async () => {
+  const c = server.client({ warn: () => {} });
+  await c.apply("x", { every: "1h", queue: "q", maxAttempts: 1 });
+  let runs = 0;
+  const worker = c.worker("q", () => {
+    if (++runs > 1) throw new Error("no disk");
+  });
+  await c.advanceClock("3h").finally(() => worker.stop());
+  const timer = await c.get("x");
+  assert.ok(timer?.lastSuccess instanceof Date && timer.lastFailure instanceof Date);
+  assert.ok(timer.lastSuccess < timer.lastFailure);
+  assert.deepEqual([timer.failuresInARow, timer.lastFailureError], [2, "Error: no disk"]);
+  await c.cancel("x");
+});
+
 test("the drain time-out aborts a handler's signal", async () => {
   const [c, stop] = [server.client({ warn: () => {} }), new AbortController()];
   await c.schedule("x", { after: 0, queue: "q" });

@@ -85,8 +85,28 @@ class Timer(_Content):
         return self.details.missed
 
     @property
+    def failures_in_a_row(self) -> int:
+        """The failed attempts since the last success, over all runs."""
+        return self.details.failures_in_a_row
+
+    @property
+    def last_success(self) -> datetime | None:
+        """When a run was last acked; kept of a recurring timer, and with keep_runs, succeed_within or notify."""
+        return self.details.last_success
+
+    @property
+    def last_failure(self) -> datetime | None:
+        """When an attempt last failed."""
+        return self.details.last_failure
+
+    @property
+    def last_failure_error(self) -> str:
+        """The error of last_failure. Unlike last_error, it outlasts its run."""
+        return self.details.last_failure_error
+
+    @property
     def details(self) -> models.TimerStatus:
-        """All fields of the contract, such as details.timer.repeat and details.last_success."""
+        """All fields of the contract, such as details.timer.repeat and details.recent_outcomes."""
         return decode(models.TimerStatus, self.raw)
 
 

@@ -52,6 +52,19 @@ def test_a_result_is_a_note_if_it_has_a_text_form(carillon_client: Client) -> No
     assert [run.note for run in runs] == ['{"n":[1,"ü"]}', "0", "", "", "a?"]
 
 
+def test_a_schedule_knows_its_last_success_and_failure(carillon_client: Client) -> None:
+    c = carillon_client
+    c.apply("x", every="1h", queue="q", max_attempts=1)
+    with c.worker("q", lambda _: None):
+        c.advance_clock("1h")
+    with c.worker("q", lambda _: sys.exit("no disk")):
+        c.advance_clock("2h")
+    timer = c.get("x")
+    assert timer and timer.last_success and timer.last_failure
+    assert timer.last_success < timer.last_failure
+    assert (timer.failures_in_a_row, timer.last_failure_error) == (2, "SystemExit: no disk")
+
+
 def test_a_handler_that_exits_has_failed(carillon_client: Client, caplog: pytest.LogCaptureFixture) -> None:
     c = carillon_client
     c.schedule("x", after=0, queue="q", max_attempts=1)
