@@ -108,7 +108,18 @@ test("a result is a note if it is a text or plain data", async () => {
   await c.advanceClock(0).finally(() => worker.stop());
   const runs = (await Promise.all(Object.keys(results).map((id) => c.runs(id)))).flat();
   assert.ok(runs.every(({ outcome }) => outcome === "succeeded"));
-  assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "", "a\ufffd"]);
+  assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "1", "a\ufffd"]);
+});
+
+test("an error is recorded with its causes", async () => {
+  const c = server.client({ warn: () => {} });
+  await c.schedule("x", { after: 0, queue: "q", maxAttempts: 1 });
+  const worker = c.worker("q", () => {
+    throw new TypeError("fetch failed", { cause: new AggregateError([new Error("connect ECONNREFUSED")]) });
+  });
+  await c.advanceClock(0).finally(() => worker.stop());
+  const want = "TypeError: fetch failed; caused by AggregateError; caused by Error: connect ECONNREFUSED";
+  assert.equal((await c.get("x"))?.lastError, want);
 });
 
 test("a schedule knows its last success and failure", async () => {

@@ -11,6 +11,8 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from datetime import date, datetime
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -43,13 +45,28 @@ def test_a_worker_takes_from_several_queues_and_a_handler_extends_its_lease(cari
 def test_a_result_is_a_note_if_it_has_a_text_form(carillon_client: Client) -> None:
     c = carillon_client
     results = {"json": {"n": [1, "ü"]}, "zero": 0, "none": None, "object": object(), "surrogate": "a\ud800"}
+    results |= {"dated": {"at": datetime(2030, 1, 31, 8), "sum": Decimal("1.50")}, "day": date(2030, 1, 31)}
+    results |= {"keyed": {(1, 2): 3}}
     for name in results:
         c.schedule(name, after=0, queue="q", keep_runs=1)
     with c.worker("q", lambda d: results[d.id]):
         c.advance_clock(0)
     runs = [run for name in results for run in c.runs(name)]
     assert {run.outcome for run in runs} == {"succeeded"}
-    assert [run.note for run in runs] == ['{"n":[1,"ü"]}', "0", "", "", "a?"]
+    assert [run.note for run in runs] == [
+        '{"n":[1,"ü"]}', "0", "", "", "a?", '{"at":"2030-01-31T08:00:00","sum":"1.50"}', "2030-01-31", "{(1, 2): 3}",
+    ]
+
+
+def test_an_exception_without_a_message_is_named(carillon_client: Client) -> None:
+    def time_out(_: Delivery) -> None:
+        raise TimeoutError()
+
+    c = carillon_client
+    c.schedule("x", after=0, queue="q", max_attempts=1)
+    with c.worker("q", time_out):
+        c.advance_clock(0)
+    assert [letter.last_error for letter in c.dead_letters()] == ["TimeoutError"]
 
 
 def test_a_schedule_knows_its_last_success_and_failure(carillon_client: Client) -> None:

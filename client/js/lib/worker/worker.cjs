@@ -30,6 +30,8 @@ const GENERATOR = "a handler must not be a generator: its body would never run";
 /** When handlers have taken so long to start, the event loop gets a turn before the next one. */
 const TURN_MS = 2;
 const MAX_NOTE_BYTES = 200;
+/** Causes can form a cycle. */
+const MAX_CAUSES = 4;
 
 /** @type {WeakMap<Delivery, (lease: number) => void>} */
 const extensionListeners = new WeakMap();
@@ -195,7 +197,9 @@ function noteOf(result) {
     if (result === undefined || result === null) return undefined;
     const plain = [Object.prototype, Array.prototype, null];
     if (typeof result === "object" && !plain.includes(Object.getPrototypeOf(result))) return undefined;
-    const text = typeof result === "string" ? result : JSON.stringify(result) ?? "";
+    const text = typeof result === "string" || typeof result === "bigint"
+      ? String(result)
+      : JSON.stringify(result, (_, value) => (typeof value === "bigint" ? String(value) : value)) ?? "";
     const bytes = Buffer.alloc(MAX_NOTE_BYTES);
     return bytes.toString("utf8", 0, bytes.write(text)); // write leaves out a character that does not fit
   } catch {
@@ -204,11 +208,14 @@ function noteOf(result) {
 }
 
 /**
- * Anything can be thrown, also what has no toString.
- * @param {unknown} error
+ * An error with its causes: a failed fetch says what happened only there. Anything can be thrown, also what has no toString.
+ * @param {unknown} error @returns {string}
  */
-function describe(error) {
-  return typeof error === "string" || types.isNativeError(error) ? String(error) : inspect(error);
+function describe(error, causesLeft = MAX_CAUSES) {
+  if (!types.isNativeError(error)) return typeof error === "string" ? error : inspect(error);
+  const cause = error.cause ?? (error instanceof AggregateError ? error.errors[0] : undefined);
+  if (cause === undefined || causesLeft === 0) return String(error);
+  return `${error}; caused by ${describe(cause, causesLeft - 1)}`;
 }
 
 /**

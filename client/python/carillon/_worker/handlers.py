@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import datetime
+import decimal
 import functools
 import inspect
 import json
@@ -11,6 +13,7 @@ import os
 import queue
 import sys
 import threading
+import uuid
 from collections.abc import Callable, Sequence
 
 from .._call import log
@@ -22,7 +25,7 @@ from ..records import Delivery
 Handler = Callable[[Delivery], object]
 """Deals with one delivery. A return acks it; an exception has it tried again. What it returns is awaited, if it can be.
 
-If the timer keeps its runs, a result that is a text or has a JSON form becomes the run's note.
+If the timer keeps its runs, a result that is a text or plain data becomes the run's note.
 """
 Report = Callable[[Delivery, "Json | None", str], None]
 """Takes the end of a handler: its nack if it has failed, and otherwise its note."""
@@ -143,17 +146,34 @@ def _note(delivery: Delivery, result: object) -> str:
     if result is None or not delivery.wants_note:
         return ""
     try:
-        text = result if isinstance(result, str) else json.dumps(result, ensure_ascii=False, separators=(",", ":"))
+        return _cut(_result_text(result), _MAX_NOTE_BYTES)
     except Exception:
         return ""
-    return _cut(text, _MAX_NOTE_BYTES)
+
+
+def _result_text(result: object) -> str:
+    """An instance of any other class gives no text: it is likely to be what the handler's last call happened to return."""
+    if isinstance(result, (str, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID)):
+        return _value_text(result)
+    if not isinstance(result, (dict, list, tuple, int, float)):
+        return ""
+    try:
+        return json.dumps(result, ensure_ascii=False, separators=(",", ":"), default=_value_text)
+    except (TypeError, ValueError):  # a key that JSON cannot have, or a cycle
+        return repr(result)
+
+
+def _value_text(value: object) -> str:
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    return value if isinstance(value, str) else str(value)
 
 
 def _nack(delivery: Delivery, error: BaseException) -> Json:
     if not isinstance(error, (Refuse, RetryAfter)):
         log.error("carillon: attempt %d of %r has failed", delivery.attempt, delivery.id, exc_info=error)
     try:
-        text = f"{type(error).__name__}: {error}"
+        text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
     except Exception:
         text = type(error).__name__
     nack = {"token": delivery.token, "error": _cut(text, _MAX_ERROR_BYTES)}
