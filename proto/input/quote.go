@@ -23,3 +23,11 @@ func Quote(s string) string {
 
 // ByteCount formats a size for an error: "512 bytes".
 func ByteCount(n int) string { return fmt.Sprintf("%d bytes", n) }
+
+// Count formats a count with a regular noun: "1 timer", "3 timers".
+func Count(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/scan"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -139,7 +140,8 @@ func (m *Manager) reserveQuota(
 	}
 	quota := m.deps.Directory.State().Tenancy.Namespaces[job.Namespace].GetMaxTimers()
 	p.atQuota = true
-	p.refusal = fmt.Sprintf("namespace %s is at its quota of %d timers: make room, and undo again", job.Namespace, quota)
+	p.refusal = fmt.Sprintf("namespace %s is at its quota of %s: make room, and undo again",
+		job.Namespace, input.Count(quota, "timer"))
 	return timers[:indexes[fit]], release
 }
 

@@ -233,10 +233,10 @@ func quotaError(ns *logv1.Namespace, err error) error {
 	full, isFull := errors.AsType[*quota.FullError](err)
 	switch {
 	case isFull && full.Quota == quota.MaxTimers:
-		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxTimers, "timers")}
+		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxTimers, "timer", "")}
 	case isFull:
-		unit := fmt.Sprintf("bytes of payloads and attributes such as headers, with %d for each run to keep", raftfsm.RunBytes)
-		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxBytes, unit)}
+		rest := fmt.Sprintf(" of payloads and attributes such as headers, with %d for each run to keep", raftfsm.RunBytes)
+		return &apierr.QuotaError{Quota: full.Quota, Limit: quotaText(ns, ns.MaxBytes, "byte", rest)}
 	case errors.Is(err, quota.ErrBusy):
 		return &shard.OverloadedError{Limit: fmt.Sprintf("namespace %s: %v", ns.Name, err), RetryAfter: quotaRetry}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport/convert"
@@ -82,6 +83,7 @@ func pauseText(queue *logv1.Queue) string {
 	return "paused until " + time.UnixMilli(queue.GetPausedUntilMs()).UTC().Format(time.RFC3339Nano)
 }
 
-func quotaText(ns *logv1.Namespace, limit int64, unit string) string {
-	return fmt.Sprintf("the quota of namespace %s, %d %s", ns.Name, limit, unit)
+// quotaText names a quota. rest follows the noun that it counts.
+func quotaText(ns *logv1.Namespace, limit int64, noun, rest string) string {
+	return fmt.Sprintf("the quota of namespace %s, %s%s", ns.Name, input.Count(limit, noun), rest)
 }

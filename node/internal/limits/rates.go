@@ -30,7 +30,7 @@ func (l *Limiter) spendRate(ns *logv1.Namespace, schedules int64) error {
 	}
 	l.refusedRate.Add(schedules)
 	return &shard.OverloadedError{
-		Limit:      quotaText(ns, ns.ScheduleRate, "schedules a second"),
+		Limit:      quotaText(ns, ns.ScheduleRate, "schedule", " a second"),
 		RetryAfter: max(interval, minRateRetry),
 	}
 }
