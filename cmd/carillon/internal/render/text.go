@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/carillon-timers/carillon/proto/input"
 )
 
 // Thousands formats a number with commas between the thousands.
@@ -27,7 +25,10 @@ func Thousands(n int64) string {
 
 // Plural formats a count with a regular noun: "1 node", "3 nodes".
 func Plural(n int, noun string) string {
-	return input.Count(int64(n), noun)
+	if n == 1 {
+		return "1 " + noun
+	}
+	return strconv.Itoa(n) + " " + noun + "s"
 }
 
 // Alternatives joins words as "a, b or c".
