@@ -245,6 +245,25 @@ class PageTest(unittest.TestCase):
         self.b.sees(MARKUP, ".health pre")
         self.assertEqual(self.b.texts(".note"), [MARKUP, "<b>17 rows</b>"])
         self.b.sees("failing", ".entries")  # its notice
+        self.b.namespace = "default"
+        self.b.open("overview")
+        self.b.sees(f"{self.c.namespace}: 1 failing", ".health.warn")
+
+    def test_missed_timers_are_listed_with_failing_ones(self) -> None:
+        self.schedule_all([
+            {"id": "a", "delay": 0},
+            {"id": "b", "delay": 0, "queue": "idle", "succeedWithin": "1ms"},
+            {"id": "c", "delay": "1h", "queue": None, "webhook": "https://shop.example/hook?token=secret"},
+        ])
+        self.nack("no water", delay="1h")
+        self.b.wait.until(lambda _: self.c.count(missed=True))
+        self.b.open("overview")
+        self.b.press("Show all 2")
+        self.b.lists(["b", "a"])
+        self.b.sees("no worker", "td .error")
+        self.b.press("Unfinished")
+        self.b.sees("shop.example/hook", "tbody")
+        self.assertNotIn("secret", self.b.driver.page_source)
 
     def test_a_schedule_is_created_with_its_settings_and_changed(self) -> None:
         self.b.open("schedule")

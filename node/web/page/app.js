@@ -1,6 +1,6 @@
 // The frame of the web UI: which view is shown, the namespace, the token, the colours and the keys.
 
-import { address, call, listQueues, session } from "./api.js";
+import { address, call, listQueues, localZone, session } from "./api.js";
 import { h, update } from "./dom.js";
 import { count, short, sum } from "./format.js";
 import { button, card, field, form, heading, notices, to } from "./parts.js";
@@ -30,7 +30,7 @@ import { warnings } from "./warnings.js";
  * @property {(params: Record<string, string>) => import("./dom.js").Child} show
  * @property {string} [key] A view with a key is in the menu.
  * @property {string} [under] The entry of the menu that a view without a key belongs to.
- * @property {string[]} [alarms] Fields of a queue. The menu shows the first whose sum over all queues is not 0.
+ * @property {string[]} [alarms] Fields of a queue. The menu shows their sums over all queues, unless they are 0.
  */
 
 /**
@@ -89,13 +89,13 @@ function show() {
 function showMenu() {
   update(menu, Object.entries(VIEWS).map(([name, { title, key, alarms = [] }]) => key &&
     h("a", { href: to(name), "aria-current": name === menuEntry() && "page", "aria-keyshortcuts": key },
-      h("span", {}, title), alarms.map(alarmBadge).find(Boolean), h("kbd", { "aria-hidden": true }, key))));
+      h("span", {}, title), alarms.map(alarmBadge), h("kbd", { "aria-hidden": true }, key))));
 }
 
 /** @param {string} field */
 function alarmBadge(field) {
   const total = listed.namespace === session.namespace ? sum(listed.queues.map((q) => q[field])) : 0;
-  return total > 0 && h("b.badge.bad", { title: `${count(total)} ${field}` }, short(total));
+  return total > 0 && h(`b.badge.${field === "missed" ? "warn" : "bad"}`, { title: `${count(total)} ${field}` }, short(total));
 }
 
 function countAlarms() {
@@ -143,8 +143,9 @@ function onKey(event) {
 }
 
 document.documentElement.dataset.theme = localStorage.theme ?? "";
+const zone = h("small.zone", {}, `Times are in ${localZone}`);
 const footer = h("footer", {}, button("Theme", swapColours, "plain"), signOut);
-document.body.append(h("aside", {}, brand, chooser, known, menu, footer), main, warnings, notices);
+document.body.append(h("aside", {}, brand, chooser, known, menu, zone, footer), main, warnings, notices);
 setInterval(countAlarms, COUNT_EVERY_MS);
 addEventListener("counted", (event) => {
   listed = { namespace: session.namespace, queues: /** @type {CustomEvent} */ (event).detail };

@@ -106,7 +106,9 @@ export const form = (kind, submit, ...content) => h(`form.${kind}`, { onsubmit: 
 export function searchForm(view, refresh, ...fields) {
   /** @param {Record<string, string>} values */
   const search = (values) => (location.hash === to(view, values) ? refresh() : location.assign(to(view, values)));
-  return card("", form("search", search, fields, h("button.primary", {}, "Find")));
+  /** @type {HTMLElement} */
+  const more = button("More", () => more.parentElement?.classList.add("open"), "more"); // a phone hides the empty ones
+  return card("", form("search", search, fields, h("button.primary", {}, "Find"), more));
 }
 
 /** @param {string} text @param {() => unknown} click @param {string} kind */

@@ -1,8 +1,9 @@
 // How a timer stands. All views show it with these parts, so that a failing timer looks the same everywhere.
 
+import { localZone } from "./api.js";
 import { h } from "./dom.js";
-import { counted, exactSpan, indented, now, word } from "./format.js";
-import { badge, excerpt, queueLink } from "./parts.js";
+import { counted, exactSpan, indented, now, span, word } from "./format.js";
+import { badge, excerpt, queueLink, time } from "./parts.js";
 
 /** @typedef {import("./api.js").Json} Json */
 
@@ -18,20 +19,24 @@ const TONES = {
 /** A timer is marked as overdue after so long, which leaves room for a browser's clock that is a little off. */
 const OVERDUE_MS = 10000;
 
+/** @param {Json} status */
+const isOverdue = (status) => word(status.state) === "pending" && now() - Date.parse(status.nextDue) > OVERDUE_MS;
+
 /** @param {string} name a word, or a value of the contract such as RUN_OUTCOME_FAILED */
 export const outcomeBadge = (name) => badge(word(name), TONES[word(name)]);
 
 /**
- * A timer that has failed is not shown as merely pending.
+ * A timer that has failed is not shown as merely pending. It gets the two words that matter most.
  * @param {Json} status
  */
-export function stateBadges({ state, failing, retrying, missed, nextDue }) {
+export function stateBadges(status) {
+  const { state, failing, retrying, missed } = status;
   const words = [failing && "failing", missed && "missed"];
   if (word(state) !== "pending") words.push(word(state));
   else if (retrying) words.push("retrying");
   else if (!failing && !missed) words.push("pending");
-  if (word(state) === "pending" && now() - Date.parse(nextDue) > OVERDUE_MS) words.push("overdue");
-  return h("span.badges", {}, words.filter(Boolean).map(outcomeBadge));
+  if (isOverdue(status)) words.push("overdue");
+  return h("span.badges", {}, words.filter(Boolean).slice(0, 2).map(outcomeBadge));
 }
 
 /**
@@ -41,16 +46,29 @@ export function stateBadges({ state, failing, retrying, missed, nextDue }) {
 export const errorOf = (status) => status.lastError ?? status.lastFailureError;
 
 /**
+ * Whether its deadline has passed since it last failed. The reason for that is then the newest that is known.
+ * @param {Json} status
+ */
+export const missedLast = ({ missed, lastFailure }) => missed && !(Date.parse(lastFailure) > Date.parse(missed.at));
+
+/**
  * Why a timer is failing or missed, in short.
  * @param {Json} status
  */
-export const cause = (status) => excerpt((status.failing && errorOf(status)) || status.missed?.reason);
+export const cause = (status) => excerpt(missedLast(status) ? status.missed.reason : status.failing && errorOf(status));
 
 /** @param {Json} status */
 export const failureCount = ({ failuresInARow }) => failuresInARow && `${counted(failuresInARow, "failure")} in a row`;
 
-/** @param {Json} timer */
-export const target = ({ queue, webhook }) => (queue ? queueLink(queue) : h("span.name", { title: webhook }, webhook));
+/**
+ * A list shows only the host and the path of a webhook, because the rest of a URL may hold a secret.
+ * @param {Json} timer
+ */
+export function target({ queue, webhook = "" }) {
+  if (queue) return queueLink(queue);
+  const [, host, path] = /^\w+:\/\/(?:[^/?#]*@)?([^/?#]*)([^?#]*)/.exec(webhook) ?? [];
+  return h("span.name", {}, host, h("wbr"), path && h("small", {}, path));
+}
 
 /** @param {Json} repeat */
 export function rule({ every, fixedDelay, period, cron, zone = "UTC" }) {
@@ -59,13 +77,30 @@ export function rule({ every, fixedDelay, period, cron, zone = "UTC" }) {
 }
 
 /**
- * The next run by the clock of the timer's own time zone, if it has one.
+ * The time by which a list sorts a timer, with what it means if that is not plain.
  * @param {Json} status
  */
-export function inItsZone({ timer, localDue, retrying }) {
-  if (retrying) return "next attempt";
-  return timer.local ?? (localDue && `${localDue.slice(0, 19).replace("T", " ")} ${timer.repeat?.zone ?? "UTC"}`);
+export function nextDue(status) {
+  if (status.timeLeft) return h("small", {}, `${span(status.timeLeft)} after it is resumed`);
+  const due = status.finished ? undefined : status.nextDue ?? status.retryDue ?? status.timer.due;
+  return [time(due), h("small.block", {}, dueRemark(status))];
 }
+
+/** @param {Json} status */
+function dueRemark(status) {
+  const { timer, state, localDue, retrying } = status;
+  if (word(state) === "paused") return "once it is resumed";
+  if (isOverdue(status)) return "still waiting";
+  if (retrying) return "next attempt";
+  const zone = timer.repeat?.zone ?? "UTC";
+  return timer.local ?? (localDue && zone !== localZone && inZone(localDue, zone));
+}
+
+/**
+ * A time by the clock of a timer's own time zone.
+ * @param {string} local in RFC 3339 @param {string} zone
+ */
+export const inZone = (local, zone) => `${local.slice(0, 19).replace("T", " ")} ${zone}`;
 
 /**
  * One mark for each recent run, the newest on the right. A hollow mark is a run that is still being retried.

@@ -48,7 +48,8 @@ export function health(status, vitals) {
   return h(`section.health.${tone}`, {}, h("strong", { role: "status" }, verdict),
     h("span", {}, `${count(status.membersAlive)} of ${count(status.members)} nodes alive · ${count(status.shardsWithLeader)} of ${count(status.shards)} shards with a leader · `,
       `${count(status.copiesWhole)} of ${count(status.copies)} replicas in sync`,
-      status.shardsWithLeader > 0 && ` · ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`),
+      status.shardsWithLeader > 0 &&
+        ` · all namespaces: ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`),
     h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
 }
 

@@ -9,7 +9,9 @@ import { cause, stateBadges } from "../status.js";
 import { health } from "./cluster.js";
 import { errorGroups } from "./dead.js";
 import { dueChart, forecast } from "./due.js";
+import { otherNamespaces } from "./other-namespaces.js";
 import { lacksWorker, queuesWithWorkers, queueTable } from "./queues.js";
+import { CONDITIONS } from "./timers.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -54,6 +56,7 @@ export default function overview(params) {
       return figures(queues);
     }),
     failures,
+    otherNamespaces(),
     live(() => graphs(PERIODS[period]), 2500),
     live(async () => card("Due in the next hour", dueChart(await forecast("minute"))), 10000),
     live(async () => card("Queues with the longest backlog", queueTable(await queuesWithWorkers(), 5)), 5000),
@@ -82,15 +85,16 @@ function figures(queues) {
 async function failureCards() {
   const queues = await listQueues().catch(() => []); // the figures above tell why
   if (!queues.length || !await sortsByTime()) return false;
-  const [timers, letters] = await Promise.all([
-    failingTimers(queues),
+  const [unwell, letters] = await Promise.all([
+    total(queues, "failing") + total(queues, "missed") > 0 && failingTimers(),
     total(queues, "dead") > 0 && ask("deliveries/listDeadLetters", { newestFirst: true, groupErrors: true, limit: 1 }),
   ]);
-  const all = to("timers", { state: total(queues, "failing") ? "failing" : "missed" });
   const cards = [
-    timers.length > 0 && cardWith("Failing and missed timers", h("a", { href: all }, "Show all"),
-      h("ul.entries", {}, timers.map(failingEntry))),
-    letters && letters.groups && cardWith("Dead letters by error", h("a", { href: to("dead") }, "Show all"),
+    unwell && unwell.total && cardWith("Failing and missed timers",
+      h("a", { href: to("timers", { state: "failing or missed" }) }, `Show all ${count(unwell.total)}`),
+      h("ul.entries", {}, unwell.timers.map(failingEntry))),
+    letters && letters.groups && cardWith("Dead letters by error",
+      h("a", { href: to("dead") }, `Show all ${count(letters.total)}`),
       errorGroups(letters.groups.slice(0, MOST_GROUPS), {})),
   ];
   return cards.some(Boolean) && h("div.halves", {}, cards);
@@ -101,18 +105,14 @@ const failingEntry = (status) =>
   h("li", {}, h("div.row.spread", {}, timerLink(status.timer.id), stateBadges(status)), cause(status));
 
 /**
- * Schedules and missed timers come first: there are few of them, and they would hide among many retries.
- * @param {Json[]} queues
+ * Schedules come first: there are few of them, and they would hide among many retries.
+ * @returns {Promise<Json>}
  */
-async function failingTimers(queues) {
-  const [failing, missed] = [total(queues, "failing") > 0, total(queues, "missed") > 0];
-  const filters = [failing && { failing, recurring: true }, missed && { missed }, failing && { failing }];
-  const pages = await Promise.all(filters.map((filter) =>
-    filter && ask("timers/list", { filter, sort: "due", limit: MOST_FAILING })));
-  /** @type {Json[][]} */
-  const [schedules, late, others] = pages.map((page) => (page && page.timers) || []);
-  const ranked = [...schedules.slice(0, MOST_FAILING - 1), ...late, ...schedules, ...others];
-  return [...new Map(ranked.map((t) => [t.timer.id, t])).values()].slice(0, MOST_FAILING);
+async function failingTimers() {
+  const [schedules, all] = await Promise.all([true, false].map((recurring) =>
+    ask("timers/list", { filter: { ...CONDITIONS["failing or missed"], recurring }, sort: "due", limit: MOST_FAILING })));
+  const byID = new Map([...schedules.timers ?? [], ...all.timers ?? []].map((status) => [status.timer.id, status]));
+  return { timers: [...byID.values()].slice(0, MOST_FAILING), total: all.total };
 }
 
 /** @param {string} step */

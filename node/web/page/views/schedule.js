@@ -33,9 +33,10 @@ const RETRY = {
  * @param {Json} timer
  */
 export const monitoringFields = ({ keepRuns, succeedWithin, notify } = {}) => [
-  field("Runs to keep", "keepRuns", { type: "number", min: 0, max: 100, value: keepRuns, placeholder: "0 to 100" }),
-  field("Succeed within", "succeedWithin", { value: exactSpan(succeedWithin), placeholder: "such as 1h" }),
-  field("Notify", "notify", { value: notify, placeholder: "queue or URL" }),
+  h("div.pair", {},
+    field("Runs to keep", "keepRuns", { type: "number", min: 0, max: 100, value: keepRuns, placeholder: "0 to 100" }),
+    field("Succeed within", "succeedWithin", { value: exactSpan(succeedWithin), placeholder: "such as 1h" })),
+  field("Notify a queue or a URL, or “none”", "notify", { value: notify, placeholder: "the namespace's default" }),
 ];
 
 export default function schedule() {
@@ -60,7 +61,7 @@ export default function schedule() {
     h("div.filters", {}, Object.entries(RETRY).map(([name, [label, placeholder]]) => field(label, name, { placeholder })),
       field("Priority, 0 to 9", "priority", { type: "number", min: 0, max: 9, placeholder: "0" })),
     h("h2", {}, "Runs and notices"),
-    h("div.filters", {}, monitoringFields()),
+    monitoringFields(),
     h("button.primary", {}, "Schedule"));
   const times = live(() => preview(valuesOf(fields)));
   kind.onchange = () => {

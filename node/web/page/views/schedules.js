@@ -4,8 +4,8 @@ import { ask } from "../api.js";
 import { h, live } from "../dom.js";
 import { relative } from "../format.js";
 import { PAGE_ROWS, pager } from "../pager.js";
-import { card, heading, searchForm, table, time, timerLink, to } from "../parts.js";
-import { cause, outcomeBadge, rule, stateBadges, strip, target } from "../status.js";
+import { card, heading, searchForm, table, timerLink, to } from "../parts.js";
+import { cause, missedLast, nextDue, outcomeBadge, rule, stateBadges, strip, target } from "../status.js";
 import { filterField, filterOf, stateChoice } from "./timers.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -41,22 +41,25 @@ async function find(params) {
       h("small.target", {}, h("span.whole", {}, "to"), target(timer)),
     ],
     State: stateBadges,
-    "Next run": (t) => [time(t.nextDue), t.retrying && h("small.block", {}, "next attempt")],
+    "Next run": nextDue,
     "Last result": (t) => [lastResult(t), cause(t)],
     "Recent runs": recentRuns,
   }, none)), timers.length > 10 && pages()];
 }
 
 /** @param {Json} status */
-function lastResult({ lastSuccess, lastFailure, failuresInARow }) {
-  const [outcome, at] = failuresInARow ? ["failed", lastFailure] : ["succeeded", lastSuccess];
-  if (!at) return h("small.whole", {}, "none yet");
-  return h("span.whole", {}, outcomeBadge(outcome), " ", h("small", {}, relative(at)));
+function lastResult(status) {
+  if (missedLast(status)) return result("missed", status.missed.at);
+  if (status.failuresInARow) return result("failed", status.lastFailure);
+  return status.lastSuccess ? result("succeeded", status.lastSuccess) : h("small.none", {}, "none yet");
 }
+
+/** @param {string} outcome @param {string} at */
+const result = (outcome, at) => h("span.whole", {}, outcomeBadge(outcome), " ", h("small", {}, relative(at)));
 
 /** @param {Json} status */
 function recentRuns(status) {
   const href = to("timer", { id: status.timer.id });
-  if (!status.timer.keepRuns) return h("small.whole", {}, "not kept");
-  return status.recentOutcomes || status.retrying ? h("a", { href }, strip(status)) : h("small.whole", {}, "none yet");
+  if (!status.timer.keepRuns) return h("small.none", {}, "not kept");
+  return status.recentOutcomes || status.retrying ? h("a", { href }, strip(status)) : h("small.none", {}, "none yet");
 }

@@ -1,10 +1,10 @@
 // The past and the next runs on a timer's page.
 
-import { ask } from "../api.js";
+import { ask, localZone } from "../api.js";
 import { h } from "../dom.js";
 import { count, now, span, sum, word } from "../format.js";
 import { card, cardWith, empty, excerpt, table, time } from "../parts.js";
-import { outcomeBadge, strip } from "../status.js";
+import { inZone, outcomeBadge, strip } from "../status.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
@@ -35,20 +35,24 @@ export async function nextRuns(status) {
   if (word(status.state) === "paused") return card("Next runs", empty("None until it is resumed."));
   const isAhead = Date.parse(due) > now();
   const { later, description } = await runsAfter(status, isAhead ? Date.parse(due) : now());
-  const runs = [...(isAhead ? [{ due }] : []), ...later].slice(0, NEXT_RUNS);
+  const runs = [...(isAhead ? [{ due, local: status.localDue }] : []), ...later].slice(0, NEXT_RUNS);
+  const { zone = "UTC" } = repeat;
+  const otherZone = !repeat.every && zone !== localZone ? zone : undefined;
   const remarks = [
-    description && `Due ${description}.`,
+    description && `Due ${description}${repeat.every ? "" : `, in ${zone}`}.`,
     window && `Each run may be placed up to ${span(window)} later.`,
     repeat.fixedDelay && "Each further run counts from the ack of the one before.",
   ];
   return card("Next runs", h("div.stack", {},
     h("p.quiet", {}, remarks.filter(Boolean).join(" ")),
-    h("ol.story", {}, runs.map(nextRunLine))));
+    h("ol.story", {}, runs.map((run) => nextRunLine(run, otherZone)))));
 }
 
-/** @param {Json} run */
-const nextRunLine = ({ due, notes = [] }) =>
-  h("li", {}, time(due), notes.map((/** @type {string} */ note) => h("p.quiet", {}, note)));
+/** @param {Json} run @param {string} [zone] that of the rule, if it is not the browser's */
+const nextRunLine = ({ due, local, notes = [] }, zone) => h("li", {},
+  time(due),
+  zone && local && h("small.block", {}, inZone(local, zone)),
+  notes.map((/** @type {string} */ note) => h("p.quiet", {}, note)));
 
 /**
  * The runs that follow the present one. A preview knows neither the timer's expiry nor how many runs it has had.

@@ -4,7 +4,7 @@ import { ask, session } from "../api.js";
 import { h, live, update } from "../dom.js";
 import { count, counted, exactSpan, local, relative, span, word } from "../format.js";
 import { badge, card, facts, heading, queueLink, tags, time, to } from "../parts.js";
-import { errorOf, failureCount, payload, rule, stateBadges, target } from "../status.js";
+import { errorOf, failureCount, payload, rule, stateBadges } from "../status.js";
 import { consumer } from "./consumer.js";
 import { isWebhook } from "./queues.js";
 import { actions } from "./timer-actions.js";
@@ -32,7 +32,8 @@ export default function timer({ id, letter }) {
     const [dead, sent, past, next] = await Promise.all(parts.map((part) => part(status)));
     update(tools, actions(status, refresh));
     if (status.timer.queue && status.nextDue && !ear.firstChild) ear.append(consumer(status.timer.queue));
-    const history = card("History", h("div.scroll", {}, h("ol.story", {}, events.map(storyLine))));
+    const title = status.timer.repeat ? "History of the present run" : "History";
+    const history = card(title, h("div.scroll", {}, h("ol.story", {}, events.map(storyLine))));
     return [ // each part has a place of its own, so that one that appears does not turn into the next
       h("div.stack", {}, problems(status)),
       h("div.stack", {}, dead),
@@ -49,7 +50,6 @@ export default function timer({ id, letter }) {
 /** @param {Json} status */
 function problems(status) {
   const { failing, missed, lastSuccess, retrying, nextDue } = status;
-  const isCut = !status.lastError && status.deadRuns; // of a run that has ended, a timer keeps only the error's beginning
   const summary = [
     failureCount(status),
     lastSuccess && `last success ${relative(lastSuccess)}`,
@@ -57,10 +57,10 @@ function problems(status) {
   ];
   return [
     failing && h("section.health.bad", {}, h("strong", {}, "Failing"), summary.filter(Boolean).join(" · "),
-      isCut && h("a", { href: to("dead", { search: status.timer.id }) }, "Whole errors are in the dead letters"),
       errorOf(status) && h("pre.error", {}, errorOf(status))),
     missed && h("section.health.bad", {}, h("strong", {}, "Missed"),
-      `No run has succeeded since the one due at ${local(missed.due).slice(0, 19)}: ${missed.reason}`),
+      `No run has succeeded since the one due at ${local(missed.due).slice(0, 19)}.`,
+      h("p.reason", {}, `When the deadline passed, ${relative(missed.at)}: `, h("code.error", {}, missed.reason))),
   ];
 }
 
@@ -77,7 +77,8 @@ function details(status) {
     "Due in its time zone": timer.local ?? status.localDue,
     "At the latest": time(status.bound),
     Expires: time(timer.expiry),
-    [timer.webhook ? "Webhook" : "Queue"]: (timer.queue ?? timer.webhook) && target(timer),
+    Queue: timer.queue && queueLink(timer.queue),
+    Webhook: timer.webhook,
     Key: timer.key,
     Priority: !status.finished && String(timer.priority ?? 0),
     Retries: !status.finished && retryPolicy(timer),

@@ -3,15 +3,22 @@
 import { ask, instantOf, labelsOf, sortsByTime } from "../api.js";
 import { h, live } from "../dom.js";
 import { PAGE_ROWS, pager } from "../pager.js";
-import { card, choice, field, heading, searchForm, table, tabs, tags, time, timerLink, to } from "../parts.js";
-import { cause, failureCount, inItsZone, stateBadges, target } from "../status.js";
+import { card, choice, field, heading, searchForm, table, tabs, tags, timerLink, to } from "../parts.js";
+import { cause, failureCount, nextDue, stateBadges, target } from "../status.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
 const MOST_CALLS = 20;
-/** The contract has fields of their own for these, but a user looks for them among the states. */
-const CONDITIONS = ["failing", "missed"];
-const STATES = { "": "any", failing: "failing", missed: "missed", pending: "pending", firing: "firing", paused: "paused" };
+/**
+ * The contract has fields of their own for these, but a user looks for them among the states.
+ * @type {Record<string, Json>}
+ */
+export const CONDITIONS = {
+  "failing or missed": { failing: true, missed: true },
+  failing: { failing: true },
+  missed: { missed: true },
+};
+const STATES = [...Object.keys(CONDITIONS), "pending", "firing", "paused"];
 
 /** @param {Record<string, string>} params */
 export default function timers(params) {
@@ -20,7 +27,7 @@ export default function timers(params) {
   const [order, otherOrder, otherSort] = sort === "id" ? ["ID", "due time", ""] : ["due time", "ID", "id"];
   return [
     heading("Timers", `Sorted by ${order}.`,
-      timerTabs(params.state === "failing" ? "Failing" : "Unfinished"),
+      timerTabs(Object.hasOwn(CONDITIONS, params.state) ? "Failing" : "Unfinished"),
       h("a.button", { href: to("timers", { ...selection, sort: otherSort }) }, `Sort by ${otherOrder}`),
       h("a.button", { href: to("bulk", selection) }, "Change all matches")),
     searchForm("timers", found.refresh, filterFields(params), h("input", { type: "hidden", name: "sort", value: sort })),
@@ -30,10 +37,11 @@ export default function timers(params) {
 
 /** @param {string} current */
 export const timerTabs = (current) =>
-  tabs({ Unfinished: to("timers"), Failing: to("timers", { state: "failing" }), Finished: to("finished") }, current);
+  tabs({ Unfinished: to("timers"), Failing: to("timers", { state: "failing or missed" }), Finished: to("finished") }, current);
 
 /** @param {Record<string, string>} params */
-export const stateChoice = (params) => choice("State", "state", STATES, params.state);
+export const stateChoice = (params) =>
+  choice("State", "state", { "": "any", ...Object.fromEntries(STATES.map((state) => [state, state])) }, params.state);
 
 /** @param {Record<string, string>} params @param {string} label @param {string} name @param {string} placeholder */
 export const filterField = (params, label, name, placeholder) => field(label, name, { value: params[name], placeholder });
@@ -55,7 +63,7 @@ export const filterFields = (params) => [
  */
 export function filterOf({ search, queue, labels, state, from, before }) {
   if (![search, queue, labels, state, from, before].some(Boolean)) return undefined;
-  const states = CONDITIONS.includes(state) ? { [state]: true } : state && { states: [state] };
+  const states = Object.hasOwn(CONDITIONS, state) ? CONDITIONS[state] : state && { states: [state] };
   return { search, queue, labels: labelsOf(labels), ...states, dueFrom: instantOf(from), dueBefore: instantOf(before) };
 }
 
@@ -98,12 +106,12 @@ async function find(params) {
   const page = { noun: "timer", rows: timers.length, total: Number(total) + finished.length, nextCursor };
   const pages = () => pager("timers", params, page);
   const remark = sort !== "id" && !byDue && h("p.health.info", {}, "Until the upgrade is finalized, timers are sorted by ID.");
-  const none = CONDITIONS.includes(state) ? `No ${state} timers match.`
+  const none = Object.hasOwn(CONDITIONS, state) ? `No ${state} timers match.`
     : "No timers match. A complete ID also finds a timer that finished recently.";
   return [remark, pages(), card("", table(rows, {
     ID: (t) => [timerLink(t.timer.id), h("div", {}, tags(t.timer.labels))],
     State: (t) => [stateBadges(t), t.failing && h("small.block", {}, failureCount(t))],
-    "Next due": (t) => [time(t.nextDue), h("small.block", {}, inItsZone(t))],
+    "Next due": nextDue,
     Target: (t) => target(t.timer),
     ...(rows.some(cause) && { Cause: cause }),
   }, nextCursor ? "No matches yet. The next page continues the search." : none)), rows.length > 10 && pages()];
