@@ -19,7 +19,7 @@ const (
 )
 
 // parent is a recurring timer with the overlap policy allow. Each run becomes a child, a timer of its own, whether or not a
-// consumer asks. Children appear between steps, so no step changes them: the run only checks which there are, and acks each at once.
+// consumer asks. Children appear between steps, so no step changes them: the run only checks which there are, and answers each at once.
 type parent struct {
 	settings
 	// first is a run that is certainly not before the parent's first.
@@ -27,8 +27,9 @@ type parent struct {
 	delivered map[millis]bool
 	// imported is when the parent was last imported. Its children of before came along as plain timers, without a bound on lateness.
 	imported millis
-	// succeeded has the runs that were acked and count for the parent's history.
-	succeeded []millis
+	// asTimer stands for the parent in the rules of health.go, since its children count for it. It is nil after an import:
+	// the run cannot tell the children that came along from those that count.
+	asTimer *timer
 }
 
 func isFamily(id string) bool { return strings.HasPrefix(id, parentPrefix) }
@@ -43,6 +44,9 @@ func scheduleParent(ctx context.Context, r *run, t *tenant) error {
 	if r.has("runs") {
 		p.keepRuns = 100
 	}
+	if r.has("notices") {
+		p.notify = noticeQueue
+	}
 	p.rule.overlap = carillonv1.Overlap_OVERLAP_ALLOW
 	if p.rule.misfire == carillonv1.Misfire_MISFIRE_ALL {
 		p.rule.catchUp = 1000
@@ -53,6 +57,8 @@ func scheduleParent(ctx context.Context, r *run, t *tenant) error {
 		return err
 	}
 	p.first = p.rule.next(at.to, t.holidays)
+	p.asTimer = newTimer(id, t.withDefaults(p.settings), noInterval)
+	t.beginHealth(p.asTimer, at)
 	t.parents[id] = p
 	return nil
 }
@@ -86,16 +92,33 @@ func (t *tenant) receiveChild(d *carillonv1.Delivery) error {
 		return fmt.Errorf("it is %s late, and its misfire policy allows %s", show(dispatchedAt-run), show(p.rule.maxLate))
 	}
 	p.delivered[run] = true
-	if run > p.imported {
-		p.succeeded = append(p.succeeded, run)
-	}
 	return nil
+}
+
+// answerChild acks the delivery of a child, or makes it a dead letter. Either counts for the health of its parent.
+func (r *run) answerChild(ctx context.Context, t *tenant, child *carillonv1.Delivery) error {
+	parentID, _, _ := strings.Cut(child.Id, childMark)
+	tm := t.parents[parentID].asTimer
+	d := &delivery{id: child.Id, token: child.Token, due: instantOf(child.Due), dispatched: instantOf(child.HandedOut)}
+	var nack *carillonv1.Nack
+	if tm != nil && r.reports() && r.uses("dead-letters", 0.15) {
+		nack = &carillonv1.Nack{Token: d.token, Dead: true, Error: d.note()}
+	}
+	_, at, err := r.sendAnswer(ctx, d, nack)
+	switch {
+	case err != nil || tm == nil:
+	case nack == nil:
+		t.succeed(tm, d.ending(tm, runSucceeded, r.ackNote(d), at))
+	default:
+		t.fail(tm, d.ending(tm, runFailed, nack.Error, at), noInterval, true)
+	}
+	return err
 }
 
 // compareFamilies checks that each child is a run, and that no run is missing which the misfire policy keeps.
 func (t *tenant) compareFamilies(listed map[string]*carillonv1.TimerStatus, at millis) error {
-	for id := range listed {
-		if isFamily(id) && t.parents[id] == nil {
+	for id, status := range listed {
+		if isFamily(id) && !isNotice(status) && t.parents[id] == nil {
 			if _, _, err := t.childOf(id, at); err != nil {
 				return err
 			}
@@ -119,28 +142,18 @@ func (t *tenant) compareFamilies(listed map[string]*carillonv1.TimerStatus, at m
 	return nil
 }
 
-// compareParents checks that the history of each parent has the children that were acked since the last comparison.
-func (r *run) compareParents(ctx context.Context, t *tenant) error {
+// compareParents checks that the health and the history of each parent are those of its children.
+func (r *run) compareParents(ctx context.Context, t *tenant, listed map[string]*carillonv1.TimerStatus, at millis) error {
 	for id, p := range t.parents {
-		if p.keepRuns == 0 || len(p.succeeded) == 0 {
+		if p.asTimer == nil {
 			continue
 		}
-		response, _, err := ask(ctx, r, carillonv1.TimersClient.ListRuns, &carillonv1.ListRunsRequest{Namespace: t.namespace, Id: id})
-		if err != nil {
+		if err := p.asTimer.compareHealth(listed[id], at); err != nil {
+			return fmt.Errorf("%s: %w; but the cluster has %s", id, err, compact(listed[id]))
+		}
+		if err := r.compareHistory(ctx, t, p.asTimer, listed[id]); err != nil {
 			return err
 		}
-		counts := map[millis]int{}
-		for _, run := range response.Runs {
-			if run.Outcome == runSucceeded {
-				counts[instantOf(run.Due)]++
-			}
-		}
-		for _, run := range p.succeeded {
-			if pushedOut := len(response.Runs) >= int(p.keepRuns) && counts[run] == 0; counts[run] != 1 && !pushedOut {
-				return fmt.Errorf("the run of %s at %s has succeeded once, but the cluster has %s", id, show(run), compact(response))
-			}
-		}
-		p.succeeded = nil
 	}
 	return nil
 }

@@ -76,7 +76,10 @@ func (r *run) compareReporting(ctx context.Context, t *tenant, listed map[string
 			differences = append(differences, fmt.Errorf("%s is %v, and %w; but the cluster has %s", tm.id, tm, err, compact(listed[tm.id])))
 		}
 	}
-	differences = append(differences, r.compareNotices(t, listed), r.compareHistories(ctx, t, listed), r.compareParents(ctx, t))
+	differences = append(differences, r.compareNotices(t, listed), r.compareParents(ctx, t, listed, at))
+	for _, tm := range t.all(func(tm *timer) bool { return tm.state != absent && tm.expiry == 0 }) {
+		differences = append(differences, r.compareHistory(ctx, t, tm, listed[tm.id]))
+	}
 	if err := errors.Join(differences...); err != nil {
 		return err
 	}

@@ -233,7 +233,7 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	}
 	for _, p := range t.parents {
 		p.imported = start
-		p.succeeded = nil
+		p.asTimer = nil
 	}
 	return err
 }

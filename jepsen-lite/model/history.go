@@ -66,22 +66,22 @@ func (h *history) keep(runs int32) {
 	h.smallestKeep = min(h.smallestKeep, runs)
 }
 
-// compareHistories holds the runs of each timer that has changed since the last comparison against the model.
-func (r *run) compareHistories(ctx context.Context, t *tenant, listed map[string]*carillonv1.TimerStatus) error {
-	for _, tm := range t.all(func(tm *timer) bool { return tm.keepRuns != 0 && tm.state != absent && tm.expiry == 0 }) {
-		seen := fmt.Sprint(tm.state, tm.delivery != nil, listed[tm.id].GetRevision(), listed[tm.id].GetRecentOutcomes())
-		if t.comparedRuns[tm.id] == seen {
-			continue
-		}
-		response, at, err := ask(ctx, r, carillonv1.TimersClient.ListRuns, &carillonv1.ListRunsRequest{Namespace: t.namespace, Id: tm.id})
-		if err == nil {
-			err = tm.compareRuns(response, t.holidays, at)
-		}
-		if err != nil {
-			return fmt.Errorf("the runs of %s: %w; the cluster has %s", tm.id, err, compact(response))
-		}
-		t.comparedRuns[tm.id] = seen
+// compareHistory holds the runs of a timer against the model, if it has changed since the last comparison. The status is nil
+// if it has finished.
+func (r *run) compareHistory(ctx context.Context, t *tenant, tm *timer, status *carillonv1.TimerStatus) error {
+	seen := fmt.Sprint(tm.state, tm.delivery != nil, status.GetRevision(), status.GetRecentOutcomes())
+	if tm.keepRuns == 0 || t.comparedRuns[tm.id] == seen {
+		return nil
 	}
+	request := &carillonv1.ListRunsRequest{Namespace: t.namespace, Id: tm.id}
+	response, at, err := ask(ctx, r, carillonv1.TimersClient.ListRuns, request)
+	if err == nil {
+		err = tm.compareRuns(response, t.holidays, at)
+	}
+	if err != nil {
+		return fmt.Errorf("the runs of %s: %w; the cluster has %s", tm.id, err, compact(response))
+	}
+	t.comparedRuns[tm.id] = seen
 	return nil
 }
 
@@ -127,8 +127,11 @@ func (t *timer) compareRuns(response *carillonv1.ListRunsResponse, h holidays, a
 
 // withoutPresentRun checks the run that has not ended, and returns the others.
 func (t *timer) withoutPresentRun(runs []*carillonv1.Run) ([]*carillonv1.Run, error) {
+	if t.rule.overlap == carillonv1.Overlap_OVERLAP_ALLOW { // it has one for each child, and those come by themselves
+		return slices.DeleteFunc(slices.Clone(runs), isPresent), nil
+	}
 	var present *carillonv1.Run
-	if len(runs) > 0 && runs[0].Outcome >= carillonv1.RunOutcome_RUN_OUTCOME_WAITING {
+	if len(runs) > 0 && isPresent(runs[0]) {
 		present, runs = runs[0], runs[1:]
 	}
 	want, attempts := carillonv1.RunOutcome_RUN_OUTCOME_UNSPECIFIED, int32(0)
@@ -145,6 +148,10 @@ func (t *timer) withoutPresentRun(runs []*carillonv1.Run) ([]*carillonv1.Run, er
 		return nil, fmt.Errorf("its present run is %v with %d attempts", want, attempts)
 	}
 	return runs, nil
+}
+
+func isPresent(run *carillonv1.Run) bool {
+	return run.Outcome >= carillonv1.RunOutcome_RUN_OUTCOME_WAITING
 }
 
 func (e endedRun) matches(run *carillonv1.Run) bool {

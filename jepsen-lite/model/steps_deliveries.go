@@ -85,26 +85,23 @@ func (r *run) receiveOnce(ctx context.Context, t *tenant, queue string, most int
 	return len(response.Deliveries), r.accept(ctx, t, queue, response.Deliveries, at)
 }
 
-// accept checks what a consumer of a queue has got in an interval, and puts it in flight. It acks children at once.
+// accept checks what a consumer of a queue has got in an interval, and puts it in flight. It answers children at once.
 func (r *run) accept(ctx context.Context, t *tenant, queue string, deliveries []*carillonv1.Delivery, at interval) error {
 	for _, tm := range t.all(func(tm *timer) bool { return tm.state == pending && tm.queue == queue }) {
 		tm.noteJudged(at)
 	}
-	var children [][]byte
 	for _, d := range deliveries {
 		r.note("  %s due %s, attempt %d, dispatched %s", d.Id, show(instantOf(d.Due)), d.Attempt, show(instantOf(d.HandedOut)))
 		if err := t.receive(d, queue, r.cluster.shards, at); err != nil {
 			return fmt.Errorf("%s was delivered, but %w", d.Id, err)
 		}
 		if isFamily(d.Id) {
-			children = append(children, d.Token)
+			if err := r.answerChild(ctx, t, d); err != nil {
+				return err
+			}
 		}
 	}
-	if len(children) == 0 {
-		return nil
-	}
-	_, _, err := r.ack(ctx, "", children...)
-	return err
+	return nil
 }
 
 // receive checks that the model allows a delivery, and puts it in flight.
@@ -323,12 +320,12 @@ func (d *delivery) ending(tm *timer, outcome carillonv1.RunOutcome, note string,
 	return endedRun{due: d.due, started: d.dispatched, ended: at, attempts: tm.attempts + 1, outcome: outcome, note: note}
 }
 
-// notesOf is a note for each of some acks; nil if the note is empty.
-func notesOf(note string, acks int) []string {
+// notesOf is the notes of a request with one ack; nil if the note is empty.
+func notesOf(note string) []string {
 	if note == "" {
 		return nil
 	}
-	return slices.Repeat([]string{note}, acks)
+	return []string{note}
 }
 
 func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack) (done bool, at interval, err error) {
@@ -338,7 +335,7 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 	}
 	switch {
 	case d.stream != nil && nack == nil:
-		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}, AckNotes: notesOf(r.ackNote(d), 1)})
+		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}, AckNotes: notesOf(r.ackNote(d))})
 	case d.stream != nil:
 		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Nacks: []*carillonv1.Nack{nack}})
 	case nack == nil:
@@ -351,8 +348,8 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 	return done, at, err
 }
 
-func (r *run) ack(ctx context.Context, note string, tokens ...[]byte) (done bool, at interval, err error) {
-	request := &carillonv1.AckRequest{Tokens: tokens, Notes: notesOf(note, len(tokens))}
+func (r *run) ack(ctx context.Context, note string, token []byte) (done bool, at interval, err error) {
+	request := &carillonv1.AckRequest{Tokens: [][]byte{token}, Notes: notesOf(note)}
 	return untilSettled(ctx, r, carillonv1.DeliveriesClient.Ack, request)
 }
 
