@@ -202,6 +202,27 @@ func (t *tenant) waitingNotices() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.notices)), func(id string) bool { return !t.notices[id].waits })
 }
 
+// outage fails the deliveries of a queue several times in a row, which single answers rarely do.
+func outage(ctx context.Context, r *run, t *tenant) error {
+	queue := pick(r, queueNames...)
+	for range 3 {
+		before := len(t.inFlight)
+		if _, err := r.receiveOnce(ctx, t, queue, 5, len(t.owed(queue, now()+1)) > 0); err != nil {
+			return err
+		}
+		for _, d := range slices.Clone(t.inFlight[before:]) {
+			nack := &carillonv1.Nack{Token: d.token, Delay: protoDuration(1), Error: d.note()}
+			if err := r.settle(ctx, t, d, nack); err != nil {
+				return err
+			}
+		}
+		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // takeNotices receives notices until all that wait have come, and acks them.
 func takeNotices(ctx context.Context, r *run, t *tenant) error {
 	owed := t.waitingNotices()

@@ -79,6 +79,7 @@ var steps = []step{
 	{name: "limit", feature: "queue-rates", weight: 2, take: limitQueueRate},
 	{name: "defaults", feature: "defaults", weight: 2, take: changeDefaults},
 	{name: "notices", feature: "notices", weight: 2, take: takeNotices},
+	{name: "outage", feature: "notices", weight: 2, take: outage},
 	{name: "quota", feature: "quotas", weight: 1, take: changeQuota},
 	{name: "job", feature: "jobs", weight: 4, take: startJob},
 	{name: "undo", feature: "jobs", weight: 3, take: undoJob},
