@@ -46,8 +46,14 @@ class Browser:
         return [e.text for e in self.driver.find_elements("css selector", selector)]
 
     def open(self, view: str) -> None:
+        """Shows a view of the namespace. It keeps the page loaded, because loading takes longer than most tests."""
         name, _, query = view.partition("?")
-        self.driver.get(f"{URL}/?{uuid.uuid4()}#{name}?namespace={self.namespace}&{query}")
+        if not self.driver.current_url.startswith(URL):
+            self.driver.get(URL)
+        self.driver.execute_script("""
+            document.querySelectorAll(".warnings > *, .notices > *").forEach((message) => message.remove());
+            history.pushState(null, "", arguments[0]);
+            dispatchEvent(new Event("hashchange"));""", f"#{name}?namespace={self.namespace}&{query}")
         self.find("main:has(h1):not(:has([aria-busy]))")
 
     def lists(self, ids: list[str]) -> None:
@@ -308,6 +314,7 @@ class PageTest(unittest.TestCase):
         self.b.fill(namespace=other.namespace + Keys.ENTER)
         self.b.sees("theirs", "td")
         self.assertIn(other.namespace, self.b.driver.current_url)
+        self.b.driver.get("about:blank")
         self.b.driver.get(link)
         self.b.sees("ours", "dl")
 
