@@ -1,8 +1,8 @@
 package outbox
 
 import (
-	"cmp"
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -10,7 +10,6 @@ import (
 	"github.com/carillon-timers/carillon/client"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/proto/input"
-	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/transport/jsonreq"
 )
 
@@ -19,36 +18,28 @@ import (
 const (
 	// touchSlack is the least that Carillon takes. It makes Carillon write a touch to its log, and so remember its request ID.
 	touchSlack = time.Millisecond
-	// overtakenDelay is the least delay of a timer that the next row takes back; see row.request.
+	// overtakenDelay is the least delay of a timer that the next row moves; see row.request.
 	overtakenDelay = 10 * time.Second
 )
 
 // request returns the request of a schedule or a touch. clock is the cluster's, and sinceRead has passed since the row was
-// read.
-//
-// A delay counts from the row's time. The request has what is left of it, as a delay too, so it does not matter whether
-// the clocks of the database and the cluster agree.
+// read. The timer is as if it had been created at the row's time; see due.go.
 func (r *row) request(clock client.Clock, sinceRead time.Duration) (*carillonv1.ScheduleRequest, []string, error) {
-	age := r.age + sinceRead
-	if clock.Test {
-		age = 0 // a test clock stands still
+	if clock.Test { // it stands still, so the row has no age
+		return r.decode(r.operation, clock.Now)
 	}
-	writtenAt := clock.Now.Add(-age)
+	writtenAt := clock.Now.Add(-r.age - sinceRead)
 	request, warnings, err := r.decode(r.operation, writtenAt)
 	if err != nil {
 		return nil, nil, err
 	}
-	timer := request.Timer
-	dueAfter, isSimple := dueAfter(timer, writtenAt)
-	if delay := timer.GetDelay().AsDuration(); delay > 0 {
-		setDelay(timer, max(0, delay-age))
-	}
-	// After an outage a timer can be overdue although the next row cancelled or moved it in time. It must not fire in the
-	// moment between the two rows. The row is sent all the same, in case the next one is refused.
-	if isSimple && dueAfter-age < overtakenDelay && r.isOvertaken(dueAfter, writtenAt) {
-		if timer.Expiry == nil || timer.Expiry.AsTime().After(clock.Now.Add(overtakenDelay+sendTimeout)) {
-			setDelay(timer, overtakenDelay)
-		}
+	due, known := backdate(request, writtenAt, clock.Now)
+
+	// After an outage a timer can be overdue although the next row moved it in time. It must not fire in the moment between
+	// the two rows. The row is sent all the same, in case the next one is refused.
+	until := latestDue(request.Timer, clock.Now.Add(overtakenDelay))
+	if known && until.After(due) && until.After(clock.Now) && r.isOvertaken(due.Sub(writtenAt), writtenAt) {
+		setDue(request, until, clock.Now)
 	}
 	return request, warnings, nil
 }
@@ -57,8 +48,8 @@ func (r *row) request(clock client.Clock, sinceRead time.Duration) (*carillonv1.
 func (r *row) decode(op operation, at time.Time) (*carillonv1.ScheduleRequest, []string, error) {
 	body := []byte(op.body)
 	// Relative timestamps are rounded down to the millisecond, so their base is rounded up.
-	clock := input.Clock{Now: at.Add(time.Millisecond - 1).Truncate(time.Millisecond), In: (*recur.Zones)(nil).In}
-	request, warnings, err := jsonreq.Put{ID: r.id, Body: body}.Decode(clock, nil)
+	clock := input.Clock{Now: ceilToMillisecond(at), In: embeddedZones.In}
+	request, warnings, err := jsonreq.Put{ID: r.id, Body: body}.Decode(clock, embeddedZones)
 	if invalid, ok := errors.AsType[*jsonreq.InvalidError](err); ok {
 		invalid.Field = jsonreq.NameInPut(body, invalid.Field)
 	}
@@ -66,7 +57,7 @@ func (r *row) decode(op operation, at time.Time) (*carillonv1.ScheduleRequest, [
 		return nil, nil, err
 	}
 	request.Timer.Namespace = r.namespace
-	request.RequestId = cmp.Or(request.RequestId, r.requestID)
+	request.RequestId = r.requestID
 	if op.kind == opTouch {
 		request.IfExists = carillonv1.IfExists_IF_EXISTS_TOUCH
 	}
@@ -76,28 +67,13 @@ func (r *row) decode(op operation, at time.Time) (*carillonv1.ScheduleRequest, [
 	return request, warnings, nil
 }
 
-// dueAfter returns how long after its row's time a timer is due. It is not ok for a timer that recurs.
-func dueAfter(timer *carillonv1.Timer, writtenAt time.Time) (_ time.Duration, ok bool) {
-	switch {
-	case timer.Repeat != nil:
-		return 0, false
-	case timer.Local != "":
-		wall, zone, isLocal := input.Local(timer.Local)
-		due, err := (*recur.Zones)(nil).In(zone, wall)
-		return due.Sub(writtenAt), isLocal && err == nil
-	case timer.GetDue() != nil:
-		return timer.GetDue().AsTime().Sub(writtenAt), true
-	}
-	return timer.GetDelay().AsDuration(), timer.GetDelay() != nil
-}
-
-// isOvertaken reports whether the next row cancels or replaces the timer, and was written before the timer was due.
+// isOvertaken reports whether the next row replaces or touches the timer, and was written before the timer could fire.
 func (r *row) isOvertaken(dueAfter time.Duration, writtenAt time.Time) bool {
-	if r.next == nil || r.age-r.next.age >= dueAfter {
+	if r.next == nil || r.next.kind == opCancel {
 		return false
 	}
-	if r.next.kind == opCancel {
-		return true
+	if !r.committedWithNext && r.age-r.next.age >= dueAfter {
+		return false
 	}
 	next, _, err := r.decode(*r.next, writtenAt)
 	if err != nil || next.ExpectedRevision != 0 {
@@ -106,7 +82,18 @@ func (r *row) isOvertaken(dueAfter time.Duration, writtenAt time.Time) bool {
 	return next.IfExists == carillonv1.IfExists_IF_EXISTS_REPLACE || next.IfExists == carillonv1.IfExists_IF_EXISTS_TOUCH
 }
 
-func setDelay(timer *carillonv1.Timer, delay time.Duration) {
-	timer.When = &carillonv1.Timer_Delay{Delay: durationpb.New(delay)}
-	timer.Local = ""
+// voidRequest returns a schedule with the row's request ID that changes nothing, because no timer has the revision that it
+// expects. Carillon remembers the answer, and gives it to an earlier attempt of the row that is still on its way.
+func (r *row) voidRequest() *carillonv1.ScheduleRequest {
+	return &carillonv1.ScheduleRequest{
+		Timer: &carillonv1.Timer{
+			Namespace: r.namespace,
+			Id:        r.id,
+			When:      &carillonv1.Timer_Delay{Delay: durationpb.New(time.Hour)},
+			Target:    &carillonv1.Timer_Queue{Queue: "void"},
+		},
+		IfExists:         carillonv1.IfExists_IF_EXISTS_REPLACE,
+		ExpectedRevision: math.MaxInt64,
+		RequestId:        r.requestID,
+	}
 }

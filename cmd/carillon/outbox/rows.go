@@ -37,6 +37,10 @@ type row struct {
 	operation
 	// next is the key's second row, or nil.
 	next *operation
+	// committedWithNext says that one transaction has written both rows.
+	committedWithNext bool
+	// cancelled says that a later row of the timer is a cancel.
+	cancelled bool
 }
 
 func (r *row) size() int {
@@ -62,6 +66,11 @@ SELECT * FROM (
 		first.operation, coalesce(first.body, ''), extract(epoch FROM statement_timestamp() - first.created_at)::float8,
 		second.operation, coalesce(second.body, ''),
 		coalesce(extract(epoch FROM statement_timestamp() - second.created_at)::float8, 0),
+		coalesce(first.transaction_id = second.transaction_id, false),
+		first.seq < coalesce((
+			SELECT seq FROM carillon.outbox WHERE operation = 'cancel' AND namespace = first.namespace AND id = first.id
+			ORDER BY seq DESC LIMIT 1
+		), 0),
 		sum(coalesce(octet_length(first.body), 0) + coalesce(octet_length(second.body), 0))
 			OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
 	FROM (%s) chosen (key, seen)
@@ -119,7 +128,7 @@ func (p *page) queue(batch *pgx.Batch, keysSQL string, args ...any) {
 			var nextKind *string
 			var nextBody string
 			err := rows.Scan(&seen, &r.key, &r.seq, &r.namespace, &r.id, &r.requestID, &r.attempts,
-				&r.kind, &r.body, &age, &nextKind, &nextBody, &nextAge, nil)
+				&r.kind, &r.body, &age, &nextKind, &nextBody, &nextAge, &r.committedWithNext, &r.cancelled, nil)
 			if err != nil {
 				return err
 			}

@@ -23,17 +23,18 @@ UPDATE carillon.settings SET default_namespace = '{{.Namespace}}';
 
 -- The operations that have not reached Carillon yet.
 CREATE TABLE IF NOT EXISTS carillon.outbox (
-    seq        bigint GENERATED ALWAYS AS IDENTITY, -- for one key, the order of the commits
-    key        bigint NOT NULL,                     -- a hash of namespace and ID
-    namespace  text NOT NULL,
-    id         text NOT NULL,
-    operation  text NOT NULL,                       -- schedule, touch or cancel
-    body       text,
-    created_at timestamptz NOT NULL DEFAULT clock_timestamp(),
-    request_id uuid NOT NULL DEFAULT gen_random_uuid(),
-    attempts   integer NOT NULL DEFAULT 0,
-    retry_at   timestamptz,                         -- set while the row waits
-    last_error text,
+    seq            bigint GENERATED ALWAYS AS IDENTITY, -- for one key, the order of the commits
+    key            bigint NOT NULL,                     -- a hash of namespace and ID
+    namespace      text NOT NULL,
+    id             text NOT NULL,
+    operation      text NOT NULL,                       -- schedule, touch or cancel
+    body           text,
+    created_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
+    transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
+    request_id     uuid NOT NULL DEFAULT gen_random_uuid(),
+    attempts       integer NOT NULL DEFAULT 0,
+    retry_at       timestamptz,                         -- set while the row waits
+    last_error     text,
     PRIMARY KEY (key, seq)
 ) WITH (
     autovacuum_vacuum_scale_factor = 0,
@@ -42,6 +43,7 @@ CREATE TABLE IF NOT EXISTS carillon.outbox (
 );
 CREATE INDEX IF NOT EXISTS outbox_new ON carillon.outbox (seq) WHERE retry_at IS NULL;
 CREATE INDEX IF NOT EXISTS outbox_waiting ON carillon.outbox (namespace, retry_at) WHERE retry_at IS NOT NULL;
+CREATE INDEX IF NOT EXISTS outbox_cancels ON carillon.outbox (namespace, id, seq) WHERE operation = 'cancel';
 
 -- The operations that Carillon has refused. They stay until you delete them.
 CREATE TABLE IF NOT EXISTS carillon.refusals (

@@ -15,6 +15,8 @@ const (
 	sendTimeout = 2 * time.Second
 	// clockMaxAge is how long a reading of the cluster's clock is carried forward by the relay's own.
 	clockMaxAge = 10 * time.Second
+	// slowReading is how long a reading may take before it is soon replaced.
+	slowReading = 100 * time.Millisecond
 )
 
 // result is how a send has ended.
@@ -49,6 +51,7 @@ type clockReading struct {
 	client.Clock
 	// askedAt is before the cluster read its clock. So the time that is computed from it is never behind.
 	askedAt time.Time
+	maxAge  time.Duration
 }
 
 func newSender(cluster *client.Client) *sender {
@@ -61,9 +64,12 @@ func (s *sender) send(ctx context.Context, r *row) outcome {
 	ctx, cancel := context.WithDeadline(ctx, r.readAt.Add(sendTimeout))
 	defer cancel()
 	o := outcome{row: r}
-	if r.kind == opCancel {
+	switch {
+	case r.kind == opCancel:
 		o.err = s.cancel(ctx, r)
-	} else {
+	case r.cancelled:
+		o.err = s.void(ctx, r)
+	default:
 		o.warnings, o.err = s.schedule(ctx, r)
 	}
 	o.result = resultOf(o.err)
@@ -74,6 +80,22 @@ func (s *sender) cancel(ctx context.Context, r *row) error {
 	_, err := s.cluster.CancelRequest(ctx, &carillonv1.CancelRequest{Namespace: r.namespace, Id: r.id, RequestId: r.requestID})
 	if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrNotPending) {
 		return nil // no such timer is pending, which is what the application wanted
+	}
+	return err
+}
+
+// void takes the place of a schedule or a touch that a later row cancels, so that its timer never fires.
+//
+// It cancels at once, because the row might have moved a timer that is about to fire. The row may also have been sent
+// before, and must not arrive after the cancel. So its request ID is used up, unless a quota would make the cancel wait.
+func (s *sender) void(ctx context.Context, r *row) error {
+	if err := s.cancel(ctx, r); err != nil {
+		return err
+	}
+	_, err := s.cluster.ScheduleRequest(ctx, r.voidRequest())
+	overloaded, _ := errors.AsType[*client.OverloadedError](err)
+	if resultOf(err) == refused || overloaded != nil && overloaded.Quota != "" {
+		return nil
 	}
 	return err
 }
@@ -100,13 +122,16 @@ func (s *sender) clock(ctx context.Context, namespace string) (client.Clock, err
 	case <-ctx.Done():
 		return client.Clock{}, client.ErrUnavailable
 	}
-	if reading.Test || time.Since(reading.askedAt) > clockMaxAge {
+	if reading.Test || time.Since(reading.askedAt) > reading.maxAge {
 		askedAt := time.Now()
 		clock, err := s.cluster.NamespaceClock(ctx, namespace)
 		if err != nil {
 			return clock, err
 		}
-		reading = clockReading{Clock: clock, askedAt: askedAt}
+		reading = clockReading{Clock: clock, askedAt: askedAt, maxAge: clockMaxAge}
+		if took := time.Since(askedAt); took > slowReading {
+			reading.maxAge = 2 * took // it may be ahead by as long as it took
+		}
 	}
 	if reading.Test {
 		return reading.Clock, nil
