@@ -74,6 +74,33 @@ func TestAFullNamespaceHoldsUpNoOther(t *testing.T) {
 	}
 }
 
+// More rows are locked than one query looks at. Half of them are new, and half have waited.
+func TestLockedRowsHoldUpNoOther(t *testing.T) {
+	s := newSharedSite(t)
+	const rows = 2200
+	s.exec(fmt.Sprintf("SELECT carillon.schedule('t' || n, %s) FROM generate_series(1, %d) n", inAnHour, rows))
+	s.exec("UPDATE carillon.outbox SET retry_at = now() WHERE seq % 2 = 0")
+	giveUp, err := s.connect().Begin(t.Context())
+	must(t, err)
+	_, err = giveUp.Exec(t.Context(), "DELETE FROM carillon.outbox")
+	must(t, err)
+	s.exec(`SELECT carillon.schedule('t1', '{"in":"1h","queue":"q","text":"behind"}')`)
+	s.exec("SELECT carillon.schedule('new', " + inAnHour + "), carillon.schedule('waited', " + inAnHour + ")")
+	s.exec("UPDATE carillon.outbox SET retry_at = now() WHERE id = 'waited'")
+	r := s.startRelay()
+	eventually(t, "the other IDs have passed", func() bool {
+		return s.count("carillon.outbox") == rows+1 && s.count("carillon.outbox WHERE last_error LIKE '%locked%'") == 1
+	})
+	must(t, giveUp.Commit(t.Context()))
+	s.awaitEmpty()
+	if timers := s.timers(s.name); len(timers) != 3 || string(timers["t1"].Payload) != "behind" {
+		t.Errorf("got %d timers, want new, waited and the second t1", len(timers))
+	}
+	if strings.Contains(r.logged(), "no longer active") {
+		t.Error("the relay has lost the lease")
+	}
+}
+
 func TestADeadShardHoldsUpNoOther(t *testing.T) {
 	s := newSharedSite(t)
 	const shardCount = 6

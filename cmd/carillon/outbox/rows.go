@@ -41,6 +41,8 @@ type row struct {
 	committedWithNext bool
 	// cancelled says that a later row of the timer is a cancel.
 	cancelled bool
+	// locked says that an open transaction has locked, changed or deleted the row.
+	locked bool
 }
 
 func (r *row) size() int {
@@ -58,6 +60,12 @@ const maxReadBytes = 8 << 20
 const forceIndexes = `
 SELECT set_config(name, 'off', true) FROM unnest('{enable_seqscan,enable_bitmapscan,enable_sort}'::text[]) name`
 
+// unlockedSQL holds for the row "candidate" unless another transaction has locked it. Only a row with an xmax can be locked,
+// which spares the others the write of a trial.
+const unlockedSQL = `(candidate.xmax = 0 OR EXISTS (
+	SELECT FROM carillon.outbox WHERE key = candidate.key AND seq = candidate.seq FOR UPDATE SKIP LOCKED
+))`
+
 // firstRowsSQL returns the first two rows of each key that a query (%s) chooses. That query also says how many rows it has
 // looked at for each key.
 const firstRowsSQL = `
@@ -71,10 +79,13 @@ SELECT * FROM (
 			SELECT seq FROM carillon.outbox WHERE operation = 'cancel' AND namespace = first.namespace AND id = first.id
 			ORDER BY seq DESC LIMIT 1
 		), 0),
+		NOT first.unlocked,
 		sum(coalesce(octet_length(first.body), 0) + coalesce(octet_length(second.body), 0))
 			OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
 	FROM (%s) chosen (key, seen)
-	JOIN LATERAL (SELECT * FROM carillon.outbox WHERE key = chosen.key ORDER BY seq LIMIT 1) first ON true
+	JOIN LATERAL (
+		SELECT *, ` + unlockedSQL + ` AS unlocked FROM carillon.outbox candidate WHERE key = chosen.key ORDER BY seq LIMIT 1
+	) first ON true
 	LEFT JOIN LATERAL (
 		SELECT * FROM carillon.outbox WHERE key = first.key AND seq > first.seq ORDER BY seq LIMIT 1
 	) second ON true
@@ -85,8 +96,9 @@ const givenKeysSQL = `SELECT unnest($1::bigint[]), 1`
 // newKeysSQL starts at the lowest row each time. A cursor would miss a slow transaction that commits a lower number behind it.
 const newKeysSQL = `
 SELECT key, count(*) FROM (
-	SELECT key, seq FROM carillon.outbox
+	SELECT key, seq FROM carillon.outbox candidate
 	WHERE retry_at IS NULL AND key NOT IN (SELECT unnest($1::bigint[])) AND namespace <> ALL ($2::text[])
+		AND ` + unlockedSQL + `
 	ORDER BY seq LIMIT $3
 ) lowest GROUP BY key ORDER BY min(seq)`
 
@@ -100,8 +112,8 @@ WITH RECURSIVE namespaces (name) AS (
 )
 SELECT key, count(*) FROM (
 	SELECT key, turn FROM namespaces, LATERAL (
-		SELECT key, row_number() OVER (ORDER BY retry_at ROWS UNBOUNDED PRECEDING) AS turn FROM carillon.outbox
-		WHERE namespace = name AND retry_at <= now() AND key NOT IN (SELECT unnest($1::bigint[]))
+		SELECT key, row_number() OVER (ORDER BY retry_at ROWS UNBOUNDED PRECEDING) AS turn FROM carillon.outbox candidate
+		WHERE namespace = name AND retry_at <= now() AND key NOT IN (SELECT unnest($1::bigint[])) AND ` + unlockedSQL + `
 		ORDER BY retry_at LIMIT $3
 	) due
 	WHERE name <> ALL ($2::text[]) ORDER BY turn LIMIT $3
@@ -128,7 +140,7 @@ func (p *page) queue(batch *pgx.Batch, keysSQL string, args ...any) {
 			var nextKind *string
 			var nextBody string
 			err := rows.Scan(&seen, &r.key, &r.seq, &r.namespace, &r.id, &r.requestID, &r.attempts,
-				&r.kind, &r.body, &age, &nextKind, &nextBody, &nextAge, &r.committedWithNext, &r.cancelled, nil)
+				&r.kind, &r.body, &age, &nextKind, &nextBody, &nextAge, &r.committedWithNext, &r.cancelled, &r.locked, nil)
 			if err != nil {
 				return err
 			}
@@ -181,17 +193,23 @@ func (db *database) read(ctx context.Context, s selection) (*pages, error) {
 	return found, nil
 }
 
+// The next statements pass over a row that somebody has locked, because all other rows would wait with it. If it outlasts
+// that transaction, it is sent again.
+
 const refuseSQL = `
 INSERT INTO carillon.refusals (request_id, namespace, id, operation, body, created_at, reason, message)
 SELECT request_id, namespace, id, operation, body, created_at, reason, message
 FROM unnest($1::bigint[], $2::bigint[], $3::text[], $4::text[]) refused (key, seq, reason, message),
-	LATERAL (SELECT * FROM carillon.outbox WHERE key = refused.key AND seq = refused.seq LIMIT 1) found
+	LATERAL (SELECT * FROM carillon.outbox WHERE key = refused.key AND seq = refused.seq FOR UPDATE SKIP LOCKED) found
 ON CONFLICT DO NOTHING`
 
 // deleteSQL also compares the request ID, because the numbers begin again if the table is created anew.
 const deleteSQL = `
 DELETE FROM carillon.outbox WHERE ctid = ANY (ARRAY(
-	SELECT (SELECT ctid FROM carillon.outbox WHERE key = done.key AND seq = done.seq AND request_id = done.request_id)
+	SELECT (
+		SELECT ctid FROM carillon.outbox WHERE key = done.key AND seq = done.seq AND request_id = done.request_id
+		FOR UPDATE SKIP LOCKED
+	)
 	FROM unnest($1::bigint[], $2::bigint[], $3::uuid[]) done (key, seq, request_id)
 ))`
 
@@ -201,7 +219,10 @@ UPDATE carillon.outbox
 SET retry_at = clock_timestamp() + make_interval(secs => 0.25 * 2 ^ least(attempts, 4)),
 	attempts = attempts + 1,
 	last_error = $2::jsonb ->> key::text
-WHERE key = ANY ($1::bigint[]) AND coalesce(retry_at, now()) <= now()`
+WHERE ctid = ANY (ARRAY(
+	SELECT ctid FROM carillon.outbox WHERE key = ANY ($1::bigint[]) AND coalesce(retry_at, now()) <= now()
+	FOR UPDATE SKIP LOCKED
+))`
 
 // settle deletes the rows that are applied, moves those that are refused, and makes the others wait.
 func (db *database) settle(ctx context.Context, outcomes []outcome) error {

@@ -19,6 +19,8 @@ const (
 	slowReading = 100 * time.Millisecond
 )
 
+var errLocked = errors.New("an earlier row of this ID is locked by an open transaction")
+
 // result is how a send has ended.
 type result int
 
@@ -65,6 +67,8 @@ func (s *sender) send(ctx context.Context, r *row) outcome {
 	defer cancel()
 	o := outcome{row: r}
 	switch {
+	case r.locked:
+		o.err = errLocked
 	case r.kind == opCancel:
 		o.err = s.cancel(ctx, r)
 	case r.cancelled:
