@@ -147,42 +147,72 @@ func TestTLSAndTokens(t *testing.T) {
 	admin, err := client.Dial(t.Context(), client.Config{Addrs: s.cluster.Addrs(), TLS: certs, Token: adminToken})
 	must(t, err)
 	defer admin.Close()
-	tokenFile := filepath.Join(t.TempDir(), "token")
-	issue := func(name string) {
-		wanted := client.Token{Name: name, Roles: []string{"schedule"}, Namespaces: []string{s.name}}
+	issue := func(file string, wanted client.Token) {
 		token, err := admin.CreateToken(t.Context(), wanted)
 		must(t, err)
-		must(t, os.WriteFile(tokenFile, []byte(token.Secret), 0o600))
+		must(t, os.WriteFile(file, []byte(token.Secret), 0o600))
 	}
-	issue("first")
-	r := s.startRelayAt(s.url(), "--tls", certs, "--token-file", tokenFile)
-	s.exec("SELECT carillon.schedule('foreign', " + inAnHour + ", 'other'), carillon.schedule('own', " + inAnHour + ")")
-	s.awaitEmpty()
+	schedule, own := []string{"schedule"}, []string{s.name}
+	for want, token := range map[string]client.Token{
+		"which is the schema's default": {Name: "tenant", Roles: schedule, Namespaces: []string{"other"}},
+		"needs the role schedule":       {Name: "reader", Roles: []string{"read"}, Namespaces: own},
+	} {
+		file := filepath.Join(t.TempDir(), "token")
+		issue(file, token)
+		r := s.startRelayAt(s.url(), "--tls", certs, "--token-file", file)
+		eventually(t, "the relay ends", func() bool { return !r.Up() })
+		if log := r.logged(); !strings.Contains(log, want) || strings.Contains(log, "relay is active") {
+			t.Errorf("got %q, want %q", log, want)
+		}
+	}
 
-	// A token that is no longer good is not the fault of a row.
+	// A token that does not suit is not the fault of a row.
+	file := filepath.Join(t.TempDir(), "token")
+	issue(file, client.Token{Name: "first", Roles: schedule, Namespaces: own, Prefix: "own"})
+	r := s.startRelayAt(s.url(), "--tls", certs, "--token-file", file)
+	s.exec("SELECT carillon.schedule('foreign', " + inAnHour + ", 'other'), carillon.schedule('own', " + inAnHour + ")")
+	eventually(t, "only the row of the other namespace waits", func() bool {
+		return s.count("carillon.outbox") == 1 && s.count("carillon.outbox WHERE last_error LIKE '%token%'") == 1
+	})
 	_, err = admin.RevokeToken(t.Context(), "first")
 	must(t, err)
 	s.exec("SELECT carillon.schedule('later', " + inAnHour + ")")
 	eventually(t, "the relay is not ready", func() bool { return r.get("/readyz") == "cluster unavailable" })
-	issue("second")
+	issue(file, client.Token{Name: "second", Roles: schedule, Namespaces: []string{s.name, "other"}})
 	s.awaitEmpty()
-	got := s.texts("SELECT id || ' ' || reason FROM carillon.refusals")
-	if want := []string{"foreign OTHER_TENANT"}; !slices.Equal(got, want) {
-		t.Errorf("got the refusals %q, want %q", got, want)
+	if got := s.texts("SELECT message FROM carillon.refusals"); len(got) > 0 {
+		t.Errorf("got the refusals %q", got)
 	}
+}
+
+func TestARelayIsNotReadyWithoutAMajority(t *testing.T) {
+	s := newSharedSite(t)
+	s.cluster = startCluster(t, planCluster(t, 3, 1))
+	r := s.startRelay()
+	eventually(t, "the relay is active", r.isActive)
+	s.cluster.Nodes[1].Kill()
+	s.cluster.Nodes[2].Kill()
+	eventually(t, "the relay is not ready", func() bool {
+		return r.get("/readyz") == "cluster unavailable" && r.metric("cluster_up") == 0
+	})
+	startCluster(t, s.cluster)
+	eventually(t, "the relay is active again", r.isActive)
 }
 
 func TestAMistakeInTheSetupEndsTheRelay(t *testing.T) {
 	s := newSharedSite(t)
 	s.exec(fmt.Sprintf(`CREATE ROLE %[1]s LOGIN PASSWORD 'hunter2'; GRANT USAGE ON SCHEMA carillon TO %[1]s;
-		GRANT SELECT, UPDATE, DELETE ON ALL TABLES IN SCHEMA carillon TO %[1]s`, s.name))
+		GRANT SELECT, UPDATE, DELETE ON ALL TABLES IN SCHEMA carillon TO %[1]s;
+		CREATE ROLE %[1]s_bare LOGIN PASSWORD 'hunter2'`, s.name))
+	bare := strings.Replace(s.url(), "postgres@", s.name+"_bare:hunter2@", 1)
 	login := func(password string) string { return strings.Replace(s.url(), "postgres@", s.name+":"+password+"@", 1) }
 	for want, flags := range map[string][]string{
-		"password authentication failed":    {login("hunter3")},
-		"lacks INSERT on carillon.refusals": {login("hunter2")},
-		"carillon outbox --print-sql in":    {s.postgres.URL("postgres")},
-		"does not exist":                    {s.postgres.URL("missing")},
-		"its default namespace is":          {s.url(), "--namespace", "shop"},
+		"password authentication failed":                       {login("hunter3")},
+		"lacks INSERT on carillon.refusals":                    {login("hunter2")},
+		"carillon outbox --print-sql in":                       {s.postgres.URL("postgres")},
+		"run the GRANT statements":                             {bare},
+		`"postgres": FATAL: database "missing" does not exist`: {s.postgres.URL("missing")},
+		"its default namespace is":                             {s.url(), "--namespace", "shop"},
 	} {
 		r := s.startRelayAt(flags[0], flags[1:]...)
 		eventually(t, "the relay ends", func() bool { return !r.Up() })

@@ -117,6 +117,10 @@ func (db *database) connect(ctx context.Context) (err error) {
 		return nil
 	}
 	db.conn, err = pgx.ConnectConfig(ctx, db.config)
+	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && isDatabaseMistake(failure) {
+		// The whole error would begin with the attempts that do not matter, such as the one with TLS.
+		return fmt.Errorf("connect to the database %q as %q: %w", db.config.Database, db.config.User, failure)
+	}
 	if err != nil {
 		return err
 	}
@@ -134,7 +138,8 @@ SELECT version, default_namespace, (
 ) FROM carillon.settings`
 
 func (db *database) checkSchema(ctx context.Context) error {
-	const undefinedTable = "42P01"
+	const undefinedTable, permissionDenied = "42P01", "42501"
+	const grantHint = "run the GRANT statements at the top of carillon outbox --print-sql"
 	var version int
 	var namespace, lacking string
 	err := db.conn.QueryRow(ctx, checkSchemaSQL).Scan(&version, &namespace, &lacking)
@@ -142,12 +147,14 @@ func (db *database) checkSchema(ctx context.Context) error {
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), failure != nil && failure.Code == undefinedTable:
 		return fmt.Errorf("%w: it is missing; run the SQL of carillon outbox --print-sql in this database", errSchema)
+	case failure != nil && failure.Code == permissionDenied:
+		return fmt.Errorf("%w: the role %s gets %q; %s", errSchema, db.config.User, failure.Message, grantHint)
 	case err != nil:
 		return err
 	case version != schemaVersion:
 		return fmt.Errorf("%w: it has version %d, expected %d", errSchema, version, schemaVersion)
 	case lacking != "":
-		return fmt.Errorf("%w: the role %s lacks %s", errSchema, db.config.User, lacking)
+		return fmt.Errorf("%w: the role %s lacks %s; %s", errSchema, db.config.User, lacking, grantHint)
 	case db.namespace != "" && db.namespace != namespace:
 		return fmt.Errorf("%w: its default namespace is %q, not %q; to change that, run the SQL of "+
 			"carillon outbox --print-sql --namespace %s", errSchema, namespace, db.namespace, db.namespace)
@@ -167,14 +174,17 @@ const backlogSQL = `
 SELECT count(*), count(retry_at), greatest(0, extract(epoch FROM clock_timestamp() - min(created_at)))::float8
 FROM carillon.outbox`
 
-func (db *database) backlog(ctx context.Context) (Backlog, error) {
-	var b Backlog
+// survey returns the backlog and the schema's default namespace.
+func (db *database) survey(ctx context.Context) (b Backlog, namespace string, err error) {
 	var age float64
-	err := db.transact(ctx, countTimeout, func(batch *pgx.Batch) {
+	err = db.transact(ctx, countTimeout, func(batch *pgx.Batch) {
 		batch.Queue(backlogSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&b.Rows, &b.Waiting, &age) })
+		batch.Queue("SELECT default_namespace FROM carillon.settings").QueryRow(func(row pgx.Row) error {
+			return row.Scan(&namespace)
+		})
 	})
 	b.OldestAge = seconds(age)
-	return b, err
+	return b, namespace, err
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

@@ -45,6 +45,8 @@ type Status struct {
 	DatabaseUp, ClusterUp bool
 	// Backlog is that of the last check. It means nothing unless DatabaseUp.
 	Backlog
+	// DefaultNamespace is that of the schema. It is empty until the database has been reached.
+	DefaultNamespace string
 	// Applied, Refused and Deferred count how the sends of this relay have ended.
 	Applied, Refused, Deferred int64
 }
@@ -54,6 +56,8 @@ type Relay struct {
 	config   Config          // set once
 	postgres *pgx.ConnConfig // set once
 	name     string          // identifies this process in the lease; set once
+	// schemaRead is closed when the database has been reached for the first time.
+	schemaRead chan struct{}
 
 	mu       sync.Mutex
 	status   Status               // guarded by mu
@@ -74,10 +78,11 @@ func New(config Config) (*Relay, error) {
 	}
 	host, _ := os.Hostname() // the name is unique without it
 	return &Relay{
-		config:   config,
-		postgres: postgres,
-		name:     fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:8]),
-		loggedAt: map[string]time.Time{},
+		config:     config,
+		postgres:   postgres,
+		name:       fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:8]),
+		loggedAt:   map[string]time.Time{},
+		schemaRead: make(chan struct{}),
 	}, nil
 }
 
@@ -118,8 +123,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	return errors.Join(databaseErr, clusterErr)
 }
 
-// compete tries for the lease, and runs a term whenever it gets it. A relay that cannot reach the cluster leaves the lease
-// to the others.
+// compete tries for the lease, and runs a term whenever it gets it. A relay that cannot reach the cluster, or whose token
+// does not suit, leaves the lease to the others.
 func (r *Relay) compete(ctx context.Context) {
 	db := &database{config: r.postgres, namespace: r.config.Namespace}
 	defer db.close()

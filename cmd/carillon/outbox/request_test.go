@@ -136,12 +136,12 @@ func TestOnlyTheFaultOfARowRefusesIt(t *testing.T) {
 			&client.InvalidError{Field: "cron"},
 			&client.NotSupportedError{Field: "webhook"},
 			&client.RevisionError{},
-			&client.DeniedError{Reason: carillonv1.ReasonOtherTenant},
 			client.ErrAlreadyExists,
 		},
 		deferred: {
 			&client.OverloadedError{Quota: "max_timers"},
 			&client.DeniedError{Reason: "TOKEN_EXPIRED"},
+			&client.DeniedError{Reason: carillonv1.ReasonOtherTenant},
 			&client.DeniedError{Reason: "ROLE_MISSING"},
 			&client.InvalidError{Field: "address"},
 			&client.StatusError{Code: codes.Internal},

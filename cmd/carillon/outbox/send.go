@@ -143,8 +143,8 @@ func (s *sender) clock(ctx context.Context, namespace string) (client.Clock, err
 	return client.Clock{Now: reading.Now.Add(time.Since(reading.askedAt))}, nil
 }
 
-// resultOf refuses a row only for an error that is known to be about the row. Every other error, such as an expired token,
-// would empty the whole outbox into the refusals.
+// resultOf refuses a row only for an error that is known to be about the row. Every other error, such as that of a wrong
+// token, would empty the whole outbox into the refusals.
 func resultOf(err error) result {
 	if err == nil {
 		return applied
@@ -153,8 +153,8 @@ func resultOf(err error) result {
 		return deferred
 	}
 	switch reasonOf(err) {
-	case carillonv1.ReasonInvalid, carillonv1.ReasonNotSupported, carillonv1.ReasonOtherTenant,
-		carillonv1.ReasonAlreadyExists, carillonv1.ReasonRevision, carillonv1.ReasonPaused, carillonv1.ReasonNotPending:
+	case carillonv1.ReasonInvalid, carillonv1.ReasonNotSupported, carillonv1.ReasonAlreadyExists,
+		carillonv1.ReasonRevision, carillonv1.ReasonPaused, carillonv1.ReasonNotPending:
 		return refused
 	}
 	return deferred

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
@@ -32,14 +33,20 @@ type dependency struct {
 func (r *Relay) watchDatabase(ctx context.Context) error {
 	db := &database{config: r.postgres, namespace: r.config.Namespace}
 	defer db.close()
+	markRead := sync.OnceFunc(func() { close(r.schemaRead) })
 	return r.watch(ctx, dependency{
 		name: "database",
 		check: func(ctx context.Context) error {
-			backlog, err := db.backlog(ctx)
-			if err == nil {
-				r.update(func(s *Status) { s.Backlog = backlog })
+			backlog, namespace, err := db.survey(ctx)
+			if err != nil {
+				return err
 			}
-			return err
+			r.update(func(s *Status) {
+				s.Backlog = backlog
+				s.DefaultNamespace = namespace
+			})
+			markRead()
+			return nil
 		},
 		isMistake: isDatabaseMistake,
 		setUp:     func(s *Status, up bool) { s.DatabaseUp = up },
@@ -47,24 +54,16 @@ func (r *Relay) watchDatabase(ctx context.Context) error {
 }
 
 func (r *Relay) watchCluster(ctx context.Context) error {
-	var cluster *client.Client
-	defer func() {
-		if cluster != nil {
-			cluster.Close()
-		}
-	}()
+	select {
+	case <-r.schemaRead: // the token is checked against the schema's default namespace
+	case <-ctx.Done():
+		return nil
+	}
+	probe := &clusterProbe{config: r.config.Cluster}
+	defer probe.close()
 	return r.watch(ctx, dependency{
-		name: "cluster",
-		check: func(ctx context.Context) (err error) {
-			ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
-			defer cancel()
-			if cluster == nil {
-				cluster, err = client.Dial(ctx, r.config.Cluster)
-				return err
-			}
-			_, err = cluster.Members(ctx)
-			return err
-		},
+		name:  "cluster",
+		check: func(ctx context.Context) error { return probe.check(ctx, r.Status().DefaultNamespace) },
 		isMistake: func(err error) bool {
 			_, denied := errors.AsType[*client.DeniedError](err)
 			_, invalid := errors.AsType[*client.InvalidError](err)

@@ -29,7 +29,7 @@ var Metrics = []Metric{
 	},
 	{
 		Name:   "carillon_outbox_cluster_up",
-		Help:   "1 if a node responds to this relay and accepts its token.",
+		Help:   "1 if this relay reaches the cluster, its token suits, and at least one shard has a leader.",
 		values: flag(func(s outbox.Status) bool { return s.ClusterUp }),
 	},
 	{
