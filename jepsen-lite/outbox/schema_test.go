@@ -202,7 +202,21 @@ func TestTransactionsOnOneTimerTakeTurns(t *testing.T) {
 func TestTheSchemaCanBeAppliedAgain(t *testing.T) {
 	s := newSharedSite(t)
 	s.exec(`SELECT carillon.schedule('before', '{"in":"1h","queue":"q"}')`)
+	open, err := s.connect().Begin(t.Context())
+	must(t, err)
+	_, err = open.Exec(t.Context(), `SELECT carillon.schedule('after', '{"in":"1h","queue":"q"}')`)
+	must(t, err)
+
+	// It waits for no open transaction, and has nothing to remark.
+	config := s.db.Config()
+	config.RuntimeParams["lock_timeout"] = "1s"
+	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) { t.Errorf("got the notice %q", notice.Message) }
+	s.db, err = pgx.ConnectConfig(t.Context(), config)
+	must(t, err)
 	s.createSchema() // without --namespace, which must not reset the default
+	must(t, s.db.Close(t.Context()))
+	s.db = s.connect()
+	must(t, open.Commit(t.Context()))
 	s.exec(`SELECT carillon.schedule('after', '{"in":"1h","queue":"q"}')`)
 	s.startRelay()
 	s.awaitEmpty()

@@ -9,62 +9,75 @@
 --   GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA carillon TO app;
 --   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA carillon TO relay;
 
-CREATE SCHEMA IF NOT EXISTS carillon;
+-- The tables are created once. Even CREATE INDEX IF NOT EXISTS would wait for the open transactions, and make all calls
+-- wait behind it.
+DO $$
+DECLARE
+    callers_timeout text := current_setting('lock_timeout');
+BEGIN
+    PERFORM set_config('lock_timeout', '2s', true);
+    IF to_regnamespace('carillon') IS NULL THEN
+        CREATE SCHEMA carillon;
+    END IF;
+    IF to_regclass('carillon.settings') IS NULL THEN
+        CREATE TABLE carillon.settings (
+            only_row          boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+            version           integer NOT NULL, -- of the tables; a relay refuses a version that it does not know
+            default_namespace text NOT NULL DEFAULT 'default'
+        );
+        INSERT INTO carillon.settings (version) VALUES ({{.Version}});
 
-CREATE TABLE IF NOT EXISTS carillon.settings (
-    only_row          boolean PRIMARY KEY DEFAULT true CHECK (only_row),
-    version           integer NOT NULL, -- of the tables; a relay refuses a version that it does not know
-    default_namespace text NOT NULL DEFAULT 'default'
-);
-INSERT INTO carillon.settings (version) VALUES ({{.Version}}) ON CONFLICT DO NOTHING;
+        -- The operations that have not reached Carillon yet.
+        CREATE TABLE carillon.outbox (
+            seq            bigint GENERATED ALWAYS AS IDENTITY, -- for one key, the order of the commits
+            key            bigint NOT NULL,                     -- a hash of namespace and ID
+            namespace      text NOT NULL,
+            id             text NOT NULL,
+            operation      text NOT NULL,                       -- schedule, touch or cancel
+            body           text,
+            created_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
+            transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
+            request_id     uuid NOT NULL DEFAULT gen_random_uuid(),
+            attempts       integer NOT NULL DEFAULT 0,
+            retry_at       timestamptz,                         -- set while the row waits
+            last_error     text,
+            PRIMARY KEY (key, seq)
+        ) WITH (
+            autovacuum_vacuum_scale_factor = 0,
+            autovacuum_vacuum_threshold = 10000,
+            vacuum_truncate = false -- truncating would lock out the application for a moment
+        );
+        CREATE INDEX outbox_new ON carillon.outbox (seq) WHERE retry_at IS NULL;
+        CREATE INDEX outbox_waiting ON carillon.outbox (namespace, retry_at) WHERE retry_at IS NOT NULL;
+        CREATE INDEX outbox_cancels ON carillon.outbox (namespace, id, seq) WHERE operation = 'cancel';
+
+        -- The operations that Carillon has refused. They stay until you delete them.
+        CREATE TABLE carillon.refusals (
+            request_id uuid PRIMARY KEY,
+            namespace  text NOT NULL,
+            id         text NOT NULL,
+            operation  text NOT NULL,
+            body       text,
+            created_at timestamptz NOT NULL,
+            refused_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+            reason     text NOT NULL, -- stable, such as INVALID_FIELD
+            message    text NOT NULL
+        );
+
+        -- Which relay is active.
+        CREATE TABLE carillon.lease (
+            only_row   boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+            holder     text NOT NULL DEFAULT '',
+            expires_at timestamptz NOT NULL DEFAULT '-infinity'
+        );
+        INSERT INTO carillon.lease DEFAULT VALUES;
+    END IF;
 {{- if .Namespace}}
-UPDATE carillon.settings SET default_namespace = '{{.Namespace}}';
+    UPDATE carillon.settings SET default_namespace = '{{.Namespace}}' WHERE default_namespace <> '{{.Namespace}}';
 {{- end}}
-
--- The operations that have not reached Carillon yet.
-CREATE TABLE IF NOT EXISTS carillon.outbox (
-    seq            bigint GENERATED ALWAYS AS IDENTITY, -- for one key, the order of the commits
-    key            bigint NOT NULL,                     -- a hash of namespace and ID
-    namespace      text NOT NULL,
-    id             text NOT NULL,
-    operation      text NOT NULL,                       -- schedule, touch or cancel
-    body           text,
-    created_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
-    transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
-    request_id     uuid NOT NULL DEFAULT gen_random_uuid(),
-    attempts       integer NOT NULL DEFAULT 0,
-    retry_at       timestamptz,                         -- set while the row waits
-    last_error     text,
-    PRIMARY KEY (key, seq)
-) WITH (
-    autovacuum_vacuum_scale_factor = 0,
-    autovacuum_vacuum_threshold = 10000,
-    vacuum_truncate = false -- truncating would lock out the application for a moment
-);
-CREATE INDEX IF NOT EXISTS outbox_new ON carillon.outbox (seq) WHERE retry_at IS NULL;
-CREATE INDEX IF NOT EXISTS outbox_waiting ON carillon.outbox (namespace, retry_at) WHERE retry_at IS NOT NULL;
-CREATE INDEX IF NOT EXISTS outbox_cancels ON carillon.outbox (namespace, id, seq) WHERE operation = 'cancel';
-
--- The operations that Carillon has refused. They stay until you delete them.
-CREATE TABLE IF NOT EXISTS carillon.refusals (
-    request_id uuid PRIMARY KEY,
-    namespace  text NOT NULL,
-    id         text NOT NULL,
-    operation  text NOT NULL,
-    body       text,
-    created_at timestamptz NOT NULL,
-    refused_at timestamptz NOT NULL DEFAULT clock_timestamp(),
-    reason     text NOT NULL, -- stable, such as INVALID_FIELD
-    message    text NOT NULL
-);
-
--- Which relay is active.
-CREATE TABLE IF NOT EXISTS carillon.lease (
-    only_row   boolean PRIMARY KEY DEFAULT true CHECK (only_row),
-    holder     text NOT NULL DEFAULT '',
-    expires_at timestamptz NOT NULL DEFAULT '-infinity'
-);
-INSERT INTO carillon.lease DEFAULT VALUES ON CONFLICT DO NOTHING;
+    PERFORM set_config('lock_timeout', callers_timeout, true);
+END
+$$;
 
 {{template "checks.sql" .}}
 -- enqueue checks an operation and writes its row.
