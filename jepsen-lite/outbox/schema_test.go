@@ -4,16 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"math/rand/v2"
 	"net/http"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/proto/input"
 )
 
 // put sends a body to the HTTP API, and returns its error or "".
@@ -63,7 +68,21 @@ var badBodies = map[string]string{
 	`{"in":"30m","queue":7}`:                                            "a text in quotes",
 	`{"queue":"q"}`:                                                     "one of in, at, every, cron and period",
 	`{"in":"30m","at":"2040-01-31T08:00Z","queue":"q"}`:                 "only one of in and at",
-	`{"in":"30m","delay":"1h","queue":"q"}`:                             "only one value",
+	`{"in":"30m","delay":"1h","queue":"q"}`:                             "only one value for delay and in",
+	`{"in":"1h","queue":"q","keepRuns":101}`:                            "0 to 100",
+	`{"in":"1h","queue":"q","keepRuns":-1}`:                             "0 to 100",
+	`{"in":"1h","queue":"q","succeedWithin":"0s"}`:                      "1 ms to 100 years",
+	`{"in":"1h","queue":"q","lease":"2d"}`:                              "100 ms to 24 hours",
+	`{"every":"0s","queue":"q"}`:                                        "1 ms to 100 years",
+	`{"period":"1h","queue":"q"}`:                                       "whole days",
+	`{"in":"P1M","queue":"q"}`:                                          "without months and years",
+	`{"in":"-1h30m","queue":"q"}`:                                       "not negative",
+	`{"in":"-1.000s","queue":"q"}`:                                      "not negative",
+	`{"at":"2030-02-30T00:00:00Z","queue":"q"}`:                         "expected a time",
+	`{"at":"2030-02-28T25:00:00Z","queue":"q"}`:                         "expected a time",
+	`{"at":20300228,"queue":"q"}`:                                       "expected a time",
+	`{"in":"1h","queue":"q","ifExists":"touch","expires":"2h"}`:         `invalid expires "2h"`,
+	`{"in":"1h","queue":"q","json":` + spacious + `}`:                   "at most 65536 bytes",
 	`{"in":"soon","queue":"q"}`:                                         `invalid in "soon": expected a duration`,
 	`{"in":"30 mins","queue":"q"}`:                                      "expected a duration",
 	`{"in":"1mo","queue":"q"}`:                                          "expected a duration",
@@ -72,7 +91,7 @@ var badBodies = map[string]string{
 	`{"at":"08:00:00","queue":"q"}`:                                     "expected a time",
 	`{"at":"2040-13-01T08:00Z","queue":"q"}`:                            "expected a time",
 	`{"at":"2040-01-31T08:00:00","queue":"q"}`:                          "a time with its zone",
-	`{"every":"1h","cron":"@daily","queue":"q"}`:                        "only one of every, cron and period",
+	`{"every":"1h","cron":"@daily","queue":"q"}`:                        `invalid cron "@daily": expected only one of`,
 	`{"in":"1h","queue":"q","priority":10}`:                             "0 to 9",
 	`{"in":"1h","queue":"q","priority":1.5}`:                            "a whole number",
 	`{"in":"1h","queue":"q","maxAttempts":0}`:                           "1 to 1000000",
@@ -80,7 +99,7 @@ var badBodies = map[string]string{
 	`{"in":"1h","queue":"q","ifExists":"apply"}`:                        "in an apply",
 	`{"in":"1h","queue":"q","labels":{"customer":7}}`:                   "an object of texts",
 	`{"in":"1h","queue":"q","labels":"x"}`:                              "an object of texts",
-	`{"in":"1h","queue":"q","text":"a","json":{}}`:                      "only one value",
+	`{"in":"1h","queue":"q","text":"a","json":{}}`:                      "only one value for json and text",
 	`{"in":"1h","queue":"q","base64":"hello, world"}`:                   "base64",
 	`{"in":"1h","queue":"q","maxWait":"2h"}`:                            "a touch",
 	`{"every":"1h","queue":"q","ifExists":"touch"}`:                     "a touch with in",
@@ -92,6 +111,9 @@ var badBodies = map[string]string{
 }
 
 var oversized = strings.Repeat("x", 64<<10+1)
+
+// spacious is oversized only with its spaces.
+var spacious = "[" + strings.Repeat("1, ", 30_000) + "1]"
 
 func TestABodyMakesTheSameTimerAsOverHTTP(t *testing.T) {
 	s := newSharedSite(t)
@@ -117,8 +139,12 @@ func TestAMistakeFailsTheTransaction(t *testing.T) {
 	s := newSharedSite(t)
 	expectError := func(want, sql string, args ...any) {
 		t.Helper()
-		if _, err := s.db.Exec(t.Context(), sql, args...); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := s.db.Exec(t.Context(), sql, args...)
+		failure, ok := errors.AsType[*pgconn.PgError](err)
+		if !ok || failure.Code != "22023" || !strings.Contains(failure.Message, want) {
 			t.Errorf("%s %.200s: got %v, want %q", sql, args, err, want)
+		} else if strings.Contains(failure.Where, "\n") {
+			t.Errorf("%s %.200s: the error has the context %q", sql, args, failure.Where)
 		}
 	}
 	for body, want := range badBodies {
@@ -129,11 +155,14 @@ func TestAMistakeFailsTheTransaction(t *testing.T) {
 	}
 	const body = `'{"in":"1h","queue":"q"}'`
 	for sql, want := range map[string]string{
-		"schedule('', " + body + ")":                                 "invalid id",
-		"schedule(NULL, " + body + ")":                               "invalid id (unset)",
-		"schedule(repeat('é', 128), " + body + ")":                   "1 to 255 bytes",
-		"schedule('x', NULL)":                                        "invalid body (unset)",
-		"schedule('x', " + body + ", 'Shop')":                        `invalid namespace "Shop"`,
+		"schedule('', " + body + ")":                                         "invalid id",
+		"schedule(NULL, " + body + ")":                                       "invalid id (unset)",
+		"schedule(repeat('é', 128), " + body + ")":                           "1 to 255 bytes",
+		"schedule('x', NULL)":                                                "invalid body (unset)",
+		"schedule('x', " + body + ", 'Shop')":                                `invalid namespace "Shop"`,
+		`schedule('x', '{"in":"2h","queue":"q","request_id":"r"}')`:          `invalid request_id "r"`,
+		`schedule('x', json_build_object('in', interval '1 month'))`:         "without months",
+		`schedule('x', json_build_object('period', interval '1 mon 1 day'))`: "whole days",
 		"cancel(NULL)":                                               "invalid id",
 		`touch('x', '{"at":"2h","queue":"q"}')`:                      "a touch with in",
 		`touch('x', '{"in":"2h","queue":"q","ifExists":"keep"}')`:    "no ifExists in a touch",
@@ -156,6 +185,51 @@ func TestABodyMayBeBuiltInSQL(t *testing.T) {
 	s.awaitEmpty()
 	if timers := s.timers(s.name); len(timers) != 3 {
 		t.Errorf("got %v and the refusals %q", timers, s.texts("SELECT message FROM carillon.refusals"))
+	}
+}
+
+func TestIntervalsInEveryStyle(t *testing.T) {
+	s := newSharedSite(t)
+	s.startRelay()
+	styles := []string{"postgres", "postgres_verbose", "sql_standard", "iso_8601"}
+	for _, style := range styles {
+		s.exec("SET intervalstyle = " + style)
+		s.exec(`SELECT carillon.schedule($1, json_build_object('queue', 'q', 'json', '[1.0,  "1 mon"]'::json,
+			'period', interval '1 year 1 month', 'succeedWithin', interval '1 day 3 hours',
+			'retry', json_build_object('maxAttempts', 3, 'lease', interval '1 day -1 hour')))`, style)
+	}
+	s.awaitEmpty()
+	timers := s.timers(s.name)
+	for _, style := range styles {
+		got := timers[style]
+		if got.Repeat.Period != "13mo" || got.SucceedWithin != 27*time.Hour || string(got.Payload) != `[1.0,  "1 mon"]` ||
+			got.Retry.Lease != 23*time.Hour || got.Retry.MaxAttempts != 3 {
+			t.Errorf("%s: got %+v and the refusals %q", style, got.Timer, s.texts("SELECT message FROM carillon.refusals"))
+		}
+	}
+}
+
+func TestSQLReadsDurationsAsCarillonDoes(t *testing.T) {
+	s := newSharedSite(t)
+	pieces := append(input.SpanUnits(),
+		"1", "05", "1.5", ".", "-", "+", " ", ",", ":", "0:05:00", " day, ", " days ", "P", "PT", "T", "D", "H", "M", "S", "p")
+	random := rand.New(rand.NewPCG(1, 2))
+	texts := make([]string, 20_000)
+	for i := range texts {
+		for range 1 + random.IntN(5) {
+			texts[i] += pieces[len(pieces)-1-random.IntN(1+random.IntN(len(pieces)))] + []string{"", "2"}[random.IntN(2)]
+		}
+	}
+	const sql = "SELECT coalesce(carillon.seconds(spelling)::text, '') FROM unnest($1::text[]) spelling"
+	for i, result := range s.texts(sql, texts) {
+		got, notNumber := strconv.ParseFloat(result, 64)
+		want, err := input.Span(texts[i])
+		switch {
+		case err == nil && (notNumber != nil || math.Abs(got-want.Seconds()) > 1e-6):
+			t.Errorf("%q: got %q, want %v", texts[i], result, want)
+		case err != nil && notNumber == nil && math.Abs(got) < 1e9:
+			t.Errorf("%q: got %q, but Carillon refuses it", texts[i], result)
+		}
 	}
 }
 

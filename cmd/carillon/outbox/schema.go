@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"text/template"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -42,9 +43,11 @@ type field struct {
 	Path string `json:"path"`
 	// Kind is a case of carillon.expectation.
 	Kind string `json:"kind"`
-	// Min and Max bound a number, or the size of a text in bytes.
+	// Min and Max bound a number, a duration in milliseconds, or the size of a text in bytes.
 	Min *int64 `json:"min,omitempty"`
 	Max int64  `json:"max,omitempty"`
+	// Range has the bounds of a duration in words.
+	Range string `json:"range,omitempty"`
 	// Of lists the values of a choice. Each may be written with Prefix.
 	Of     string `json:"of,omitempty"`
 	Prefix string `json:"prefix,omitempty"`
@@ -52,7 +55,6 @@ type field struct {
 
 // bounds has the limits that the contract gives only in its comments, by path.
 var bounds = map[string]struct{ min, max int64 }{
-	"requestId":               {0, 64},
 	"timer.queue":             {1, maxNameBytes},
 	"timer.webhook":           {1, 2048},
 	"timer.key":               {0, maxNameBytes},
@@ -63,10 +65,38 @@ var bounds = map[string]struct{ min, max int64 }{
 	"timer.retry.multiplier":  {1, 100},
 	"timer.repeat.maxCount":   {1, math.MaxInt64},
 	"timer.repeat.maxCatchUp": {1, 1000},
+	"timer.keepRuns":          {0, 100},
+	"expectedRevision":        {0, math.MaxInt64},
+
+	"timer.delay":                {0, centuryMillis},
+	"timer.window":               {0, dayMillis},
+	"timer.succeedWithin":        {1, centuryMillis},
+	"timer.retry.lease":          {100, dayMillis},
+	"timer.retry.initialBackoff": {1, dayMillis},
+	"timer.retry.maxBackoff":     {1, dayMillis},
+	"timer.repeat.every":         {1, centuryMillis},
+	"timer.repeat.maxLateness":   {1, centuryMillis},
+	"maxWait":                    {1, centuryMillis},
+	"slack":                      {1, dayMillis},
 }
 
+// The longest durations.
+const (
+	dayMillis     = 24 * 3600 * 1000
+	centuryMillis = 36525 * dayMillis
+)
+
+var longestInWords = map[int64]string{dayMillis: "24 hours", centuryMillis: "100 years"}
+
 // specialKinds has the fields, by name, whose type in the contract does not say what they take.
-var specialKinds = map[string]string{"json": "json", "except": "days", "webhook": "url"}
+var specialKinds = map[string]string{
+	"json":          "json",
+	"except":        "days",
+	"webhook":       "url",
+	"period":        "period",
+	"repeat.period": "period",
+	"requestId":     "request ID",
+}
 
 //go:embed schema.sql checks.sql
 var templates embed.FS
@@ -94,6 +124,8 @@ func Schema(namespace string) (string, error) {
 		"Namespace":         namespace,
 		"NamespacePattern":  namespacePattern,
 		"DurationPattern":   "'" + durationPattern() + "'",
+		"Units":             unitSeconds(),
+		"MaxPayloadBytes":   maxPayloadBytes,
 		"Fields":            strings.Join(lines, ",\n"),
 		"MaxNamespaceBytes": maxNamespaceBytes,
 		"MaxNameBytes":      maxNameBytes,
@@ -137,6 +169,9 @@ func describe(name, path string, descriptor protoreflect.FieldDescriptor) field 
 		if b.min != 0 || f.Kind == "integer" {
 			f.Min = &b.min
 		}
+		if f.Kind == "duration" {
+			f.Range = fmt.Sprintf("%d ms to %s", b.min, longestInWords[b.max])
+		}
 	}
 	if f.Kind == "choice" {
 		values := descriptor.Enum().Values()
@@ -178,6 +213,18 @@ func kindOf(descriptor protoreflect.FieldDescriptor) string {
 		return "object"
 	}
 	return "integer"
+}
+
+// unitSeconds returns the length of each unit of a duration, as a JSON object. It leaves out those that are not ASCII.
+func unitSeconds() string {
+	var pairs []string
+	for _, unit := range input.SpanUnits() {
+		length, err := input.Span("1" + unit)
+		if err == nil && len(unit) == utf8.RuneCountInString(unit) {
+			pairs = append(pairs, fmt.Sprintf("%q: %g", unit, length.Seconds()))
+		}
+	}
+	return "{" + strings.Join(pairs, ", ") + "}"
 }
 
 // durationPattern matches every text that input.Span reads, and few others. Go and PostgreSQL read it alike.

@@ -80,19 +80,25 @@ END
 $$;
 
 {{template "checks.sql" .}}
--- enqueue checks an operation and writes its row.
-CREATE OR REPLACE FUNCTION carillon.enqueue(operation text, id text, body text, namespace text) RETURNS void
-LANGUAGE plpgsql AS $$
+-- check_call returns the namespace and the body of a call as they are stored, or else what is wrong with the call.
+CREATE OR REPLACE FUNCTION carillon.check_call(
+    operation text, id text, INOUT body text, INOUT namespace text, OUT mistake text
+) LANGUAGE plpgsql AS $$
 DECLARE
+    checked record;
     fields jsonb;
-    key bigint;
+    detail text;
 BEGIN
     IF id IS NULL OR octet_length(convert_to(id, 'UTF8')) NOT BETWEEN 1 AND {{.MaxNameBytes}} THEN
         PERFORM carillon.invalid('id', to_jsonb(id), '1 to {{.MaxNameBytes}} bytes');
     END IF;
     IF operation <> 'cancel' THEN
-        fields := carillon.read_body(body);
-        fields := carillon.check_timer(fields, operation);
+        checked := carillon.read_fields('{}', carillon.read_body(body), '');
+        fields := carillon.check_timer(checked.fields, operation);
+        -- A payload in JSON must stay as it was written. So respelled fields are appended: of two equal names, the last counts.
+        IF checked.respelled IS NOT NULL THEN
+            body := left(rtrim(body, E' \t\r\n'), -1) || ', ' || substr(checked.respelled::text, 2);
+        END IF;
     END IF;
     IF fields ->> 'timer.id' <> id THEN
         PERFORM carillon.invalid('id', fields -> 'timer.id', 'no other ID in the body than in the call');
@@ -107,12 +113,33 @@ BEGIN
     IF namespace !~ '{{.NamespacePattern}}' OR length(namespace) > {{.MaxNamespaceBytes}} THEN
         PERFORM carillon.invalid('namespace', to_jsonb(namespace), '1 to {{.MaxNamespaceBytes}} characters of a-z, 0-9 and -');
     END IF;
+EXCEPTION -- nothing is written here, so this subtransaction needs no transaction ID
+    WHEN invalid_parameter_value THEN
+        mistake := SQLERRM;
+    WHEN data_exception THEN
+        GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+        mistake := 'carillon: invalid body: ' || SQLERRM || coalesce(': ' || nullif(detail, ''), '');
+END
+$$;
 
+-- enqueue writes the row of an operation, or returns what is wrong with it. An error that is raised here would come with
+-- many lines of context.
+CREATE OR REPLACE FUNCTION carillon.enqueue(operation text, id text, body text, namespace text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    checked record := carillon.check_call(operation, id, body, namespace);
+    key bigint;
+BEGIN
+    IF checked.mistake IS NOT NULL THEN
+        RETURN checked.mistake;
+    END IF;
     -- The lock lasts until the commit, and the row gets its number under the lock. So the numbers of one timer's rows are
     -- in the order of their commits.
-    key := hashtextextended(namespace || '/' || id, 0);
+    key := hashtextextended(checked.namespace || '/' || id, 0);
     PERFORM pg_advisory_xact_lock(key);
-    INSERT INTO carillon.outbox (key, namespace, id, operation, body) VALUES (key, namespace, id, operation, body);
+    INSERT INTO carillon.outbox (key, namespace, id, operation, body)
+    VALUES (key, checked.namespace, id, operation, checked.body);
+    RETURN NULL;
 END
 $$;
 
@@ -120,10 +147,26 @@ $$;
 {{range $operation := .Writes}}{{range $type := $.BodyTypes}}
 CREATE OR REPLACE FUNCTION carillon.{{$operation}}(id text, body {{$type}}, namespace text DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM carillon.enqueue('{{$operation}}', id, body::text, namespace); END $$;
+AS $$
+DECLARE
+    mistake text := carillon.enqueue('{{$operation}}', id, body::text, namespace);
+BEGIN
+    IF mistake IS NOT NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = mistake;
+    END IF;
+END
+$$;
 {{end}}{{end}}
 CREATE OR REPLACE FUNCTION carillon.cancel(id text, namespace text DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM carillon.enqueue('cancel', id, NULL, namespace); END $$;
+AS $$
+DECLARE
+    mistake text := carillon.enqueue('cancel', id, NULL, namespace);
+BEGIN
+    IF mistake IS NOT NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = mistake;
+    END IF;
+END
+$$;
 
 REVOKE ALL ON ALL FUNCTIONS IN SCHEMA carillon FROM PUBLIC;

@@ -3,9 +3,12 @@ package outbox
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,18 +47,27 @@ func TestTheSchemaKnowsEveryField(t *testing.T) {
 		if !strings.Contains(sql, `    "`+name+`": {`) || kind != "any" && !strings.Contains(sql, "'"+kind+"'") {
 			t.Errorf("the schema has no check for the field %s of the kind %q", name, kind)
 		}
+		if slices.Contains([]string{"duration", "integer", "number"}, kind) && knownFields()[name].Max == 0 {
+			t.Errorf("the field %s has no bounds", name)
+		}
 	}
 }
 
 // serverError returns what the server says to a valid timer in which one path is set to a value.
 func serverError(t *testing.T, path string, value any) error {
 	t.Helper()
-	request := jsonreq.Object{"timer": map[string]any{"id": "x", "repeat": map[string]any{"every": "1h", "misfire": "all"}}}
-	if err := request.Set(path, path, value); err != nil {
-		t.Fatal(err)
+	values := map[string]any{"timer.id": "x", "timer.queue": "q", "timer.delay": "1h", "timer.retry.initialBackoff": "1ms"}
+	if path == "maxWait" || path == "slack" {
+		values["ifExists"] = "touch"
+	} else {
+		maps.Copy(values, map[string]any{"ifExists": "replace", "timer.repeat.every": "24h", "timer.repeat.misfire": "all"})
 	}
-	if path != "timer.queue" {
-		request["timer"].(map[string]any)["queue"] = "q"
+	values[path] = value
+	request := jsonreq.Object{}
+	for path, value := range values {
+		if err := request.Set(path, path, value); err != nil {
+			t.Fatal(err)
+		}
 	}
 	text, err := json.Marshal(request)
 	if err != nil {
@@ -84,6 +96,8 @@ func TestTheLimitsAreThoseOfTheServer(t *testing.T) {
 			switch f.Kind {
 			case "text", "json":
 				return strings.Repeat("x", int(n))
+			case "duration":
+				return fmt.Sprint(n, "ms")
 			case "base64":
 				return base64.StdEncoding.EncodeToString(make([]byte, n))
 			}
