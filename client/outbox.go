@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"strconv"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -47,7 +48,7 @@ func (o Outbox) In(namespace string) Outbox {
 }
 
 // Schedule schedules a timer. After counts from this call. Unless IfExists says otherwise, the timer replaces a pending
-// one with its ID, because no error could reach the caller.
+// one with its ID, because no error could reach the caller. RequestID must be empty.
 func (o Outbox) Schedule(ctx context.Context, t Timer) error {
 	return o.write(ctx, "schedule", &t, func(*carillonv1.ScheduleRequest) {})
 }
@@ -68,6 +69,9 @@ func (o Outbox) Cancel(ctx context.Context, id string) error {
 func (o Outbox) write(ctx context.Context, name string, t *Timer, more func(*carillonv1.ScheduleRequest)) error {
 	if err := t.check(); err != nil {
 		return wrap(name, t.ID, err)
+	}
+	if t.RequestID != "" {
+		return wrap(name, t.ID, invalid("request_id", strconv.Quote(t.RequestID), "the outbox gives each operation its own"))
 	}
 	request := new(encoder).request(t, "")
 	more(request)

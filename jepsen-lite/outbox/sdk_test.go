@@ -3,6 +3,7 @@ package outbox
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"maps"
 	"os"
 	"os/exec"
@@ -92,6 +93,11 @@ func TestGoHelper(t *testing.T) {
 		must(t, outbox.Touch(ctx, timer("touched"), client.Touch{MaxWait: 2 * time.Hour}))
 		must(t, outbox.Schedule(ctx, timer("cancelled")))
 		must(t, outbox.Cancel(ctx, driver+"/cancelled"))
+		own := timer("own")
+		own.RequestID = "r"
+		if _, ok := errors.AsType[*client.InvalidError](outbox.Schedule(ctx, own)); !ok {
+			t.Errorf("%s: a request ID is not refused", driver)
+		}
 	}
 	for _, commit := range []bool{true, false} {
 		sqlTx, err := db.BeginTx(ctx, nil)

@@ -451,7 +451,7 @@ export interface OutboxOptions {
  */
 export class Outbox {
   constructor(transaction: Transaction, options?: OutboxOptions);
-  /** Unless ifExists says otherwise, it replaces a pending timer with the ID. */
+  /** Unless ifExists says otherwise, it replaces a pending timer with the ID. requestId is not allowed. */
   schedule(id: string, timer: NewTimer): Promise<void>;
   /** Makes a timer, or moves it to after from now. */
   touch(id: string, timer: NewTimer & TouchOptions): Promise<void>;

@@ -4,6 +4,7 @@
 const process = require("node:process");
 const { nameArgument } = require("./caller.cjs");
 const { encode } = require("./codec.cjs");
+const { invalid } = require("./errors.cjs");
 const { RequestBuilder } = require("./newtimer.cjs");
 const { checkOptions } = require("./options.cjs");
 
@@ -51,10 +52,10 @@ function bodyOf(id, options) {
   const builder = new RequestBuilder(options);
   for (const text of builder.warnings) console.warn("carillon: warning:", text);
   const request = builder.request(id);
+  if (request.requestId) throw invalid("requestId", request.requestId, "the outbox gives each operation its own");
   try {
     const { timer, ...rest } = encode("ScheduleRequest", request, "");
-    // Unless the caller gives a request ID, the row has its own.
-    return JSON.stringify({ ...timer, ...rest, id: undefined, requestId: request.requestId || undefined });
+    return JSON.stringify({ ...timer, ...rest, id: undefined, requestId: undefined });
   } catch (error) {
     throw nameArgument(error, builder.names);
   }

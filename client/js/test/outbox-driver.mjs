@@ -1,5 +1,6 @@
 // Takes node-postgres through the outbox. "make outbox" runs it, and checks the timers (jepsen-lite/outbox).
 
+import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import process from "node:process";
 import { Outbox } from "../carillon.mjs";
@@ -15,6 +16,7 @@ await outbox.schedule("pg/kept", timer); // the next one replaces it
 await outbox.schedule("pg/kept", { ...timer, payload: process.env.PAYLOAD, maxAttempts: 3 });
 await outbox.touch("pg/touched", { ...timer, maxWait: "2h" });
 await outbox.schedule("pg/cancelled", timer);
+await assert.rejects(outbox.schedule("pg/own", { ...timer, requestId: "r" }), { argument: "requestId" });
 await outbox.cancel("pg/cancelled");
 await db.query("COMMIT; BEGIN");
 await outbox.schedule("pg/lost", timer);

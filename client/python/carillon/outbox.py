@@ -11,7 +11,7 @@ from typing import Any
 from ._api.newtimer import RequestBuilder
 from ._call import name_argument
 from ._codec import encode
-from .errors import InvalidArgumentError
+from .errors import InvalidArgumentError, invalid
 
 
 class _Statements:
@@ -37,7 +37,7 @@ class Outbox(_Statements):
     """
 
     def schedule(self, id: str, **options: Any) -> None:
-        """Takes the arguments of NewTimer. Unless if_exists says otherwise, it replaces a pending timer with the ID."""
+        """Takes the arguments of NewTimer except request_id. By default it replaces a pending timer with the ID."""
         self._execute("schedule", id, _body(id, options))
 
     def touch(self, id: str, **options: Any) -> None:
@@ -88,12 +88,13 @@ def _body(id: str, options: Mapping[str, Any]) -> str:
     """The body of HTTP's PUT, which has the fields of the timer beside those of the request."""
     builder = RequestBuilder(options)
     request = builder.request(id)
+    if request.get("request_id"):
+        raise invalid("request_id", request["request_id"], "the outbox gives each operation its own")
     try:
         encoded = encode("ScheduleRequest", request, "")
     except InvalidArgumentError as error:
         raise name_argument(error, builder.arguments) from None
-    if not request.get("request_id"):
-        del encoded["request_id"]  # the row has its own
+    del encoded["request_id"]
     timer = encoded.pop("timer")
     del timer["id"]
     return json.dumps({**timer, **encoded})

@@ -7,7 +7,7 @@ import os
 from importlib import import_module
 from typing import Any
 
-from carillon import AsyncOutbox, Outbox
+from carillon import AsyncOutbox, InvalidArgumentError, Outbox
 
 # Not all of them have type annotations.
 asyncpg, psycopg, psycopg2 = map(import_module, ("asyncpg", "psycopg", "psycopg2"))
@@ -23,6 +23,10 @@ def use(driver: str, connection: Any, outbox: Outbox) -> None:
     outbox.touch(f"{driver}/touched", max_wait="2h", **TIMER)
     outbox.schedule(f"{driver}/cancelled", **TIMER)
     outbox.cancel(f"{driver}/cancelled")
+    try:
+        outbox.schedule(f"{driver}/own", request_id="r", **TIMER)
+    except InvalidArgumentError as error:
+        assert error.argument == "request_id"
     connection.commit()
     outbox.schedule(f"{driver}/lost", **TIMER)
     connection.rollback()
