@@ -16,7 +16,8 @@ var errNoLeader = errors.New("no shard has a leader; see carillon cluster status
 type clusterProbe struct {
 	config  client.Config
 	cluster *client.Client
-	// A node that is cut off from the others knows no leader either. So after that answer, only is the next address.
+	// only is the one address to ask, or empty for any. A node that is cut off from the others knows no leader either, so
+	// after that answer the addresses take turns.
 	only  string
 	turns int
 }

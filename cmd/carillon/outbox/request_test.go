@@ -39,9 +39,15 @@ func TestWhenARowIsDue(t *testing.T) {
 			first: schedule(`"at":"2m","expires":"3m"`, minute),
 			want:  "due:{seconds:1893499259} expiry:{seconds:1893499319}",
 		},
-		"moved in time":  {first: schedule(`"in":"1m"`, 10*minute), next: schedule(later, 10*minute), want: "delay:{seconds:10}"},
-		"moved late":     {first: schedule(`"in":"1m"`, 10*minute), next: schedule(later, 9*minute), want: "due:{seconds:1893498659}"},
-		"moved, not due": {first: schedule(`"in":"30m"`, 10*minute), next: schedule(later, minute), want: "delay:{seconds:1199}"},
+		"moved in time": {
+			first: schedule(`"in":"1m"`, 10*minute), next: schedule(later, 10*minute), want: "delay:{seconds:10}",
+		},
+		"moved late": {
+			first: schedule(`"in":"1m"`, 10*minute), next: schedule(later, 9*minute), want: "due:{seconds:1893498659}",
+		},
+		"moved, not due": {
+			first: schedule(`"in":"30m"`, 10*minute), next: schedule(later, minute), want: "delay:{seconds:1199}",
+		},
 		"a local time, replaced in time": {
 			first: schedule(`"at":"2030-01-01 12:55 Europe/Berlin"`, 10*minute), next: schedule(later, 6*minute),
 			want: "delay:{seconds:10}",
