@@ -105,7 +105,9 @@ func mergeAfterDeletion(ctx context.Context, r *run, t *tenant) error {
 		return err
 	}
 	r.requests = slices.DeleteFunc(r.requests, func(sent request) bool { return sent.namespace == t.namespace })
+	inFlight := t.inFlight // their answers count for nothing, but until then they count against the limits
 	t.restored(since(start))
+	t.inFlight = inFlight
 	return nil
 }
 
