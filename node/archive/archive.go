@@ -28,8 +28,14 @@ type storage interface {
 // Archive is a directory, or a prefix in a bucket.
 type Archive struct{ storage storage }
 
-// IsURL reports whether a location is meant as a URL, and not as a path.
-func IsURL(location string) bool { return strings.Contains(location, "://") }
+// mistypedURL matches s3:/bucket, s3//bucket and gs:bucket. A drive letter and a time of day in a name do not match.
+var mistypedURL = regexp.MustCompile(`(?i)^(s3(:|//)|[a-z][a-z0-9]+:(\D|$))`)
+
+// IsURL reports whether a location is meant as a URL, and not as a path. A mistyped URL counts, so that it is refused.
+// As a path, it would put the backups on the disk whose loss they are to survive.
+func IsURL(location string) bool {
+	return strings.Contains(location, "://") || mistypedURL.MatchString(location)
+}
 
 // New checks the form of a location. It does not touch the storage.
 func New(location string) (*Archive, error) {

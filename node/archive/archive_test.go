@@ -202,3 +202,18 @@ func TestErrorsShowNoSecret(t *testing.T) {
 		}
 	}
 }
+
+func TestMistypedURLIsNoPath(t *testing.T) {
+	t.Parallel()
+	for _, location := range []string{"s3:/bucket/x", "S3:bucket/x", "s3:1st/x", "s3//bucket/x", "gs:/bucket/x", "nas:/x"} {
+		_, newErr := New(location)
+		if _, _, splitErr := Split(location); newErr == nil || splitErr == nil {
+			t.Errorf("%s: got %v and %v, want two errors", location, newErr, splitErr)
+		}
+	}
+	for _, path := range []string{"./s3:/x", "/mnt/s3:/x", "s3/x", "at07:30.backup", "b-2030-01-01T07:30:00Z", `C:\backups`} {
+		if IsURL(path) {
+			t.Errorf("%s counts as a URL", path)
+		}
+	}
+}

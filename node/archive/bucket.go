@@ -47,7 +47,8 @@ type bucket struct {
 func newBucket(location string) (*bucket, error) {
 	u, err := url.Parse(location)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.Fragment != "" {
-		return nil, errors.New("expected a path, or a URL such as s3://bucket/prefix?endpoint=https://host:9000")
+		return nil, errors.New("expected a path, or a URL such as s3://bucket/prefix?endpoint=https://host:9000; " +
+			"put ./ before a path that looks like a URL")
 	}
 	if u.User != nil {
 		return nil, errors.New("expected a URL without keys; give them in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
