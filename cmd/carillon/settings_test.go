@@ -187,3 +187,21 @@ func TestATokenStaysWithItsAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyEncryptionSettingIsRefused(t *testing.T) {
+	expectRefusal := func(origin string, args ...string) {
+		t.Helper()
+		var out strings.Builder
+		code := run(t.Context(), args, strings.NewReader(""), &out, &out)
+		if code == exit.OK || !strings.Contains(out.String(), "encrypt-to is empty") || !strings.Contains(out.String(), origin) {
+			t.Errorf("%s: exit code %d: %s", origin, code, &out)
+		}
+	}
+	for _, value := range []string{"", `""`, "[]"} {
+		expectRefusal(useConfig(t, "server:\n  backup-encrypt-to: "+value+"\n"), "server")
+	}
+	useConfig(t, "")
+	t.Setenv("CARILLON_BACKUP_ENCRYPT_TO", "")
+	expectRefusal("$CARILLON_BACKUP_ENCRYPT_TO", "server")
+	expectRefusal("$CARILLON_BACKUP_ENCRYPT_TO", "backup", "-", "--addr", "127.0.0.1:1")
+}

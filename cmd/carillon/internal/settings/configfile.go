@@ -156,6 +156,9 @@ func hasFlag(cmd *cobra.Command, name string) bool {
 // setting returns the scalar or list at a path of keys, or nil.
 func (f *File) setting(keys []string) *setting {
 	n := find(f.root, keys...)
+	if n != nil && n.Tag == nullTag && mustNotBeEmpty(keys) {
+		return &setting{origin: f.position(n)}
+	}
 	if n == nil || n.Kind == yaml.MappingNode || n.Tag == nullTag {
 		return nil
 	}

@@ -16,8 +16,10 @@ import (
 // envSetting reads the variable for a key such as {"server", "log-level"}.
 func envSetting(cmd *cobra.Command, path, key []string) *setting {
 	name := "CARILLON_" + EnvName(strings.Join(key, "_"))
-	value := os.Getenv(name)
+	value, isSet := os.LookupEnv(name)
 	switch {
+	case isSet && value == "" && mustNotBeEmpty(key):
+		return &setting{origin: "$" + name}
 	case value == "" && name == "CARILLON_TOKEN_FILE" && os.Getenv("CARILLON_TOKEN") != "":
 		// Like any other variable, CARILLON_TOKEN wins over a token file that the config file names.
 		return &setting{}

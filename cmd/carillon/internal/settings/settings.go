@@ -52,6 +52,8 @@ var (
 	flagsWithoutSettings = []string{"help", "config", "context"}
 	// destructiveFlags can lose data.
 	destructiveFlags = []string{"all", "abort", "accept-loss", "fewer-copies", "prune", "replace", "run", "with-timers"}
+	// encryptionFlags turn encryption on. A template that lacks its value must not turn it off in silence.
+	encryptionFlags = []string{"encrypt-to", "backup-encrypt-to"}
 	// excludedBy pairs the flags that exclude each other. If one is on the command line, the other is not preset.
 	excludedBy = map[string]string{"queue": "webhook", "webhook": "queue", "all": "limit", "limit": "all"}
 )
@@ -118,6 +120,10 @@ func setFromFirst(cmd *cobra.Command, f *pflag.Flag, sources []source) error {
 		if s == nil {
 			continue
 		}
+		if slices.Contains(encryptionFlags, f.Name) && strings.Join(s.values, "") == "" {
+			return exit.Usagef("%s: --%s is empty: expected a public key of age-keygen; remove the setting for no encryption",
+				s.origin, f.Name)
+		}
 		for _, value := range s.values {
 			if err := cmd.Flags().Set(f.Name, value); err != nil {
 				return exit.Usagef("%s: %w", s.origin, cliflag.ExplainError(err))
@@ -151,3 +157,6 @@ func mostSpecific(cmd *cobra.Command, path []string, lookUp func(key []string) *
 func forOneCommandOnly(f *pflag.Flag) bool {
 	return f.Value.Type() == cliflag.SettingKind || slices.Contains(destructiveFlags, f.Name)
 }
+
+// mustNotBeEmpty reports whether an empty value for a key is an error. For other keys, it counts as not set.
+func mustNotBeEmpty(key []string) bool { return slices.Contains(encryptionFlags, key[len(key)-1]) }
