@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -77,10 +78,34 @@ func (c BackupConfig) config() (schedule.Config, error) {
 	}, nil
 }
 
-// isInside reports whether a path is a directory, or lies below it. It does not follow links.
+// isInside reports whether a path is a directory, or lies below it. It follows symbolic links.
 func isInside(path, dir string) bool {
 	path, pathErr := filepath.Abs(path)
 	dir, dirErr := filepath.Abs(dir)
-	relative, err := filepath.Rel(dir, path)
+	relative, err := filepath.Rel(followLinks(dir), followLinks(path))
 	return cmp.Or(pathErr, dirErr, err) == nil && filepath.IsLocal(relative)
+}
+
+// followLinks resolves the symbolic links in an absolute path. Unlike filepath.EvalSymlinks, it also follows a link whose
+// target does not exist yet, as the data directory does not before the first start.
+func followLinks(path string) string {
+	linksLeft := 255 // ends a loop of links
+	var follow func(path string) string
+	follow = func(path string) string {
+		if filepath.Dir(path) == path {
+			return path
+		}
+		parent := follow(filepath.Dir(path))
+		path = filepath.Join(parent, filepath.Base(path))
+		target, err := os.Readlink(path)
+		if err != nil || linksLeft == 0 {
+			return path
+		}
+		linksLeft--
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(parent, target)
+		}
+		return follow(filepath.Clean(target))
+	}
+	return follow(path)
 }
