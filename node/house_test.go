@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	cli + "tenantcmd": {
 		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "proto/input", "transport/certs",
 	},
-	cli + "doctorcmd":  {"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render"},
+	cli + "doctorcmd":  {"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "node/archive"},
 	cli + "contextcmd": {cli + "cliflag", cli + "conn", cli + "render", cli + "settings"},
 	cli + "benchcmd": {
 		"cmd/carillon/bench", cli + "cliflag", cli + "conn", cli + "exit", cli + "render",

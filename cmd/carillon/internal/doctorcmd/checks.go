@@ -91,8 +91,9 @@ func unreachable() report {
 	o.add(finding{
 		Severity: critical,
 		Problem:  "no node answers",
-		Remedy:   "Give --addr the addresses of all nodes, and --tls if they use it. If no node runs, start them.",
-		Docs:     "docs/operations/troubleshooting.md#a-client-cannot-connect",
+		Remedy: "Give --addr the addresses of all nodes, and --tls if they use it. If no node runs, start them. " +
+			"If all disks are lost, see docs/operations/backup.md#recover-from-a-total-loss.",
+		Docs: "docs/operations/troubleshooting.md#a-client-cannot-connect",
 	})
 	return report{Result: critical, Checks: []outcome{o}}
 }

@@ -29,7 +29,11 @@ func checkAvailability(f *facts, o *outcome) string {
 		Remedy:   "Start the nodes that are down, with their data directories. Wipe nothing.",
 		Docs:     "docs/operations/troubleshooting.md#the-cluster-is-not-ready",
 	}
-	if len(f.silent) == 0 {
+	switch {
+	case f.knowsNoMembers():
+		notReady.Remedy = "Ask the other nodes too. If all have lost their data directories, they wait for ever: " +
+			"recover from the total loss (docs/operations/backup.md#recover-from-a-total-loss)."
+	case len(f.silent) == 0:
 		notReady.Remedy = "Follow the runbook for this cause. Stop no node meanwhile."
 	}
 	switch {
@@ -47,8 +51,9 @@ func checkNodes(f *facts, o *outcome) string {
 		o.add(finding{
 			Severity: critical,
 			Problem:  "down, or cut off from " + f.status.NodeID,
-			Remedy:   "Start it. If its machine is gone for good, run carillon cluster replace. Stop no other node meanwhile.",
-			Docs:     "docs/operations/troubleshooting.md#a-node-is-down",
+			Remedy: "Start each node that is down. If a machine is gone for good, run carillon cluster replace. " +
+				"Stop no other node meanwhile.",
+			Docs: "docs/operations/troubleshooting.md#a-node-is-down",
 		}, node)
 	}
 	for _, dead := range f.status.DeadNodes {
@@ -72,15 +77,19 @@ func checkNodes(f *facts, o *outcome) string {
 		}
 	}
 	for _, trouble := range f.status.Troubles {
-		hasOwnCheck := trouble.Topic != "" && !slices.Contains(f.silent, trouble.Node)
+		hasOwnCheck := isAboutBackups(trouble) || trouble.Topic != "" && !slices.Contains(f.silent, trouble.Node)
 		if trouble.Shard == ofNode && !hasOwnCheck {
 			o.add(finding{
 				Severity: warning,
 				Problem:  trouble.Reason,
-				Remedy:   "Do what this message says. The node's log has details.",
+				Remedy:   "Look this problem up in the runbook. The node's log has details.",
 				Docs:     "docs/operations/troubleshooting.md#the-status-lists-a-problem",
 			}, trouble.Node)
 		}
+	}
+	if f.knowsNoMembers() {
+		o.Result = max(o.Result, unknown)
+		return f.status.NodeID + " runs, but does not know the cluster's members"
 	}
 	return render.Plural(max(len(f.members), len(f.nodes)), "node") + " running"
 }
@@ -243,36 +252,6 @@ func checkVersions(f *facts, o *outcome) string {
 		}
 	}
 	return fmt.Sprintf("%s, feature level %d", f.status.Version, f.status.Level)
-}
-
-func checkBackups(f *facts, o *outcome) string {
-	backups := f.status.Backups
-	if backups == nil {
-		o.add(finding{
-			Severity: warning,
-			Problem:  "takes no scheduled backups",
-			Remedy:   "Start all nodes with --backup-to. If a job of your own runs carillon backup, use --skip backups.",
-			Docs:     "docs/operations/backup.md#schedule-backups",
-		}, f.status.NodeID)
-		return ""
-	}
-	age := max(0, f.status.Now.Sub(backups.Last))
-	newest := fmt.Sprintf("the newest backup is %s old; one is due every %s", roughly(age), render.Duration(backups.Every))
-	overdue := finding{
-		Severity: critical,
-		Problem:  newest,
-		Remedy:   "Read why in carillon cluster status, and repair that. Meanwhile run carillon backup by hand.",
-		Docs:     "docs/operations/backup.md#if-scheduled-backups-fail",
-	}
-	switch {
-	case backups.Last.IsZero():
-		overdue.Severity = warning
-		overdue.Problem = "there is no complete backup yet in " + backups.Destination
-		o.add(overdue)
-	case age > 2*backups.Every:
-		o.add(overdue)
-	}
-	return newest
 }
 
 // checkBootstrap looks for options that were needed to create the cluster, and can now create a second one.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/node/archive"
 )
 
 // fitCluster returns the facts of three nodes that pass the whole checklist.
@@ -121,6 +122,15 @@ var flaws = []flaw{
 	{"backups", warning, "--backup-to", func(f *facts, _ *node) { f.status.Backups = nil }},
 	{"backups", warning, "no complete backup", func(f *facts, _ *node) { f.status.Backups.Last = time.Time{} }},
 	{"backups", critical, "1h old", func(f *facts, _ *node) { f.status.Backups.Every = time.Minute }},
+	{"backups", warning, "n2: its last scheduled backup failed", func(f *facts, _ *node) {
+		f.status.Troubles = []client.ReplicaTrouble{{Node: "n2", Shard: ofNode, Reason: "its last scheduled backup failed: full"}}
+	}},
+	{"backups", note, "of the cluster c0; the newest is 2h old", func(f *facts, _ *node) {
+		f.storedBackups = []archive.Backup{
+			{ClusterID: "c1", Taken: f.status.Now},
+			{ClusterID: "c0", Taken: f.status.Now.Add(-2 * time.Hour)},
+		}
+	}},
 	{"monitoring", note, "recent start", func(_ *facts, n *node) { n.Scraped = false }},
 	{"monitoring", warning, "in the last", func(_ *facts, n *node) { n.SinceScrape = time.Hour }},
 }
@@ -162,6 +172,11 @@ func TestMissingFactsAreNeverOK(t *testing.T) {
 	f.nodes, f.silent = f.nodes[:1], []string{"n2", "n3"}
 	if found := results(judge(f, nil)); found["replicas"] != unknown || found["nodes"] != critical || found["tls"] != ok {
 		t.Errorf("at a node without a majority: %v", found)
+	}
+	f.silent = nil
+	result = judge(f, nil)
+	if results(result)["nodes"] != unknown || !strings.Contains(result.Checks[0].Findings[0].Remedy, "total loss") {
+		t.Errorf("at a node with an empty data directory: %+v", result.Checks[:2])
 	}
 }
 

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/node/archive"
 )
 
 // facts are all that the checks look at.
@@ -21,10 +23,17 @@ type facts struct {
 	silent []string
 	// tokens is nil if the caller may not list them.
 	tokens []client.Token
+	// storedBackups are in the cluster's destination, the newest first. It is nil if this machine cannot list them.
+	storedBackups []archive.Backup
 }
 
 // knowsCluster reports whether the asked node has the metadata. After a restart that takes a majority.
 func (f *facts) knowsCluster() bool { return f.status.Members > 0 }
+
+// knowsNoMembers reports whether the asked node cannot even name other members, as with an empty data directory.
+func (f *facts) knowsNoMembers() bool {
+	return !f.knowsCluster() && len(f.silent) == 0 && len(f.nodes) <= 1
+}
 
 // tokensTimeout is short because listing tokens needs a leader, which the doctor cannot count on.
 const tokensTimeout = 2 * time.Second
@@ -60,5 +69,33 @@ func collect(ctx context.Context, c *client.Client) (*facts, error) {
 		defer cancel()
 		f.tokens, _ = c.Tokens(ctx) // only an admin may, and the checks that need them give nothing worse than notes
 	}
+	if f.status.Backups != nil {
+		f.storedBackups = listDirectory(ctx, f.status.Backups.Destination)
+	}
 	return f, nil
+}
+
+// listTimeout bounds the wait for a network file system that hangs.
+const listTimeout = 2 * time.Second
+
+// listDirectory lists the backups in a destination if that is a directory which this machine can read. It leaves S3 alone,
+// so that the caller's keys are never used at an address that the caller has not named.
+func listDirectory(ctx context.Context, location string) []archive.Backup {
+	destination, err := archive.New(location)
+	if err != nil || archive.IsURL(location) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	listed := make(chan []archive.Backup, 1)
+	new(sync.WaitGroup).Go(func() { // a read of a directory cannot be interrupted
+		all, _ := destination.List(ctx) // the doctor often runs on another machine
+		listed <- all
+	})
+	select {
+	case all := <-listed:
+		return all
+	case <-ctx.Done():
+		return nil
+	}
 }
