@@ -210,3 +210,19 @@ func TestBackupsOfAnotherCluster(t *testing.T) {
 		lost.expectFiles(dir, "*", 1+keep)
 	})
 }
+
+func TestNewClusterWarnsOfAPredecessor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		for i, id := range []string{"a", "b"} {
+			c := newCluster(t, id)
+			s := c.start("n1", dir)
+			time.Sleep(settle)
+			c.stop("n1")
+			if want := i > 0; s.warned != want {
+				t.Errorf("cluster %s: warned is %v, want %v", id, s.warned, want)
+			}
+		}
+	})
+}

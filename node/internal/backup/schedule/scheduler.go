@@ -29,6 +29,8 @@ const (
 	// clockSlack is how far in the future the time of a backup may lie. One beyond it was named by a wrong clock, and
 	// would put off all further backups.
 	clockSlack = time.Minute
+	// recentBackup is how long the backup of another cluster is worth a warning.
+	recentBackup = 24 * time.Hour
 )
 
 // Config says where backups go, and how often.
@@ -63,6 +65,8 @@ type Scheduler struct {
 
 	// These are by the monotonic clock, and touched by Run alone. dueSince is zero while no backup is due.
 	startedAt, listedAt, dueSince, retryAt time.Time
+	// warned says that warnOfPredecessor has logged. It is touched by Run alone.
+	warned bool
 
 	mu sync.Mutex
 	// What follows is guarded by mu. own is what this node finds in its destination, others what the other nodes do.
@@ -173,12 +177,26 @@ func (s *Scheduler) list(ctx context.Context) {
 			note(&found, b)
 		}
 	}
+	if found.Newest.IsZero() {
+		s.warnOfPredecessor(all)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.listErr = err
 	if err == nil {
 		s.own = found
 	}
+}
+
+// warnOfPredecessor is for a cluster without backups. If it finds a recent one of another cluster, its nodes may have lost
+// their disks and formed a new cluster.
+func (s *Scheduler) warnOfPredecessor(all []archive.Backup) {
+	if s.warned || len(all) == 0 || all[0].ClusterID == s.deps.ClusterID() || s.deps.Now().Sub(all[0].Taken) > recentBackup {
+		return
+	}
+	s.warned = true
+	s.deps.Logger.Warn("found a recent backup of another cluster; if this cluster replaces that one, merge the backup",
+		"other_cluster", all[0].ClusterID, "backup", all[0].Location)
 }
 
 // note adds a backup to what a node knows.
