@@ -47,7 +47,8 @@ func listBackups(ctx context.Context, location string) ([]archive.Backup, error)
 }
 
 // openLocation opens a backup, or the newest one in a destination. It returns the location of what it has opened.
-func openLocation(ctx context.Context, location string) (io.ReadCloser, string, error) {
+// running is the ID of the cluster that is to get the backup, or empty.
+func openLocation(ctx context.Context, location, running string) (io.ReadCloser, string, error) {
 	file, err := openFile(ctx, location)
 	if !errors.Is(err, errNoFile) {
 		return file, location, err
@@ -56,7 +57,7 @@ func openLocation(ctx context.Context, location string) (io.ReadCloser, string, 
 	if err != nil {
 		return nil, "", err
 	}
-	newest, err := newestBackup(location, all)
+	newest, err := newestBackup(location, all, running)
 	if err != nil {
 		return nil, "", err
 	}
@@ -87,26 +88,38 @@ func openFile(ctx context.Context, location string) (io.ReadCloser, error) {
 
 // newestBackup refuses to choose where the newest backup may well be the wrong one. After a total loss, it is that of the
 // new, nearly empty cluster.
-func newestBackup(location string, all []archive.Backup) (archive.Backup, error) {
+func newestBackup(location string, all []archive.Backup, running string) (archive.Backup, error) {
 	if len(all) == 0 {
 		return archive.Backup{}, fmt.Errorf("%s: it is no backup, and holds no scheduled backups", location)
 	}
-	var clusters, choices []string
-	for _, b := range all {
-		if !slices.Contains(clusters, b.ClusterID) {
-			clusters = append(clusters, b.ClusterID)
-			choices = append(choices, b.Location)
+	if newest := newestOfEachCluster(all); len(newest) > 1 {
+		var choices []string
+		for _, b := range newest {
+			choice := b.Location
+			if b.ClusterID == running {
+				choice += " (the running cluster's own)"
+			}
+			choices = append(choices, choice)
 		}
-	}
-	if len(clusters) > 1 {
 		return archive.Backup{}, exit.Usagef("%s holds backups of %d clusters, so name one backup; the newest of each: %s",
-			location, len(clusters), strings.Join(choices, " "))
+			location, len(newest), strings.Join(choices, " or "))
 	}
 	if all[0].Partial {
 		return archive.Backup{}, exit.Usagef("the newest backup in %s is partial, so name one backup; "+
 			"carillon restore --list shows them", location)
 	}
 	return all[0], nil
+}
+
+// newestOfEachCluster takes and returns backups with the newest first.
+func newestOfEachCluster(all []archive.Backup) []archive.Backup {
+	var newest []archive.Backup
+	for _, b := range all {
+		if !slices.ContainsFunc(newest, func(seen archive.Backup) bool { return seen.ClusterID == b.ClusterID }) {
+			newest = append(newest, b)
+		}
+	}
+	return newest
 }
 
 // listedBackup is a line of restore --list.
@@ -122,6 +135,11 @@ func printBackups(cmd *cobra.Command, location string) error {
 	all, err := listBackups(cmd.Context(), location)
 	if err != nil {
 		return err
+	}
+	if newest := newestOfEachCluster(all); len(newest) > 1 {
+		render.Warn(cmd.ErrOrStderr(), fmt.Sprintf("these are backups of %d clusters. After a total loss, the newest (of %s) may be "+
+			"the new cluster's own, without the old timers; carillon cluster status shows the running cluster's ID",
+			len(newest), newest[0].ClusterID))
 	}
 	listed := make([]listedBackup, len(all))
 	for i, b := range all {

@@ -24,8 +24,11 @@ func (mergedFile) JSONFields() string {
 }
 
 func (m mergedFile) rows() []render.Row {
+	ofFile := m.backupFile.rows()
 	var rows []render.Row
 	if m.Namespace != "" {
+		timers := slices.IndexFunc(ofFile, func(row render.Row) bool { return row.Name == "timers" })
+		ofFile[timers].Value = fmt.Sprint(m.Timers, " in the whole file")
 		rows = append(rows, render.Row{Name: "namespace", Value: render.Safe(m.Namespace)})
 	}
 	rows = append(rows,
@@ -35,16 +38,16 @@ func (m mergedFile) rows() []render.Row {
 	if m.Finished > 0 {
 		rows = append(rows, render.Row{
 			Name:  "finished",
-			Value: fmt.Sprint(m.Finished, " have fired, expired or died since the backup"),
+			Value: fmt.Sprint(m.Finished, " fired, expired or died since the backup"),
 		})
 	}
 	if m.Cancelled > 0 {
 		rows = append(rows, render.Row{
 			Name:  "cancelled",
-			Value: fmt.Sprint(m.Cancelled, " were cancelled since the backup; --include-cancelled brings them back"),
+			Value: fmt.Sprint(m.Cancelled, " since the backup; --include-cancelled brings such timers back"),
 		})
 	}
-	return slices.Concat(m.backupFile.rows(), rows, m.restoredRows())
+	return slices.Concat(ofFile, rows, m.restoredRows())
 }
 
 func mergeBackup(ctx context.Context, s *conn.Session, backup *checkedBackup, options client.MergeOptions) error {

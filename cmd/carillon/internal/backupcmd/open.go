@@ -26,12 +26,13 @@ type checkedBackup struct {
 	leftover string
 }
 
-// openBackup opens a backup and checks it. The location "-" stands for stdin. identityFile may be empty.
+// openBackup opens a backup and checks it. The location "-" stands for stdin. identityFile may be empty, and so may
+// running, the ID of the cluster that is to get the backup.
 //
 // A restore reads the backup again after the check, and once more if a node dies. A pipe can be read only once, so it is
 // copied to a temporary file, and so is a download. The copy is made by the check, which stops at the first damaged
 // frame: an endless pipe that is no backup cannot fill the disk. An encrypted backup is copied as it is.
-func openBackup(ctx context.Context, location string, stdin io.Reader, identityFile string) (*checkedBackup, error) {
+func openBackup(ctx context.Context, location string, stdin io.Reader, identityFile, running string) (*checkedBackup, error) {
 	b := &checkedBackup{}
 	if identityFile != "" {
 		var err error
@@ -43,7 +44,7 @@ func openBackup(ctx context.Context, location string, stdin io.Reader, identityF
 	if location == "-" {
 		return b.copy(ctx, location, stdin)
 	}
-	source, name, err := openLocation(ctx, location)
+	source, name, err := openLocation(ctx, location, running)
 	if err != nil {
 		return nil, err
 	}

@@ -125,7 +125,7 @@ func (o *restoreOptions) checkMergeFlags(flags *pflag.FlagSet) error {
 }
 
 func (o *restoreOptions) checkFile(cmd *cobra.Command, name string) error {
-	backup, err := openBackup(cmd.Context(), name, cmd.InOrStdin(), o.identityFile)
+	backup, err := openBackup(cmd.Context(), name, cmd.InOrStdin(), o.identityFile, "")
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,8 @@ func (o *restoreOptions) restore(ctx context.Context, s *conn.Session, name stri
 	if err := awaitLeaders(ctx, s, o.connection.Timeout); err != nil {
 		return err
 	}
-	backup, err := openBackup(ctx, name, stdin, o.identityFile)
+	status, _ := s.Status(ctx) // the cluster's ID only adds a hint to an error
+	backup, err := openBackup(ctx, name, stdin, o.identityFile, status.ClusterID)
 	if err != nil {
 		return err
 	}
