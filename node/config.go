@@ -10,6 +10,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
 
@@ -33,6 +34,8 @@ const (
 	MinMemoryLimit = 64 << 20
 	// MinHeldLevel is the least Config.HoldFeatureLevel: the level of the oldest version that a cluster can roll back to.
 	MinHeldLevel = 3
+	// MaxHeldLevel is the greatest Config.HoldFeatureLevel: the newest level that this version knows.
+	MaxHeldLevel = int(raftfsm.NewestLevel)
 )
 
 // Config says who a node is, where it listens and what it joins. New copies it.

@@ -124,6 +124,9 @@ func validNodeID(id string) error {
 }
 
 func validFailureDomain(name string) error {
+	if name == "-" {
+		return invalid("FailureDomain", strconv.Quote(name), "expected a name such as eu-west-1a; tables show - for no domain")
+	}
 	if name != "" && !nodeIDs.MatchString(name) {
 		limit := fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], such as eu-west-1a", MaxNodeIDBytes)
 		return invalid("FailureDomain", strconv.Quote(name), limit)

@@ -99,6 +99,28 @@ func LimitedDurationVar(f *pflag.FlagSet, to *time.Duration, name, limits, usage
 	}
 }
 
+// DurationOrNeverVar is DurationVar for the wait before a drastic step. It takes "never" for 0. It refuses any other number
+// without a unit, which would mean seconds to a user who thinks of minutes.
+func DurationOrNeverVar(f *pflag.FlagSet, to *time.Duration, name, usage string) {
+	DurationVar(f, to, name, usage)
+	flag := f.Lookup(name)
+	duration := flag.Value
+	flag.Value = FuncValue{
+		Kind: duration.Type(),
+		Show: duration.String,
+		Parse: func(text string) error {
+			text = strings.TrimSpace(text)
+			if strings.EqualFold(text, "never") {
+				text = "0"
+			}
+			if number, err := strconv.ParseFloat(text, 64); err == nil && number != 0 {
+				return exit.Expected("a duration with a unit, such as 30m, or never")
+			}
+			return duration.Set(text)
+		},
+	}
+}
+
 // FactorVar defines a flag for a factor such as 2, 2.5 or 2x.
 func FactorVar(f *pflag.FlagSet, to *float64, name, usage string) {
 	value := FuncValue{

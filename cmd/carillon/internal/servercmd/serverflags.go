@@ -57,9 +57,9 @@ func clusterFlags(f *pflag.FlagSet, c *node.Config) {
 		fmt.Sprintf("the `number` of shards of a new cluster (default %d)", node.DefaultShards))
 	cliflag.IntVar(f, &c.Copies, "copies", 1, 5,
 		"the `number` of replicas in a new cluster: 1, 3 or 5; change it later with carillon cluster copies (default 3)")
-	cliflag.DurationVar(f, &c.ReplaceDeadAfter, "replace-dead-after",
+	cliflag.DurationOrNeverVar(f, &c.ReplaceDeadAfter, "replace-dead-after",
 		"replace a node that has been down for this `duration`, if there is a spare; use the same value on all nodes (default never)")
-	cliflag.IntVar(f, &c.HoldFeatureLevel, "hold-feature-level", node.MinHeldLevel, cliflag.NoMax,
+	cliflag.IntVar(f, &c.HoldFeatureLevel, "hold-feature-level", node.MinHeldLevel, node.MaxHeldLevel,
 		"keep the feature level at this `number` until carillon cluster finalize, so that an upgrade can be rolled back "+
 			"(default the level rises by itself)")
 	zoneInfoFlag(f, &c.ZoneInfo)

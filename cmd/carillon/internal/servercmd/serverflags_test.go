@@ -1,7 +1,9 @@
 package servercmd
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,5 +42,28 @@ func TestWebhookFlags(t *testing.T) {
 	if got := c; got.SecretsFile != want.SecretsFile || got.Concurrency != want.Concurrency || got.Rate != want.Rate ||
 		got.Timeout != want.Timeout || got.Redirects != want.Redirects {
 		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+func TestClusterFlags(t *testing.T) {
+	t.Parallel()
+	for arg, want := range map[string]string{
+		"--replace-dead-after=never": "<nil>",
+		"--replace-dead-after=0":     "<nil>",
+		"--replace-dead-after=30m":   "<nil>",
+		"--replace-dead-after=30":    "with a unit",
+		"--hold-feature-level=2":     fmt.Sprint("3 to ", node.MaxHeldLevel),
+		"--failure-domain=-":         "no domain",
+	} {
+		c := node.DefaultConfig()
+		f := pflag.NewFlagSet("server", pflag.ContinueOnError)
+		clusterFlags(f, &c)
+		err := f.Parse([]string{"--id=n1", "--dir=d", arg})
+		if err == nil {
+			err = c.Validate()
+		}
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", arg, err, want)
+		}
 	}
 }
