@@ -2,6 +2,8 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -22,10 +24,29 @@ be running the new version. No node needs a restart. See docs/operations/upgrade
 		Aliases: []string{"finalise"},
 		Args:    cliflag.Args(),
 	}
-	return conn.ClusterCommand(cmd, func(ctx context.Context, s *conn.Session, args []string) error {
-		if _, err := s.Finalize(ctx); err != nil {
-			return err
-		}
-		return conn.Show((*client.Client).Status, clusterview.PrintStatus)(ctx, s, args)
-	})
+	return conn.ClusterCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error { return finalize(ctx, s) })
+}
+
+func finalize(ctx context.Context, s *conn.Session) error {
+	before, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = s.Finalize(ctx)
+	if _, isOlder := errors.AsType[*client.NotSupportedError](err); isOlder {
+		return fmt.Errorf("%w: upgrade all nodes first", &client.NotSupportedError{Field: "finalize"})
+	}
+	if err != nil {
+		return err
+	}
+	after, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if after.Level > before.Level {
+		s.Notef("The upgrade is finalized: the feature level has risen from %d to %d.", before.Level, after.Level)
+	} else {
+		s.Notef("The upgrade was already finalized.")
+	}
+	return clusterview.PrintStatus(s, after)
 }
