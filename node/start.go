@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/carillon-timers/carillon/node/internal/directory"
 )
 
 // tasks are the running components, grouped and ordered as stop ends them.
@@ -95,6 +97,8 @@ func (n *Node) start(name string, run func(ctx context.Context) error) *task {
 		err := run(ctx)
 		switch {
 		case err == nil:
+		case ctx.Err() == nil && errors.Is(err, directory.ErrDiskChanged):
+			n.fail(err) // it concerns the whole node, whichever task has noticed it
 		case ctx.Err() == nil:
 			n.fail(fmt.Errorf("%s: %w", name, err))
 		case !errors.Is(err, context.Canceled):

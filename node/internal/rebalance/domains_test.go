@@ -60,7 +60,7 @@ func TestWhatALayoutSurvives(t *testing.T) {
 		{"XYZ--", 3, 5, "1 0 any one node; perhaps not the loss of a domain: --failure-domain is not set on d, e"},
 		{"XXY", 3, 3, "1 0 any one node; not the loss of a domain: " +
 			"losing X would stop 8 shards and the metadata group (add nodes in another domain)"},
-		{"XYZ", 1, 3, "0 0 no failure: no replica to spare in 8 shards (that takes three nodes and three copies)"},
+		{"XYZ", 1, 3, "0 0 not one more failure: no replica to spare in 8 shards (that takes three nodes and three copies)"},
 	} {
 		m := labelledGroups(t, c.domains, c.replicas)
 		if got := m.survival(); got != c.want || len(m.state.Voters()) != c.voters {
@@ -91,9 +91,9 @@ func TestSurvivalGoesByTheVotersInSync(t *testing.T) {
 	expect("1 1 any one node; any one of 3 domains")
 
 	m.stop("f")
-	expect("0 0 no failure: no replica to spare in 4 shards", "(f does not answer)")
+	expect("0 0 not one more failure: no replica to spare in 4 shards", "(f does not answer)")
 	m.leaders[2] = ""
-	expect("0 0 no failure: no leader in shard 2")
+	expect("0 0 not one more failure: no leader in shard 2")
 
 	m = labelledGroups(t, "XXYYZ", 5)
 	m.stop("e")
@@ -163,7 +163,7 @@ func TestAnOldVoterGoesOnceItsDomainHasANewOne(t *testing.T) {
 			m.take(0, next)
 		}
 	}
-	if want := []string{"the leadership goes to c", "a is removed", "e " + nodereport.NotCopied}; !slices.Equal(got, want) {
+	if want := []string{"the leadership goes to c", "the replica on a is removed", "e " + nodereport.NotCopied}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -38,7 +38,7 @@ func (s step) String() string {
 	case s.change == group.Demote:
 		return s.node + " gives up its vote"
 	case s.change == group.Remove:
-		return s.node + " is removed"
+		return "the replica on " + s.node + " is removed"
 	}
 	return "the move is recorded as complete"
 }

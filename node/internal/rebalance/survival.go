@@ -51,7 +51,7 @@ func survivalOf(state *directory.State, groups []groupView, domains ring.Domains
 	survival := &carillonv1.Survival{Domains: domainNames(holders, domains)}
 	nodeFailures := bearableFailures(groups, nil)
 	if nodeFailures < 1 {
-		survival.Summary = "no failure"
+		survival.Summary = "not one more failure"
 		survival.Reason = whyNoNodeMayFail(groups)
 		return survival
 	}
