@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +18,9 @@ const (
 	// maxStatusDigits is the length of the longest status code.
 	maxStatusDigits = 3
 )
+
+// httpStatus matches a word that is taken for a status code after a colon, as in "contacts: 503 Service Unavailable".
+var httpStatus = regexp.MustCompile(`^[1-5]\d\d$`)
 
 // ErrorGroups counts dead letters by the name of their error's group. The zero value is empty and ready for use.
 type ErrorGroups map[string]*logv1.ErrorGroup
@@ -59,6 +63,8 @@ func errorGroupOf(text string) string {
 			name.WriteByte(max(rest[0], ' ')) // no control characters: the name is sent back to select the group
 			rest = rest[1:]
 			continue
+		case strings.HasSuffix(name.String(), ": ") && httpStatus.MatchString(word):
+			name.WriteString(word)
 		case strings.ContainsAny(word, "0123456789") && !isStatusCode(previous, word):
 			name.WriteByte('*')
 		default:
