@@ -85,28 +85,34 @@ func (p *Poster) race(ctx context.Context, network string, addrs []netip.Addr, p
 	defer cancel()
 	var all sync.WaitGroup
 	conns, failed := make(chan net.Conn, len(addrs)), make(chan error, len(addrs))
-	next := time.NewTimer(0)
-	defer next.Stop()
-	var errs []error
-	for started := 0; len(errs) < len(addrs); {
-		select {
-		case <-next.C:
-			if started == len(addrs) {
-				continue
+	// No timer here is due at once: in testing/synctest many such timers crash the race detector.
+	stagger := time.NewTimer(dialStagger)
+	defer stagger.Stop()
+	started := 0
+	dialNext := func() {
+		if started == len(addrs) {
+			return
+		}
+		addr := net.JoinHostPort(addrs[started].String(), port)
+		started++
+		stagger.Reset(dialStagger)
+		all.Go(func() {
+			if conn, err := p.config.Dial(ctx, network, addr); err != nil {
+				failed <- err
+			} else {
+				conns <- conn
 			}
-			addr := net.JoinHostPort(addrs[started].String(), port)
-			started++
-			next.Reset(dialStagger)
-			all.Go(func() {
-				if conn, err := p.config.Dial(ctx, network, addr); err != nil {
-					failed <- err
-				} else {
-					conns <- conn
-				}
-			})
+		})
+	}
+	dialNext()
+	var errs []error
+	for len(errs) < len(addrs) {
+		select {
+		case <-stagger.C:
+			dialNext()
 		case err := <-failed:
 			errs = append(errs, err)
-			next.Reset(0)
+			dialNext()
 		case conn := <-conns:
 			cancel()
 			all.Wait()
