@@ -94,8 +94,10 @@ func (s *state) appliedRule(t *target) uint64 {
 	if s.table.header(&t.record).tokenRevision == 0 {
 		return 0
 	}
-	return xxhash.Sum64(encodeExtra(&logv1.Extra{Repeat: s.edit(t).extra.Repeat}))
+	return ruleHash(s.edit(t).extra.Repeat)
 }
+
+func ruleHash(r *logv1.Repeat) uint64 { return xxhash.Sum64(encodeExtra(&logv1.Extra{Repeat: r})) }
 
 // redeclare edits a timer as an apply says; next is its next due time by the new rule.
 func (s *state) redeclare(e *edit, m *logv1.Schedule, now, next int64) Result {

@@ -419,3 +419,21 @@ func TestNoticesFollowTheHealthWhileEntriesAreLost(t *testing.T) {
 		}
 	})
 }
+
+// The ack of a run that was applied between the two refused the command that creates the next runs, so they came a commit late.
+func TestTheResultOfARunDoesNotHoldUpTheNextRuns(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	start := w.now + hour
+	w.do(declared(&logv1.Repeat{EveryMs: hour, StartMs: start}, withOverlapAllow))
+	w.now = start
+	w.runOnce()
+	first, _ := childID("a", start)
+	w.ack(w.fire(first))
+	w.now += hour
+	w.fire("a")
+	w.land(0)
+	if second, _ := childID("a", w.now); !w.has(second) {
+		t.Error("the second run was not created")
+	}
+}

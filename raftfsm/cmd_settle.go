@@ -82,7 +82,7 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 
 // known refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
 func (s *state) known(t *target, n *logv1.Next) *Result {
-	if n == nil || n.Rule != s.appliedRule(t) {
+	if n == nil || n.Rule != s.appliedRule(t) && (s.level < ReportingLevel || n.Rule != ruleHash(s.edit(t).extra.Repeat)) {
 		return &Result{Code: StaleEpoch, Detail: unknownRule}
 	}
 	return validNext(n)

@@ -281,6 +281,9 @@ func (f *FSM) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 		}
 		c.Next = f.withSkippedRuns(&t, c.Next, afterMisfire)
 		c.Next.Rule = f.s.appliedRule(&t)
+		if f.s.level >= ReportingLevel { // the result of a run may be applied first, and give the timer a token revision
+			c.Next.Rule = ruleHash(f.s.edit(&t).extra.Repeat)
+		}
 	} else if t.pending && f.s.table.header(&t.record).leeway() > 0 {
 		c.Next = f.prepareCorrection(&t)
 	}
