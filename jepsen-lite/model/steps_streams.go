@@ -17,8 +17,13 @@ import (
 // has in flight. So the run opens a stream to one node after the other, each with one credit, and answers on the stream
 // before it closes it.
 
-// streamWait is how long a stream waits for a delivery before the run goes on to the next node.
-const streamWait = 100 * time.Millisecond
+const (
+	// streamWait is how long a stream waits for a delivery before the run goes on to the next node.
+	streamWait = 100 * time.Millisecond
+	// commitWait takes its place while an at-most-once timer is due. That is sent after a commit, and if the stream closes
+	// meanwhile, the node keeps it for its next consumer, which the run cannot see.
+	commitWait = time.Second
+)
 
 // stream is the run's end of one Work stream.
 type stream struct {
@@ -37,8 +42,12 @@ func work(ctx context.Context, r *run, t *tenant) error {
 		if len(owed) == 0 {
 			return nil
 		}
+		wait := streamWait
+		if slices.ContainsFunc(owed, func(tm *timer) bool { return tm.atMostOnce }) {
+			wait = commitWait
+		}
 		for _, node := range r.cluster.up() {
-			got, err := r.workAt(ctx, t, queue, r.cluster.conns[node])
+			got, err := r.workAt(ctx, t, queue, r.cluster.conns[node], wait)
 			if err != nil {
 				return final(fmt.Errorf("on a stream to %s: %w", node.Name, err))
 			}
@@ -51,7 +60,9 @@ func work(ctx context.Context, r *run, t *tenant) error {
 }
 
 // workAt opens one stream, and says whether a delivery came on it.
-func (r *run) workAt(ctx context.Context, t *tenant, queue string, conn *grpc.ClientConn) (got bool, err error) {
+func (r *run) workAt(
+	ctx context.Context, t *tenant, queue string, conn *grpc.ClientConn, wait time.Duration,
+) (got bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*patience)
 	defer cancel()
 	start := now()
@@ -64,7 +75,7 @@ func (r *run) workAt(ctx context.Context, t *tenant, queue string, conn *grpc.Cl
 	if err := s.Send(first); err != nil {
 		return false, err
 	}
-	deliveries, open, err := s.await()
+	deliveries, open, err := s.await(wait)
 	if err != nil {
 		return false, err
 	}
@@ -88,9 +99,9 @@ func (r *run) workAt(ctx context.Context, t *tenant, queue string, conn *grpc.Cl
 
 // await returns the first deliveries of a stream. If none come in time it closes the stream, and returns what was on
 // its way.
-func (s *stream) await() (deliveries []*carillonv1.Delivery, open bool, err error) {
+func (s *stream) await(wait time.Duration) (deliveries []*carillonv1.Delivery, open bool, err error) {
 	closed := make(chan struct{})
-	timeout := time.AfterFunc(streamWait, func() {
+	timeout := time.AfterFunc(wait, func() {
 		_ = s.CloseSend() // it never fails
 		close(closed)
 	})
