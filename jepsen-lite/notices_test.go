@@ -19,10 +19,15 @@ func TestJudgeSchedule(t *testing.T) {
 		run     client.Run
 		green   bool
 	}{
-		"flaky":                  {flaky, []client.Notice{failing, recovered}, sixth, true},
-		"failing twice":          {flaky, []client.Notice{failing, failing, recovered}, sixth, false},
-		"never failing":          {flaky, []client.Notice{recovered}, sixth, false},
-		"attempts are lost":      {flaky, []client.Notice{failing, recovered}, client.Run{Outcome: client.RunSucceeded, Note: "done"}, false},
+		"flaky":         {flaky, []client.Notice{failing, recovered}, sixth, true},
+		"failing twice": {flaky, []client.Notice{failing, failing, recovered}, sixth, false},
+		"never failing": {flaky, []client.Notice{recovered}, sixth, false},
+		"attempts are lost": {
+			flaky,
+			[]client.Notice{failing, recovered},
+			client.Run{Outcome: client.RunSucceeded, Note: "done"},
+			false,
+		},
 		"abandoned":              {abandoned, []client.Notice{missed, recovered}, sixth, true},
 		"missed without a cause": {abandoned, []client.Notice{{Kind: client.NoticeMissed}, recovered}, sixth, false},
 		"holiday":                {onHoliday, nil, skipped, true},

@@ -254,7 +254,8 @@ func (l *securedNode) certificateTable() string {
 func (l *securedNode) everyCallNeedsAToken() {
 	other := l.token("other-2", "admin", "other", "")
 	// These calls concern no tenant, the last six only while their requests are empty.
-	aboutNoTenant := regexp.MustCompile(`/(Status|Members|Shards|Vitals|History|Preview|ScheduleBatch|CancelBatch|Work|Ack|Nack|ExtendLease)$`)
+	aboutNoTenant := regexp.MustCompile(`/(Status|Members|Shards|Vitals|History|Preview|` +
+		`ScheduleBatch|CancelBatch|Work|Ack|Nack|ExtendLease)$`)
 	calls := 0
 	for file := range func(yield func(protoreflect.FileDescriptor) bool) {
 		protoregistry.GlobalFiles.RangeFilesByPackage("carillon.v1", yield)

@@ -73,7 +73,8 @@ func (r *run) compareReporting(ctx context.Context, t *tenant, listed map[string
 	for _, tm := range t.all((*timer).live) {
 		tm.noteDeadline()
 		if err := tm.compareHealth(listed[tm.id], at); err != nil {
-			differences = append(differences, fmt.Errorf("%s is %v, and %w; but the cluster has %s", tm.id, tm, err, compact(listed[tm.id])))
+			difference := fmt.Errorf("%s is %v, and %w; but the cluster has %s", tm.id, tm, err, compact(listed[tm.id]))
+			differences = append(differences, difference)
 		}
 	}
 	differences = append(differences, r.compareNotices(t, listed), r.compareParents(ctx, t, listed, at))

@@ -152,7 +152,12 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "map version", Value: fmt.Sprint(status.MapVersion)},
 		{Name: "clock", Value: render.Timestamp(status.Now)},
 	})
-	return errors.Join(err, PrintProblems(s.Out, s.Format, status.Troubles), printDeadNodes(s, status.DeadNodes), printMoves(s, status.Moves))
+	return errors.Join(
+		err,
+		PrintProblems(s.Out, s.Format, status.Troubles),
+		printDeadNodes(s, status.DeadNodes),
+		printMoves(s, status.Moves),
+	)
 }
 
 // PrintMembers prints the nodes of a cluster, followed by their problems.
