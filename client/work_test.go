@@ -337,6 +337,7 @@ func TestSilence(t *testing.T) {
 			return count
 		}
 		time.Sleep(time.Minute)
+		synctest.Wait() // for the heartbeat of this very instant, from which the silence counts
 		if streams() != 1 {
 			t.Errorf("a quiet stream was opened %d times", streams())
 		}
