@@ -165,7 +165,9 @@ var mayImport = map[string][]string{
 	"shard/recur":              {"proto/input"}, // "@every 1d"
 	"shard/ring":               {"proto/carillon/v1"},
 	"shard/executor":           {"raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},
-	"raftfsm":                  {"wheel", "proto/carillonlog/v1"},
+	"raftfsm":                  {"raftfsm/cold", "wheel", "proto/carillonlog/v1"},
+	"raftfsm/cold":             {},
+	"raftfsm/cold/coldtest":    {"raftfsm/cold"},
 	"wheel":                    {},
 	"wheel/timeout":            {"wheel"},
 	sharedBackoff:              {},

@@ -1,0 +1,197 @@
+// Package coldtest has cold stores in memory, for tests of the code above them and as the model of the real one.
+package coldtest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// Stores implements cold.Stores. The directory of a checkpoint is only its name. The zero value is ready for use.
+type Stores struct {
+	// BeforeRead and BeforeWrite may be set before use. An error of theirs fails the call.
+	BeforeRead, BeforeWrite func() error
+
+	mu sync.Mutex
+	// What follows is guarded by mu.
+	checkpoints map[string]content
+	stores      []*store
+	views       int
+}
+
+// content is sorted by key, and never changed.
+type content []cold.Change
+
+func (c content) search(key []byte) (int, bool) {
+	return slices.BinarySearchFunc(c, key, func(item cold.Change, key []byte) int { return bytes.Compare(item.Key, key) })
+}
+
+// Create implements cold.Stores.
+func (s *Stores) Create() (cold.Store, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.add(nil), nil
+}
+
+// Open implements cold.Stores.
+func (s *Stores) Open(checkpoint string) (cold.Store, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	items, ok := s.checkpoints[checkpoint]
+	if !ok {
+		return nil, fmt.Errorf("no checkpoint %q: %w", checkpoint, cold.ErrDamaged)
+	}
+	return s.add(items), nil
+}
+
+func (s *Stores) add(items content) *store {
+	added := &store{owner: s, items: items}
+	s.stores = append(s.stores, added)
+	return added
+}
+
+// InUse counts the stores and the views that are not closed.
+func (s *Stores) InUse() (stores, views int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.stores), s.views
+}
+
+// Damage replaces the content of all open stores by what change makes of a copy.
+func (s *Stores) Damage(change func([]cold.Change) []cold.Change) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, open := range s.stores {
+		open.items = change(slices.Clone(open.items))
+	}
+}
+
+// store is guarded by its owner's mu.
+type store struct {
+	owner  *Stores
+	items  content
+	closed bool
+}
+
+var errClosed = errors.New("the store is closed")
+
+func (s *store) View() cold.View {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	if s.closed {
+		panic("coldtest: a view of a closed store")
+	}
+	s.owner.views++
+	return &view{owner: s.owner, items: s.items}
+}
+
+func (s *store) Write(runs ...[]cold.Change) error {
+	if err := call(s.owner.BeforeWrite); err != nil {
+		return err
+	}
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	if s.closed {
+		return errClosed
+	}
+	changes, rest := slices.Concat(runs...), s.items
+	var merged content
+	for i, change := range changes {
+		if i > 0 && bytes.Compare(changes[i-1].Key, change.Key) >= 0 {
+			panic(fmt.Sprintf("coldtest: key %q follows %q", change.Key, changes[i-1].Key))
+		}
+		at, found := rest.search(change.Key)
+		merged, rest = append(merged, rest[:at]...), rest[at:]
+		if found {
+			rest = rest[1:]
+		}
+		if change.Value != nil {
+			merged = append(merged, cold.Change{Key: slices.Clone(change.Key), Value: slices.Clone(change.Value)})
+		}
+	}
+	s.items = append(merged, rest...)
+	return nil
+}
+
+func (s *store) Checkpoint(dir string) error {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	if s.closed {
+		return errClosed
+	}
+	if s.owner.checkpoints == nil {
+		s.owner.checkpoints = map[string]content{}
+	}
+	s.owner.checkpoints[dir] = s.items
+	return nil
+}
+
+func (s *store) DiskBytes() (size int64) {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	for _, item := range s.items {
+		size += int64(len(item.Key) + len(item.Value))
+	}
+	return size
+}
+
+func (s *store) Close() {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	s.closed = true
+	s.owner.stores = slices.DeleteFunc(s.owner.stores, func(other *store) bool { return other == s })
+}
+
+type view struct {
+	owner *Stores
+	items content
+}
+
+func (v *view) Get(key []byte) ([]byte, error) {
+	if err := call(v.owner.BeforeRead); err != nil {
+		return nil, err
+	}
+	at, found := v.items.search(key)
+	if !found {
+		return nil, nil
+	}
+	return slices.Clone(v.items[at].Value), nil
+}
+
+// Scan overwrites key and value after each visit, so that a caller which keeps them is found out.
+func (v *view) Scan(from, below []byte, visit func(key, value []byte) bool) error {
+	if err := call(v.owner.BeforeRead); err != nil {
+		return err
+	}
+	first, _ := v.items.search(from)
+	for _, item := range v.items[first:] {
+		if bytes.Compare(item.Key, below) >= 0 {
+			break
+		}
+		key, value := slices.Clone(item.Key), slices.Clone(item.Value)
+		more := visit(key, value)
+		clear(key)
+		clear(value)
+		if !more {
+			break
+		}
+	}
+	return nil
+}
+
+func (v *view) Close() {
+	v.owner.mu.Lock()
+	defer v.owner.mu.Unlock()
+	v.owner.views--
+}
+
+func call(hook func() error) error {
+	if hook == nil {
+		return nil
+	}
+	return hook()
+}
