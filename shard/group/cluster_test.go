@@ -107,6 +107,8 @@ type cluster struct {
 	nodes  []*node
 	config func(*Config)
 	deps   func(*Deps)
+	// machine makes what a replica replicates, around its words.
+	machine func(*node) Machine[string, int]
 }
 
 type node struct {
@@ -116,6 +118,7 @@ type node struct {
 	log       *raft.InmemStore
 	snapshots *raft.InmemSnapshotStore
 	words     *words
+	library   *library // nil unless withLibraries
 	group     *Group[string, int]
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
@@ -127,6 +130,7 @@ func inBubble(t *testing.T, n int, story func(*testing.T, *cluster), change ...f
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, config: func(*Config) {}, deps: func(*Deps) {}}
+		c.machine = func(n *node) Machine[string, int] { return n.words }
 		for _, f := range change {
 			f(c)
 		}
@@ -164,7 +168,7 @@ func (n *node) open() {
 	n.c.deps(&deps)
 	n.words = &words{}
 	var err error
-	if n.group, err = Open(config, deps, n.words); err != nil {
+	if n.group, err = Open(config, deps, n.c.machine(n)); err != nil {
 		n.c.t.Fatal(err)
 	}
 	n.words.g = n.group

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -193,16 +191,9 @@ func (s *snapshotFiles) keepNewest() error {
 	if err != nil || len(all) < 2 {
 		return err
 	}
-	if _, err := s.meta(all[0].ID); err != nil {
-		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
-	}
-	_, state, err := s.files.Open(all[0].ID) // this verifies its checksum
+	_, newest, err := s.Open(all[0].ID)
 	if err != nil {
 		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
 	}
-	err = state.Close()
-	for _, old := range all[1:] {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, old.ID)))
-	}
-	return err
+	return errors.Join(newest.Close(), s.reap(1))
 }

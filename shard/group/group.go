@@ -189,6 +189,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		verifying:   newVerifications(),
 		shortages:   make(chan Shortage, 1),
 	}
+	if files, ok := stores.Snapshots.(*snapshotFiles); ok {
+		files.stepLog = stepLog{r.log}
+	}
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
 	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}}
 	r.disk.leads = func() bool {

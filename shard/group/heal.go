@@ -105,6 +105,7 @@ func storeSnapshot(
 	if err != nil {
 		return err
 	}
+	store.(*snapshotFiles).stepLog = stepLog{logger}
 	sink, err := store.Create(request.SnapshotVersion, request.LastLogIndex, request.LastLogTerm,
 		raft.DecodeConfiguration(request.Configuration), request.ConfigurationIndex, t)
 	if err != nil {

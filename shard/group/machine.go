@@ -75,22 +75,43 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM: the state is replaced.
 func (f *fsm) Restore(from io.ReadCloser) error {
 	defer from.Close()
-	index, err := f.r.state.Restore(from)
+	var opened *openSnapshot // nil if the store is not one of files
+	if wrapper, ok := from.(raft.ReadCloserWrapper); ok {
+		opened, _ = wrapper.WrappedReadCloser().(*openSnapshot)
+	}
+	err := f.restore(from, opened)
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("restore snapshot: %w", err)
+	switch {
+	case f.r.raft.Load() == nil:
+		f.refused = append(f.refused, err)
+	case opened != nil && len(opened.files) > 0:
+		// The leader would send it again, which may take hours. But it has arrived as it was sent: the next start
+		// restores it, or finds that it is damaged.
+		f.r.poisoned.CompareAndSwap(nil, &ApplyError{Index: opened.meta.Index, Cause: err})
+		f.r.Fail(err)
+	}
+	return err
+}
+
+func (f *fsm) restore(state io.Reader, opened *openSnapshot) error {
+	if opened != nil && len(opened.files) > 0 {
+		state = attachedState{Reader: opened.state, dir: opened.attachedDir()}
+	}
+	index, err := f.r.state.Restore(state)
+	if err != nil {
+		return err
+	}
 	var size int64
-	if files, ok := f.r.stores.Snapshots.(*snapshotFiles); ok && err == nil {
-		meta := files.opened.Load()
+	if opened != nil {
+		meta := opened.meta
 		if index > meta.Index {
-			err = fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
+			return fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
 		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
-	}
-	if err != nil {
-		err = fmt.Errorf("restore snapshot: %w", err)
-		if f.r.raft.Load() == nil {
-			f.refused = append(f.refused, err)
-		}
-		return err
 	}
 	f.r.applied.Store(index)
 	f.r.snapshots.reset(size)

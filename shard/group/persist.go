@@ -1,6 +1,8 @@
 package group
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -30,6 +32,13 @@ type persisting struct {
 
 // Persist implements raft.FSMSnapshot. Raft closes the sink.
 func (p *persisting) Persist(sink raft.SnapshotSink) error {
+	files, err := p.attach(sink)
+	if err != nil {
+		return fmt.Errorf("attach files: %w", err)
+	}
+	if len(files) > 0 {
+		stepLog{p.r.log}.step("attached")
+	}
 	w := &paced{w: sink, stop: p.r.stopping, rate: p.r.c.SnapshotRate, haste: p.r.snapshots.haste}
 	// Raft's store has the file open, too, but does not flush it before the end. In tests there is none.
 	file, err := os.OpenFile(filepath.Join(p.r.c.Dir, snapshotsDir, sink.ID()+tmpSuffix, stateFile), os.O_WRONLY, 0)
@@ -43,6 +52,27 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 	}
 	p.r.snapshots.wrote(n)
 	return nil
+}
+
+// attach has the snapshot attach its files, if it has any.
+func (p *persisting) attach(sink raft.SnapshotSink) (fileList, error) {
+	attacher, ok := p.Snapshot.(Attacher)
+	if !ok {
+		return nil, nil
+	}
+	if own, ok := sink.(*fileSink); ok {
+		return attach(attacher, own.dir)
+	}
+	// Another store has no place for files, and a snapshot without them would lose what they hold.
+	scratch, err := os.MkdirTemp("", "carillon-snapshot-")
+	if err != nil {
+		return nil, err
+	}
+	files, err := attach(attacher, scratch)
+	if len(files) > 0 {
+		err = fmt.Errorf("the store of snapshots is a %T: expected one that keeps files", p.r.stores.Snapshots)
+	}
+	return nil, errors.Join(err, os.RemoveAll(scratch))
 }
 
 // paced writes at a bounded rate until the replica stops.

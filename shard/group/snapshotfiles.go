@@ -12,7 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -40,19 +40,30 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // term or index than the name of its directory. A snapshot of a version that wrote no checksum is given one when it is
 // opened.
 type snapshotFiles struct {
+	stepLog
 	files  *raft.FileSnapshotStore
 	dir    string
 	retain int
 	// log is the group's; nil if it is not known.
 	log raft.LogStore
-	// opened is the snapshot that was opened last.
-	opened atomic.Pointer[raft.SnapshotMeta]
+
+	mu sync.Mutex
+	// readers counts who has each snapshot open. obsolete are those that are being removed, or will be by their last
+	// reader. Guarded by mu.
+	readers  map[string]int
+	obsolete map[string]bool
 }
 
 // OpenSnapshots opens the snapshots of a Raft group in a directory, of which so many are kept, and removes what a crash
 // has left over. log is the group's.
 func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logger) (raft.SnapshotStore, error) {
-	s := &snapshotFiles{dir: filepath.Join(dir, snapshotsDir), retain: retain, log: log}
+	s := &snapshotFiles{
+		dir:      filepath.Join(dir, snapshotsDir),
+		retain:   retain,
+		log:      log,
+		readers:  map[string]int{},
+		obsolete: map[string]bool{},
+	}
 	err := s.tidy(dir)
 	if err == nil {
 		// Raft gets no limit on how many to keep: it would count damaged ones among the newest.
@@ -95,28 +106,61 @@ func (s *snapshotFiles) Create(version raft.SnapshotVersion, index, term uint64,
 		Configuration:      c,
 		ConfigurationIndex: configurationIndex,
 	}
-	if err := writeSum(filepath.Join(s.dir, sink.ID()+tmpSuffix), meta); err != nil {
-		return nil, errors.Join(err, sink.Cancel())
+	own := &fileSink{SnapshotSink: sink, s: s, dir: filepath.Join(s.dir, sink.ID()+tmpSuffix)}
+	if err := writeSum(own.dir, meta); err != nil {
+		return nil, errors.Join(err, own.Cancel())
 	}
-	return &reaping{sink, s}, nil
+	return own, nil
 }
 
-// reaping removes old snapshots once it is closed.
-type reaping struct {
-	raft.SnapshotSink
-	s *snapshotFiles
-}
-
-// Close implements io.Closer.
-func (r *reaping) Close() error {
-	if err := r.SnapshotSink.Close(); err != nil {
-		return err
-	}
-	all, err := r.s.all()
-	for _, old := range all[min(r.s.retain, len(all)):] {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(r.s.dir, old.ID)))
+// reap removes all snapshots but the newest so many. One that is open, as while it is sent, goes when it is closed.
+func (s *snapshotFiles) reap(keep int) error {
+	all, err := s.all()
+	for _, old := range all[min(keep, len(all)):] {
+		s.mu.Lock()
+		unused := s.readers[old.ID] == 0 && !s.obsolete[old.ID]
+		s.obsolete[old.ID] = true
+		s.mu.Unlock()
+		if unused {
+			err = errors.Join(err, s.remove(old.ID))
+		}
 	}
 	return err
+}
+
+// remove removes an obsolete snapshot that has no readers.
+func (s *snapshotFiles) remove(id string) error {
+	err := os.RemoveAll(filepath.Join(s.dir, id))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.obsolete, id)
+	return err
+}
+
+// pin keeps a snapshot from being removed until unpin is called.
+func (s *snapshotFiles) pin(id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.obsolete[id] {
+		return fmt.Errorf("snapshot %s has been replaced by a newer one", id)
+	}
+	s.readers[id]++
+	return nil
+}
+
+func (s *snapshotFiles) unpin(id string) error {
+	s.mu.Lock()
+	s.readers[id]--
+	unused := s.readers[id] == 0
+	if unused {
+		delete(s.readers, id)
+	}
+	obsolete := s.obsolete[id]
+	s.mu.Unlock()
+	if unused && obsolete {
+		return s.remove(id)
+	}
+	return nil
 }
 
 // List implements raft.SnapshotStore. Damaged ones are listed, too: Raft tries the next one when they cannot be opened.
@@ -168,18 +212,71 @@ func snapshotNamed(name string) (*raft.SnapshotMeta, bool) {
 	return m, err == nil && name == fmt.Sprintf("%d-%d-%d", m.Term, m.Index, millis)
 }
 
-// Open implements raft.SnapshotStore.
+// Open implements raft.SnapshotStore. The reader is an *openSnapshot, and the size is that of all which it gives.
 func (s *snapshotFiles) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if err := s.pin(id); err != nil {
+		return nil, nil, err
+	}
+	o, err := s.openPinned(id)
+	if err != nil {
+		return nil, nil, errors.Join(err, s.unpin(id))
+	}
+	meta := *o.meta
+	if len(o.files) > 0 {
+		o.packer, meta.Size = newPacker(o.attachedDir(), o.files, o.state, o.meta.Size)
+		o.packer.stepLog = s.stepLog
+	}
+	return &meta, o, nil
+}
+
+func (s *snapshotFiles) openPinned(id string) (*openSnapshot, error) {
 	meta, err := s.meta(id)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	_, state, err := s.files.Open(id)
+	files, err := checkAttached(filepath.Join(s.dir, id))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	s.opened.Store(meta)
-	return meta, state, nil
+	_, state, err := s.files.Open(id) // this verifies its checksum
+	if err != nil {
+		return nil, err
+	}
+	return &openSnapshot{s: s, meta: meta, state: state, files: files}, nil
+}
+
+// openSnapshot reads a snapshot as it is sent. A restore takes the state from it instead.
+type openSnapshot struct {
+	s *snapshotFiles
+	// meta has the size of the state.
+	meta  *raft.SnapshotMeta
+	state io.ReadCloser
+	// files and packer are nil if nothing is attached.
+	files  fileList
+	packer *packer
+	closed bool
+}
+
+func (o *openSnapshot) attachedDir() string { return filepath.Join(o.s.dir, o.meta.ID, attachedDir) }
+
+// Read implements io.Reader.
+func (o *openSnapshot) Read(b []byte) (int, error) {
+	if o.packer != nil {
+		return o.packer.Read(b)
+	}
+	return o.state.Read(b)
+}
+
+// Close implements io.Closer. After a restore it is called twice.
+func (o *openSnapshot) Close() (err error) {
+	if o.closed {
+		return nil
+	}
+	o.closed = true
+	if o.packer != nil {
+		err = o.packer.closeFile()
+	}
+	return errors.Join(err, o.state.Close(), o.s.unpin(o.meta.ID))
 }
 
 // meta reads and checks what is known of a snapshot.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,6 +42,8 @@ type snapshots struct {
 	last     SnapshotInfo
 	size     int64
 	restored uint64
+	// requested says that a snapshot is to be taken, however little the log has grown.
+	requested bool
 }
 
 // SnapshotInfo is about the last snapshot that this replica took by itself since it was opened.
@@ -65,6 +68,18 @@ func newSnapshots(r *replica) *snapshots {
 	return &snapshots{r: r, due: make(chan struct{}, 1), full: make(chan struct{}, 1)}
 }
 
+// RequestSnapshot has a snapshot taken soon, in turn with the node's other groups, even if nothing was applied since the
+// last one. It does not wait. Requests that come before the snapshot begins are served together. A replica that has
+// applied nothing since it was opened takes none.
+func (r *replica) RequestSnapshot() {
+	n := r.snapshots
+	n.mu.Lock()
+	n.requested = true
+	n.mu.Unlock()
+	signal(n.full)
+	signal(n.due)
+}
+
 // grow counts what was applied.
 func (n *snapshots) grow(entries uint64, bytes int64) {
 	n.mu.Lock()
@@ -80,11 +95,12 @@ func (n *snapshots) grow(entries uint64, bytes int64) {
 	}
 }
 
-// howFull says whether the log has reached its threshold since the last snapshot, and which part of it its bytes have.
+// howFull says whether the log has reached its threshold since the last snapshot, or one is requested, and which part
+// of the threshold the log's bytes have.
 func (n *snapshots) howFull() (isFull bool, part float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.grown() >= 1, n.part()
+	return n.requested || n.grown() >= 1, n.part()
 }
 
 // part is how much of their threshold the bytes of the log have reached. Called with mu held.
@@ -204,7 +220,8 @@ func (n *snapshots) take(ctx context.Context) bool {
 		return false
 	}
 	n.mu.Lock()
-	entries, bytes := n.entries, n.bytes
+	entries, bytes, requested := n.entries, n.bytes, n.requested
+	n.requested = false
 	n.mu.Unlock()
 	start := n.r.d.Monotonic()
 	// This future always resolves: Raft's snapshot goroutine answers what it has taken, and Persist ends when the
@@ -226,6 +243,7 @@ func (n *snapshots) take(ctx context.Context) bool {
 		return true
 	}
 	n.last.Failed++
+	n.requested = n.requested || requested
 	if ctx.Err() == nil {
 		n.r.log.Warn("failed to take snapshot; retrying", "error", err)
 	}
@@ -256,8 +274,7 @@ func (r *replica) unreadable(cause error, refused []error) error {
 	}
 	damaged := missing || len(list) > 0 && len(why) == len(list)
 	for _, err := range why {
-		var system *fs.PathError
-		if errors.As(err, &system) && !errors.Is(err, fs.ErrNotExist) {
+		if mayPass(err) {
 			damaged = false
 		}
 		cause = fmt.Errorf("%w; %w", cause, err)
@@ -270,4 +287,16 @@ func (r *replica) unreadable(cause error, refused []error) error {
 		Cause:     fmt.Errorf("%w; a snapshot of another node can take its place", cause),
 		Snapshots: true,
 	}
+}
+
+// mayPass says that an error is the system's, such as a full disk or too many open files, and tells nothing of what the
+// files hold.
+func mayPass(err error) bool {
+	var damaged *DamagedError
+	if errors.As(err, &damaged) || errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	var ofPath *fs.PathError
+	var errno syscall.Errno
+	return errors.As(err, &ofPath) || errors.As(err, &errno)
 }

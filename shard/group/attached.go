@@ -1,0 +1,209 @@
+package group
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// A state that is too large to be written again for each snapshot keeps most of itself in files that never change, and
+// attaches hard links of them to its snapshots. Nothing here reads those files, but to send them (stream.go).
+
+const (
+	// attachedDir lies beside stateFile and has the attached files; listFile has their names and sizes.
+	attachedDir = "attached"
+	listFile    = "attached.list"
+	// maxNameBytes bounds the name of an attached file, maxListBytes the list: that is some 400,000 files.
+	maxNameBytes = 255
+	maxListBytes = 16 << 20
+)
+
+// Attacher is a Snapshot that may have files beside what it writes.
+type Attacher interface {
+	// Attach is called once, before WriteTo, with a directory that does not exist; it may leave it so. Otherwise it puts
+	// plain files there, which are durable when it returns and never change.
+	Attach(dir string) error
+}
+
+// Attached is implemented by the reader that State.Restore gets, if the snapshot has attached files. The reader gives
+// the state alone.
+type Attached interface {
+	// AttachedDir has the files until Restore returns. They must not be changed.
+	AttachedDir() string
+}
+
+// AttachedDirOf returns the directory of the files that are attached to the snapshot with a state file, once it has
+// checked their names and sizes; "" if the snapshot has none.
+func AttachedDirOf(statePath string) (string, error) {
+	snapshotDir := filepath.Dir(statePath)
+	files, err := checkAttached(snapshotDir)
+	if err != nil || len(files) == 0 {
+		return "", err
+	}
+	return filepath.Join(snapshotDir, attachedDir), nil
+}
+
+// attachedFile is a file of a snapshot.
+type attachedFile struct {
+	Name string `json:"name"`
+	Size int64  `json:"size"`
+}
+
+// fileList has the attached files of a snapshot, sorted by name.
+type fileList []attachedFile
+
+func (l fileList) bytes() (sum int64) {
+	for _, file := range l {
+		sum += file.Size
+	}
+	return sum
+}
+
+// encode returns the list as JSON, followed by the checksum of that.
+func (l fileList) encode() []byte {
+	raw, _ := json.Marshal(l) // strings and numbers cannot fail
+	return binary.LittleEndian.AppendUint32(raw, crc32.Checksum(raw, castagnoli))
+}
+
+func decodeList(raw []byte) (fileList, error) {
+	end := len(raw) - crc32.Size
+	if end < 0 || binary.LittleEndian.Uint32(raw[end:]) != crc32.Checksum(raw[:end], castagnoli) {
+		return nil, errors.New("the list of attached files has a wrong checksum")
+	}
+	var list fileList
+	if err := json.Unmarshal(raw[:end], &list); err != nil {
+		return nil, fmt.Errorf("the list of attached files: %w", err)
+	}
+	return list, list.validate()
+}
+
+// validate keeps a name from reaching out of its directory, and the sum of the sizes from overflowing.
+func (l fileList) validate() error {
+	const maxBytes = 1 << 60
+	if len(l) == 0 {
+		return errors.New("the list of attached files is empty")
+	}
+	var sum int64
+	for i, file := range l {
+		switch {
+		case !isPlainName(file.Name):
+			return fmt.Errorf("invalid name %q of an attached file: expected 1 to %d letters, digits and \"._-\", "+
+				"and no dot at the start", file.Name, maxNameBytes)
+		case i > 0 && file.Name <= l[i-1].Name:
+			return fmt.Errorf("attached file %q is listed after %q: expected ascending names", file.Name, l[i-1].Name)
+		case file.Size < 0 || file.Size > maxBytes-sum:
+			return fmt.Errorf("invalid size %d of attached file %q: expected 0 to %d", file.Size, file.Name, maxBytes-sum)
+		}
+		sum += file.Size
+	}
+	return nil
+}
+
+func isPlainName(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	return name != "" && len(name) <= maxNameBytes && name[0] != '.' && strings.Trim(name, allowed) == ""
+}
+
+// attach has a snapshot attach its files in a snapshot's directory, and records them.
+func attach(a Attacher, snapshotDir string) (fileList, error) {
+	dir := filepath.Join(snapshotDir, attachedDir)
+	if err := a.Attach(dir); err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case len(entries) == 0:
+		return nil, os.Remove(dir)
+	}
+	list := make(fileList, len(entries))
+	for i, entry := range entries {
+		info, err := entry.Info()
+		if err != nil {
+			return nil, err
+		}
+		if !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("attached file %q has mode %v: expected a plain file", entry.Name(), info.Mode())
+		}
+		list[i] = attachedFile{Name: entry.Name(), Size: info.Size()}
+	}
+	if err := list.validate(); err != nil {
+		return nil, err
+	}
+	return list, writeList(snapshotDir, list)
+}
+
+// writeList makes the list durable, and the names of the files, which are all there.
+func writeList(snapshotDir string, list fileList) error {
+	raw := list.encode()
+	if len(raw) > maxListBytes {
+		return fmt.Errorf("the list of %d attached files has %d bytes: expected at most %d", len(list), len(raw), maxListBytes)
+	}
+	f, err := os.Create(filepath.Join(snapshotDir, listFile))
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(raw)
+	return errors.Join(err, syncAndClose(f), syncDir(filepath.Join(snapshotDir, attachedDir)), syncDir(snapshotDir))
+}
+
+// readList returns the files that a snapshot should have; nil if it has none.
+func readList(snapshotDir string) (fileList, error) {
+	raw, err := os.ReadFile(filepath.Join(snapshotDir, listFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(snapshotDir, attachedDir)); errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return decodeList(raw)
+}
+
+// checkAttached is readList, but fails if a file is missing or has another size.
+func checkAttached(snapshotDir string) (fileList, error) {
+	list, err := readList(snapshotDir)
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range list {
+		info, err := os.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
+		if err != nil {
+			return nil, err
+		}
+		if info.Size() != file.Size {
+			return nil, fmt.Errorf("attached file %s has %d bytes: expected %d", file.Name, info.Size(), file.Size)
+		}
+	}
+	return list, nil
+}
+
+// attachedState is what State.Restore gets of a snapshot with attached files.
+type attachedState struct {
+	io.Reader
+	dir string
+}
+
+// AttachedDir implements Attached.
+func (a attachedState) AttachedDir() string { return a.dir }
+
+func syncAndClose(f *os.File) error { return errors.Join(f.Sync(), f.Close()) }
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return syncAndClose(dir)
+}
