@@ -85,7 +85,7 @@ func (n *Node) buildReplicas() {
 }
 
 // setUpShard connects a shard that is being opened to the node's other components.
-func (n *Node) setUpShard(common group.Config) replica.ShardSetup {
+func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 	id := int(common.ID)
 	config := shard.DefaultConfig()
 	config.Config = common
@@ -117,7 +117,7 @@ func (n *Node) setUpShard(common group.Config) replica.ShardSetup {
 			Resources:       n.resources.ForShard(id),
 		},
 		Closed: func() { n.dispatcher.Forget(uint32(id)) },
-	}
+	}, nil
 }
 
 // checkClusterID refuses a data directory that belongs to another cluster than the pinned one.

@@ -50,7 +50,17 @@ type testNode struct {
 	*Manager
 	// clockJump is added to the node's wall clock.
 	clockJump atomic.Int64
-	stop      func()
+	// held has the shards that were set up and are not released yet.
+	held sync.Map
+	stop func()
+}
+
+// holdFiles fails the test if a shard is set up beside an earlier run of itself, and returns ShardSetup.Release.
+func (n *testNode) holdFiles(t *testing.T, id uint32) (release func()) {
+	if _, twice := n.held.LoadOrStore(id, nil); twice {
+		t.Errorf("shard %d is opened before its last run was released", id)
+	}
+	return func() { n.held.Delete(id) }
 }
 
 // newCluster creates a cluster in which every node has every shard, and returns when its first state is committed.
@@ -108,11 +118,11 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 		Network:   network{c: c, node: id},
 		Liveness:  surroundings{},
 		Gossip:    surroundings{},
-		SetUpShard: func(common group.Config) ShardSetup {
+		SetUpShard: func(common group.Config) (ShardSetup, error) {
 			config := shard.DefaultConfig()
 			config.Config = common
 			deps := shard.Deps{Loop: timerLoop, Deliverer: surroundings{}}
-			return ShardSetup{Config: config, Deps: deps, Closed: func() {}}
+			return ShardSetup{Config: config, Deps: deps, Closed: func() {}, Release: n.holdFiles(c.t, common.ID)}, nil
 		},
 		MayLead:       func() bool { return true },
 		BeforePlacing: func(*directory.State) error { return nil },
@@ -139,6 +149,9 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 	n.stop = func() {
 		cancel()
 		running.Wait()
+		for unreleased := range n.held.Range {
+			c.t.Errorf("%s has stopped, and shard %d was not released", id, unreleased)
+		}
 		must(c.t, dir.Close())
 	}
 	c.nodes[id] = n

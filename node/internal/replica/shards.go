@@ -31,6 +31,8 @@ type Replica struct {
 	shard      atomic.Pointer[shard.Shard] // nil while it is not open
 	catchUp    catchUp
 	divergence atomicText // written by Compare alone
+	// release is the ShardSetup.Release of the last run, until it has been called. Touched by the supervisor alone.
+	release func()
 
 	mu sync.Mutex
 	// past has the totals of the runs that have ended. Guarded by mu; its histograms are replaced, never modified.
@@ -114,6 +116,9 @@ func (m *Manager) RunShards(ctx context.Context) error {
 				stopWatching := context.AfterFunc(ctx, r.cancel)
 				defer stopWatching()
 				r.err = r.supervise(r.placed, r.runOnce)
+				if !errors.Is(r.err, group.ErrSlowStop) { // a shard that has not stopped keeps its files
+					r.releaseFiles()
+				}
 			})
 		case <-ctx.Done():
 		}
@@ -126,7 +131,16 @@ func (m *Manager) RunShards(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// releaseFiles waits until nothing uses the files of the last run. A backup may still be reading them.
+func (r *Replica) releaseFiles() {
+	if r.release != nil {
+		r.release()
+		r.release = nil
+	}
+}
+
 func (r *Replica) runOnce(ctx context.Context) error {
+	r.releaseFiles()
 	var setup ShardSetup
 	var open *shard.Shard
 	return r.run(ctx, opening{
@@ -134,7 +148,11 @@ func (r *Replica) runOnce(ctx context.Context) error {
 		open: func(config group.Config, deps group.Deps) (_ raftGroup, err error) {
 			deps.SnapshotSlots = r.m.snapshotSlots
 			deps.Turns = r.m.turns
-			setup = r.m.deps.SetUpShard(config)
+			setup, err = r.m.deps.SetUpShard(config)
+			if err != nil {
+				return nil, err
+			}
+			r.release = setup.Release
 			setup.Deps.Deps = deps
 			setup.Deps.SendInFlight = r.sendInFlight
 			open, err = shard.Open(setup.Config, setup.Deps)
