@@ -6,6 +6,9 @@ import (
 	"github.com/carillon-timers/carillon/shard"
 )
 
+// exactInFloat masks as many bits as the value of a sample holds without rounding.
+const exactInFloat = 1<<48 - 1
+
 // replicaTable has the metrics that a replica keeps while it is closed, so that its counters never fall.
 func replicaTable(r *Replica) table {
 	var t table
@@ -46,6 +49,9 @@ func openShardTable(s *shard.Status, now time.Time) table {
 	t.add("shard_last_index", s.LastIndex, "Index of the last entry in the Raft log.")
 	t.add("shard_commit_index", s.Commit, "Highest log index known to be committed.")
 	t.add("shard_applied_index", s.Applied, "Highest log index applied to the state machine.")
+	t.add("shard_state_index", s.StateIndex, "Log index of the last entry that the state has taken in.")
+	t.add("shard_state_hash", s.Hash&exactInFloat,
+		"The low 48 bits of the hash of the state at carillon_shard_state_index. Replicas at one index have the same.")
 	t.add("shard_pending_timers", s.Pending, "Pending timers.")
 	t.add("shard_payload_bytes", s.State.PayloadBytes, "Total payload size of the pending timers.")
 	t.add("shard_finished_timers", s.State.Finished, "Finished timers that are still retained.")
