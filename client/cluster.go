@@ -48,6 +48,15 @@ type ClusterStatus struct {
 	// lists the nodes that it is going to replace, or is replacing.
 	ReplaceDeadAfter time.Duration
 	DeadNodes        []DeadNode
+	// Storage says where the leaders of the shards keep their timers. It is nil from an older server.
+	Storage *TimerStorage
+}
+
+// TimerStorage says where replicas keep their pending, paused and dead timers. All of them are equally durable.
+type TimerStorage struct {
+	InMemory int64
+	// OnDisk counts the far timers that have left memory until they are nearly due. DiskBytes is the size of their files.
+	OnDisk, DiskBytes int64
 }
 
 // Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts
@@ -80,7 +89,7 @@ type ReplicaTrouble struct {
 	// the node keeps trying.
 	Failed bool
 	Reason string
-	// Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty.
+	// Topic is clock, disk, memory, certificate or far-timers if the trouble is with one of these, and otherwise empty.
 	Topic string
 }
 
@@ -100,6 +109,8 @@ type Member struct {
 	Drained bool
 	// FailureDomain is empty if the node has none.
 	FailureDomain string
+	// Storage adds up all replicas of the node. It is nil if the node does not respond, and from an older server.
+	Storage *TimerStorage
 }
 
 // Shard is a shard with its replicas.
@@ -144,8 +155,16 @@ func memberOf(pb *carillonv1.Member) Member {
 		DirectoryVoter: pb.GetDirectoryVoter(),
 		Drained:        pb.GetDrained(),
 		FailureDomain:  pb.GetFailureDomain(),
+		Storage:        storageOf(pb.GetStorage()),
 		Troubles:       problemsOf(pb.GetTroubles()),
 	}
+}
+
+func storageOf(pb *carillonv1.TimerStorage) *TimerStorage {
+	if pb == nil {
+		return nil
+	}
+	return &TimerStorage{InMemory: pb.InMemory, OnDisk: pb.OnDisk, DiskBytes: pb.DiskBytes}
 }
 
 func survivalOf(pb *carillonv1.Survival) Survival {
@@ -186,6 +205,7 @@ func (c *Client) Status(ctx context.Context) (ClusterStatus, error) {
 		RestoringLeft:    pb.GetRestoringLeft().AsDuration(),
 		DirectoryLeader:  pb.GetDirectoryLeader(),
 		Survives:         survivalOf(pb.GetSurvives()),
+		Storage:          storageOf(pb.GetStorage()),
 		ReplaceDeadAfter: pb.GetReplaceDeadAfter().AsDuration(),
 		DeadNodes: each(pb.GetDeadNodes(), func(d *carillonv1.DeadNode) DeadNode {
 			return DeadNode{Node: d.GetNode(), Reason: d.GetReason(), Blocked: d.GetBlocked()}

@@ -69,6 +69,18 @@ type NodeCheckup struct {
 	OpenFiles, OpenFilesLimit int64
 	// OpenFilesLow is true if the node has refused a connection for lack of file descriptors in the last minute.
 	OpenFilesLow bool
+
+	// FarMemoryBytes is the memory that far timers take. Beyond FarBudgetBytes they move to disk; that is -1 with
+	// --far-timer-memory off. FarDiskBytes is the size of the files of those on disk.
+	FarMemoryBytes, FarBudgetBytes, FarDiskBytes int64
+	// LoadLag is for how long a timer that is still on disk has been due.
+	LoadLag time.Duration
+	// LoadStalled is true while the node loads no timers from disk, for lack of memory.
+	LoadStalled bool
+	// SpillsFailing is true if the node has lately failed to move timers to disk.
+	SpillsFailing bool
+	// FarDamageFound counts how often the node has found timers on disk damaged, since its start.
+	FarDamageFound int64
 }
 
 // Checkup asks all nodes. It needs the role read for all namespaces.
@@ -111,6 +123,13 @@ func nodeCheckupOf(pb *carillonv1.NodeCheckup) NodeCheckup {
 		OpenFiles:              pb.OpenFiles,
 		OpenFilesLimit:         pb.OpenFilesLimit,
 		OpenFilesLow:           pb.OpenFilesLow,
+		FarMemoryBytes:         pb.FarMemoryBytes,
+		FarBudgetBytes:         pb.FarBudgetBytes,
+		FarDiskBytes:           pb.FarDiskBytes,
+		LoadLag:                pb.LoadLag.AsDuration(),
+		LoadStalled:            pb.LoadStalled,
+		SpillsFailing:          pb.SpillsFailing,
+		FarDamageFound:         pb.FarDamageFound,
 	}
 }
 

@@ -344,6 +344,7 @@ const MESSAGES = {
     survives: "Survival?",
     replaceDeadAfter: "duration?",
     deadNodes: "DeadNode[]",
+    storage: "TimerStorage?",
   },
   ReplicaTrouble: {
     node: "string",
@@ -378,6 +379,11 @@ const MESSAGES = {
     reason: "string",
     blocked: "bool",
   },
+  TimerStorage: {
+    inMemory: "int",
+    onDisk: "int",
+    diskBytes: "int",
+  },
   MembersRequest: {
   },
   MembersResponse: {
@@ -400,6 +406,7 @@ const MESSAGES = {
     troubles: "ReplicaTrouble[]",
     drained: "bool",
     failureDomain: "string",
+    storage: "TimerStorage?",
   },
   ShardsRequest: {
   },
@@ -517,6 +524,13 @@ const MESSAGES = {
     openFiles: "int",
     openFilesLimit: "int",
     openFilesLow: "bool",
+    farMemoryBytes: "int",
+    farBudgetBytes: "int",
+    farDiskBytes: "int",
+    loadLag: "duration?",
+    loadStalled: "bool",
+    spillsFailing: "bool",
+    farDamageFound: "int",
   },
   DrainRequest: {
     node: "string",

@@ -193,6 +193,8 @@ export interface StatusResponse {
    */
   replaceDeadAfter?: Milliseconds;
   deadNodes: DeadNode[];
+  /** Storage says where the leaders of the shards keep their timers. An older version does not set it. */
+  storage?: TimerStorage;
 }
 
 /**
@@ -210,7 +212,10 @@ export interface ReplicaTrouble {
   failed: boolean;
   /** Reason says why, in words. */
   reason: string;
-  /** Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty. */
+  /**
+   * Topic is clock, disk, memory, certificate or far-timers if the trouble is with one of these; otherwise it
+   * is empty.
+   */
   topic: string;
 }
 
@@ -272,6 +277,18 @@ export interface DeadNode {
   blocked: boolean;
 }
 
+/**
+ * TimerStorage says where replicas keep their pending, paused and dead timers. All of them are equally
+ * durable.
+ */
+export interface TimerStorage {
+  inMemory: number;
+  /** On_disk counts the far timers that have left memory until they are nearly due. */
+  onDisk: number;
+  /** Disk_bytes is the size of the files that hold those. */
+  diskBytes: number;
+}
+
 export interface MembersResponse {
   members: Member[];
   mapVersion: number;
@@ -299,6 +316,8 @@ export interface Member {
   drained: boolean;
   /** Failure_domain is the node's --failure-domain; empty if it has none. */
   failureDomain: string;
+  /** Storage adds up all its replicas. It is not set if the node does not answer. */
+  storage?: TimerStorage;
 }
 
 export interface ShardsResponse {
@@ -471,6 +490,23 @@ export interface NodeCheckup {
    * minute.
    */
   openFilesLow: boolean;
+  /**
+   * Far_memory_bytes is the memory that far timers take. Beyond far_budget_bytes they move to disk; that is
+   * -1 with --far-timer-memory off. Far_disk_bytes is the size of the files of those on disk.
+   */
+  farMemoryBytes: number;
+  farBudgetBytes: number;
+  farDiskBytes: number;
+  /**
+   * Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node
+   * loads no timers from disk, for lack of memory.
+   */
+  loadLag?: Milliseconds;
+  loadStalled: boolean;
+  /** Spills_failing is true if the node has lately failed to move timers to disk. */
+  spillsFailing: boolean;
+  /** Far_damage_found counts how often the node has found timers on disk damaged, since its start. */
+  farDamageFound: number;
 }
 
 /**

@@ -348,6 +348,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "survives": "Survival?",
         "replace_dead_after": "duration?",
         "dead_nodes": "DeadNode[]",
+        "storage": "TimerStorage?",
     },
     "ReplicaTrouble": {
         "node": "string",
@@ -382,6 +383,11 @@ MESSAGES: dict[str, dict[str, str]] = {
         "reason": "string",
         "blocked": "bool",
     },
+    "TimerStorage": {
+        "in_memory": "int",
+        "on_disk": "int",
+        "disk_bytes": "int",
+    },
     "MembersRequest": {
     },
     "MembersResponse": {
@@ -404,6 +410,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "troubles": "ReplicaTrouble[]",
         "drained": "bool",
         "failure_domain": "string",
+        "storage": "TimerStorage?",
     },
     "ShardsRequest": {
     },
@@ -521,6 +528,13 @@ MESSAGES: dict[str, dict[str, str]] = {
         "open_files": "int",
         "open_files_limit": "int",
         "open_files_low": "bool",
+        "far_memory_bytes": "int",
+        "far_budget_bytes": "int",
+        "far_disk_bytes": "int",
+        "load_lag": "duration?",
+        "load_stalled": "bool",
+        "spills_failing": "bool",
+        "far_damage_found": "int",
     },
     "DrainRequest": {
         "node": "string",

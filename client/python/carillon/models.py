@@ -224,6 +224,8 @@ class StatusResponse:
     option is off. Dead_nodes are the members that the leader is going to replace, or is replacing.
     """
     dead_nodes: list[DeadNode]
+    storage: TimerStorage | None
+    """Storage says where the leaders of the shards keep their timers. An older version does not set it."""
 
 
 @dataclass(frozen=True)
@@ -241,7 +243,9 @@ class ReplicaTrouble:
     reason: str
     """Reason says why, in words."""
     topic: str
-    """Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty."""
+    """Topic is clock, disk, memory, certificate or far-timers if the trouble is with one of these; otherwise it
+    is empty.
+    """
 
 
 @dataclass(frozen=True)
@@ -303,6 +307,18 @@ class DeadNode:
 
 
 @dataclass(frozen=True)
+class TimerStorage:
+    """TimerStorage says where replicas keep their pending, paused and dead timers. All of them are equally
+    durable.
+    """
+    in_memory: int
+    on_disk: int
+    """On_disk counts the far timers that have left memory until they are nearly due."""
+    disk_bytes: int
+    """Disk_bytes is the size of the files that hold those."""
+
+
+@dataclass(frozen=True)
 class MembersResponse:
     members: list[Member]
     map_version: int
@@ -331,6 +347,8 @@ class Member:
     """Drained is true if it gives its replicas up, or has done so."""
     failure_domain: str
     """Failure_domain is the node's --failure-domain; empty if it has none."""
+    storage: TimerStorage | None
+    """Storage adds up all its replicas. It is not set if the node does not answer."""
 
 
 @dataclass(frozen=True)
@@ -505,6 +523,21 @@ class NodeCheckup:
     """Open_files_low is true if the node has refused a connection for lack of file descriptors in the last
     minute.
     """
+    far_memory_bytes: int
+    """Far_memory_bytes is the memory that far timers take. Beyond far_budget_bytes they move to disk; that is
+    -1 with --far-timer-memory off. Far_disk_bytes is the size of the files of those on disk.
+    """
+    far_budget_bytes: int
+    far_disk_bytes: int
+    load_lag: timedelta | None
+    """Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node
+    loads no timers from disk, for lack of memory.
+    """
+    load_stalled: bool
+    spills_failing: bool
+    """Spills_failing is true if the node has lately failed to move timers to disk."""
+    far_damage_found: int
+    """Far_damage_found counts how often the node has found timers on disk damaged, since its start."""
 
 
 @dataclass(frozen=True)

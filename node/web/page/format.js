@@ -15,6 +15,9 @@ export const short = (value) => value.toLocaleString("en", { notation: "compact"
 /** @param {string | number} value */
 export const gibibytes = (value = 0) => `${short(Number(value) / 2 ** 30)} GiB`;
 
+/** @param {string | number} bytes */
+export const byteSize = (bytes = 0) => (Number(bytes) < 1000 * 2 ** 20 ? `${short(Number(bytes) / 2 ** 20)} MiB` : gibibytes(bytes));
+
 /** @param {(string | number | undefined)[]} values */
 export const sum = (values) => values.map((value) => Number(value ?? 0)).reduce((a, b) => a + b, 0);
 

@@ -110,8 +110,10 @@ type StatusResponse struct {
 	// off. Dead_nodes are the members that the leader is going to replace, or is replacing.
 	ReplaceDeadAfter *durationpb.Duration `protobuf:"bytes,61,opt,name=replace_dead_after,json=replaceDeadAfter,proto3" json:"replace_dead_after,omitempty"`
 	DeadNodes        []*DeadNode          `protobuf:"bytes,62,rep,name=dead_nodes,json=deadNodes,proto3" json:"dead_nodes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Storage says where the leaders of the shards keep their timers. An older version does not set it.
+	Storage       *TimerStorage `protobuf:"bytes,90,opt,name=storage,proto3" json:"storage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -340,6 +342,76 @@ func (x *StatusResponse) GetDeadNodes() []*DeadNode {
 	return nil
 }
 
+func (x *StatusResponse) GetStorage() *TimerStorage {
+	if x != nil {
+		return x.Storage
+	}
+	return nil
+}
+
+// TimerStorage says where replicas keep their pending, paused and dead timers. All of them are equally durable.
+type TimerStorage struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	InMemory int64                  `protobuf:"varint,1,opt,name=in_memory,json=inMemory,proto3" json:"in_memory,omitempty"`
+	// On_disk counts the far timers that have left memory until they are nearly due.
+	OnDisk int64 `protobuf:"varint,2,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
+	// Disk_bytes is the size of the files that hold those.
+	DiskBytes     int64 `protobuf:"varint,3,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimerStorage) Reset() {
+	*x = TimerStorage{}
+	mi := &file_carillon_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimerStorage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimerStorage) ProtoMessage() {}
+
+func (x *TimerStorage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimerStorage.ProtoReflect.Descriptor instead.
+func (*TimerStorage) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TimerStorage) GetInMemory() int64 {
+	if x != nil {
+		return x.InMemory
+	}
+	return 0
+}
+
+func (x *TimerStorage) GetOnDisk() int64 {
+	if x != nil {
+		return x.OnDisk
+	}
+	return 0
+}
+
+func (x *TimerStorage) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
 // ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer.
 type ReplicaTrouble struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -350,7 +422,7 @@ type ReplicaTrouble struct {
 	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Reason says why, in words.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty.
+	// Topic is clock, disk, memory, certificate or far-timers if the trouble is with one of these; otherwise it is empty.
 	Topic         string `protobuf:"bytes,80,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -358,7 +430,7 @@ type ReplicaTrouble struct {
 
 func (x *ReplicaTrouble) Reset() {
 	*x = ReplicaTrouble{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[2]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +442,7 @@ func (x *ReplicaTrouble) String() string {
 func (*ReplicaTrouble) ProtoMessage() {}
 
 func (x *ReplicaTrouble) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[2]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +455,7 @@ func (x *ReplicaTrouble) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaTrouble.ProtoReflect.Descriptor instead.
 func (*ReplicaTrouble) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplicaTrouble) GetNode() string {
@@ -442,7 +514,7 @@ type Survival struct {
 
 func (x *Survival) Reset() {
 	*x = Survival{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +526,7 @@ func (x *Survival) String() string {
 func (*Survival) ProtoMessage() {}
 
 func (x *Survival) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[3]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +539,7 @@ func (x *Survival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survival.ProtoReflect.Descriptor instead.
 func (*Survival) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Survival) GetNodeFailures() int32 {
@@ -519,7 +591,7 @@ type DeadNode struct {
 
 func (x *DeadNode) Reset() {
 	*x = DeadNode{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +603,7 @@ func (x *DeadNode) String() string {
 func (*DeadNode) ProtoMessage() {}
 
 func (x *DeadNode) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[4]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +616,7 @@ func (x *DeadNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadNode.ProtoReflect.Descriptor instead.
 func (*DeadNode) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeadNode) GetNode() string {
@@ -576,7 +648,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +660,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[5]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +673,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 type MembersResponse struct {
@@ -616,7 +688,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +700,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[6]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +713,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -686,13 +758,15 @@ type Member struct {
 	Drained bool `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`
 	// Failure_domain is the node's --failure-domain; empty if it has none.
 	FailureDomain string `protobuf:"bytes,60,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
+	// Storage adds up all its replicas. It is not set if the node does not answer.
+	Storage       *TimerStorage `protobuf:"bytes,90,opt,name=storage,proto3" json:"storage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +778,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[7]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +791,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Member) GetId() string {
@@ -818,6 +892,13 @@ func (x *Member) GetFailureDomain() string {
 	return ""
 }
 
+func (x *Member) GetStorage() *TimerStorage {
+	if x != nil {
+		return x.Storage
+	}
+	return nil
+}
+
 type ShardsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -826,7 +907,7 @@ type ShardsRequest struct {
 
 func (x *ShardsRequest) Reset() {
 	*x = ShardsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +919,7 @@ func (x *ShardsRequest) String() string {
 func (*ShardsRequest) ProtoMessage() {}
 
 func (x *ShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[8]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +932,7 @@ func (x *ShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsRequest.ProtoReflect.Descriptor instead.
 func (*ShardsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 type ShardsResponse struct {
@@ -864,7 +945,7 @@ type ShardsResponse struct {
 
 func (x *ShardsResponse) Reset() {
 	*x = ShardsResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +957,7 @@ func (x *ShardsResponse) String() string {
 func (*ShardsResponse) ProtoMessage() {}
 
 func (x *ShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[9]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +970,7 @@ func (x *ShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsResponse.ProtoReflect.Descriptor instead.
 func (*ShardsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShardsResponse) GetShards() []*Shard {
@@ -926,7 +1007,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -938,7 +1019,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[10]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -951,7 +1032,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Shard) GetId() int32 {
@@ -1034,7 +1115,7 @@ type ForecastRequest struct {
 
 func (x *ForecastRequest) Reset() {
 	*x = ForecastRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1127,7 @@ func (x *ForecastRequest) String() string {
 func (*ForecastRequest) ProtoMessage() {}
 
 func (x *ForecastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[11]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1140,7 @@ func (x *ForecastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastRequest.ProtoReflect.Descriptor instead.
 func (*ForecastRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ForecastRequest) GetNamespace() string {
@@ -1111,7 +1192,7 @@ type ForecastResponse struct {
 
 func (x *ForecastResponse) Reset() {
 	*x = ForecastResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1204,7 @@ func (x *ForecastResponse) String() string {
 func (*ForecastResponse) ProtoMessage() {}
 
 func (x *ForecastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[12]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1217,7 @@ func (x *ForecastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastResponse.ProtoReflect.Descriptor instead.
 func (*ForecastResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ForecastResponse) GetStart() *timestamppb.Timestamp {
@@ -1177,7 +1258,7 @@ type ForecastSeries struct {
 
 func (x *ForecastSeries) Reset() {
 	*x = ForecastSeries{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1270,7 @@ func (x *ForecastSeries) String() string {
 func (*ForecastSeries) ProtoMessage() {}
 
 func (x *ForecastSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[13]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1283,7 @@ func (x *ForecastSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastSeries.ProtoReflect.Descriptor instead.
 func (*ForecastSeries) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ForecastSeries) GetNamespace() string {
@@ -1263,7 +1344,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1356,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[14]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1369,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Move) GetShard() int32 {
@@ -1329,7 +1410,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1422,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[15]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1435,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeResponse) GetMapVersion() int64 {
@@ -1377,7 +1458,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1470,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[16]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1483,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DrainRequest) GetNode() string {
@@ -1438,7 +1519,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1531,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[17]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1544,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1497,7 +1578,7 @@ type SetCopiesRequest struct {
 
 func (x *SetCopiesRequest) Reset() {
 	*x = SetCopiesRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1590,7 @@ func (x *SetCopiesRequest) String() string {
 func (*SetCopiesRequest) ProtoMessage() {}
 
 func (x *SetCopiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[18]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1603,7 @@ func (x *SetCopiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCopiesRequest.ProtoReflect.Descriptor instead.
 func (*SetCopiesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetCopiesRequest) GetCopies() int32 {
@@ -1542,7 +1623,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1635,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[19]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1648,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SplitRequest) GetShards() int32 {
@@ -1585,7 +1666,7 @@ type FinalizeRequest struct {
 
 func (x *FinalizeRequest) Reset() {
 	*x = FinalizeRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1678,7 @@ func (x *FinalizeRequest) String() string {
 func (*FinalizeRequest) ProtoMessage() {}
 
 func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[20]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1691,7 @@ func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 // BackupStatus is the state of the scheduled backups.
@@ -1630,7 +1711,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1723,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[21]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1736,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -1712,7 +1793,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1805,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[22]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1818,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackupRequest) GetIncludeTokens() bool {
@@ -1766,7 +1847,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1859,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[23]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1872,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BackupChunk) GetData() []byte {
@@ -1829,7 +1910,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1922,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[24]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1935,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RestoreRequest) GetData() []byte {
@@ -1890,7 +1971,7 @@ type MergeOptions struct {
 
 func (x *MergeOptions) Reset() {
 	*x = MergeOptions{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1983,7 @@ func (x *MergeOptions) String() string {
 func (*MergeOptions) ProtoMessage() {}
 
 func (x *MergeOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[25]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1996,7 @@ func (x *MergeOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeOptions.ProtoReflect.Descriptor instead.
 func (*MergeOptions) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MergeOptions) GetNamespace() string {
@@ -1953,7 +2034,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2046,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[26]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2059,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RestoreResponse) GetMapVersion() int64 {
@@ -2039,7 +2120,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2132,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[27]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2145,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EndRestoreRequest) GetAbort() bool {
@@ -2082,7 +2163,7 @@ type VitalsRequest struct {
 
 func (x *VitalsRequest) Reset() {
 	*x = VitalsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2175,7 @@ func (x *VitalsRequest) String() string {
 func (*VitalsRequest) ProtoMessage() {}
 
 func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[28]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2188,7 @@ func (x *VitalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsRequest.ProtoReflect.Descriptor instead.
 func (*VitalsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 type VitalsResponse struct {
@@ -2121,7 +2202,7 @@ type VitalsResponse struct {
 
 func (x *VitalsResponse) Reset() {
 	*x = VitalsResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2214,7 @@ func (x *VitalsResponse) String() string {
 func (*VitalsResponse) ProtoMessage() {}
 
 func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[29]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2227,7 @@ func (x *VitalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VitalsResponse.ProtoReflect.Descriptor instead.
 func (*VitalsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *VitalsResponse) GetNodes() []*NodeVitals {
@@ -2186,7 +2267,7 @@ type NodeVitals struct {
 
 func (x *NodeVitals) Reset() {
 	*x = NodeVitals{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +2279,7 @@ func (x *NodeVitals) String() string {
 func (*NodeVitals) ProtoMessage() {}
 
 func (x *NodeVitals) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[30]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2292,7 @@ func (x *NodeVitals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVitals.ProtoReflect.Descriptor instead.
 func (*NodeVitals) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NodeVitals) GetNode() string {
@@ -2294,7 +2375,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2387,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[31]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2400,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HistoryRequest) GetStep() *durationpb.Duration {
@@ -2346,7 +2427,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2439,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[32]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2452,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HistoryResponse) GetStart() *timestamppb.Timestamp {
@@ -2427,7 +2508,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2520,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[33]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2533,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Activity) GetNodes() int32 {
@@ -2505,7 +2586,7 @@ type CheckupRequest struct {
 
 func (x *CheckupRequest) Reset() {
 	*x = CheckupRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2598,7 @@ func (x *CheckupRequest) String() string {
 func (*CheckupRequest) ProtoMessage() {}
 
 func (x *CheckupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[34]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2611,7 @@ func (x *CheckupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckupRequest.ProtoReflect.Descriptor instead.
 func (*CheckupRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 type CheckupResponse struct {
@@ -2544,7 +2625,7 @@ type CheckupResponse struct {
 
 func (x *CheckupResponse) Reset() {
 	*x = CheckupResponse{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2637,7 @@ func (x *CheckupResponse) String() string {
 func (*CheckupResponse) ProtoMessage() {}
 
 func (x *CheckupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[35]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2650,7 @@ func (x *CheckupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckupResponse.ProtoReflect.Descriptor instead.
 func (*CheckupResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckupResponse) GetNodes() []*NodeCheckup {
@@ -2638,14 +2719,27 @@ type NodeCheckup struct {
 	OpenFiles      int64 `protobuf:"varint,30,opt,name=open_files,json=openFiles,proto3" json:"open_files,omitempty"`
 	OpenFilesLimit int64 `protobuf:"varint,31,opt,name=open_files_limit,json=openFilesLimit,proto3" json:"open_files_limit,omitempty"`
 	// Open_files_low is true if the node has refused a connection for lack of file descriptors in the last minute.
-	OpenFilesLow  bool `protobuf:"varint,32,opt,name=open_files_low,json=openFilesLow,proto3" json:"open_files_low,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OpenFilesLow bool `protobuf:"varint,32,opt,name=open_files_low,json=openFilesLow,proto3" json:"open_files_low,omitempty"`
+	// Far_memory_bytes is the memory that far timers take. Beyond far_budget_bytes they move to disk; that is -1 with
+	// --far-timer-memory off. Far_disk_bytes is the size of the files of those on disk.
+	FarMemoryBytes int64 `protobuf:"varint,33,opt,name=far_memory_bytes,json=farMemoryBytes,proto3" json:"far_memory_bytes,omitempty"`
+	FarBudgetBytes int64 `protobuf:"varint,34,opt,name=far_budget_bytes,json=farBudgetBytes,proto3" json:"far_budget_bytes,omitempty"`
+	FarDiskBytes   int64 `protobuf:"varint,35,opt,name=far_disk_bytes,json=farDiskBytes,proto3" json:"far_disk_bytes,omitempty"`
+	// Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node loads no
+	// timers from disk, for lack of memory.
+	LoadLag     *durationpb.Duration `protobuf:"bytes,36,opt,name=load_lag,json=loadLag,proto3" json:"load_lag,omitempty"`
+	LoadStalled bool                 `protobuf:"varint,37,opt,name=load_stalled,json=loadStalled,proto3" json:"load_stalled,omitempty"`
+	// Spills_failing is true if the node has lately failed to move timers to disk.
+	SpillsFailing bool `protobuf:"varint,38,opt,name=spills_failing,json=spillsFailing,proto3" json:"spills_failing,omitempty"`
+	// Far_damage_found counts how often the node has found timers on disk damaged, since its start.
+	FarDamageFound int64 `protobuf:"varint,39,opt,name=far_damage_found,json=farDamageFound,proto3" json:"far_damage_found,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeCheckup) Reset() {
 	*x = NodeCheckup{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2751,7 @@ func (x *NodeCheckup) String() string {
 func (*NodeCheckup) ProtoMessage() {}
 
 func (x *NodeCheckup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[36]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2764,7 @@ func (x *NodeCheckup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeCheckup.ProtoReflect.Descriptor instead.
 func (*NodeCheckup) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NodeCheckup) GetNode() string {
@@ -2897,6 +2991,55 @@ func (x *NodeCheckup) GetOpenFilesLow() bool {
 	return false
 }
 
+func (x *NodeCheckup) GetFarMemoryBytes() int64 {
+	if x != nil {
+		return x.FarMemoryBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetFarBudgetBytes() int64 {
+	if x != nil {
+		return x.FarBudgetBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetFarDiskBytes() int64 {
+	if x != nil {
+		return x.FarDiskBytes
+	}
+	return 0
+}
+
+func (x *NodeCheckup) GetLoadLag() *durationpb.Duration {
+	if x != nil {
+		return x.LoadLag
+	}
+	return nil
+}
+
+func (x *NodeCheckup) GetLoadStalled() bool {
+	if x != nil {
+		return x.LoadStalled
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetSpillsFailing() bool {
+	if x != nil {
+		return x.SpillsFailing
+	}
+	return false
+}
+
+func (x *NodeCheckup) GetFarDamageFound() int64 {
+	if x != nil {
+		return x.FarDamageFound
+	}
+	return 0
+}
+
 type DiagnosticsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node is the member that is meant; empty means the asked one.
@@ -2909,7 +3052,7 @@ type DiagnosticsRequest struct {
 
 func (x *DiagnosticsRequest) Reset() {
 	*x = DiagnosticsRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3064,7 @@ func (x *DiagnosticsRequest) String() string {
 func (*DiagnosticsRequest) ProtoMessage() {}
 
 func (x *DiagnosticsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[37]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3077,7 @@ func (x *DiagnosticsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsRequest.ProtoReflect.Descriptor instead.
 func (*DiagnosticsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DiagnosticsRequest) GetNode() string {
@@ -2963,7 +3106,7 @@ type DiagnosticsChunk struct {
 
 func (x *DiagnosticsChunk) Reset() {
 	*x = DiagnosticsChunk{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3118,7 @@ func (x *DiagnosticsChunk) String() string {
 func (*DiagnosticsChunk) ProtoMessage() {}
 
 func (x *DiagnosticsChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[38]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3131,7 @@ func (x *DiagnosticsChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsChunk.ProtoReflect.Descriptor instead.
 func (*DiagnosticsChunk) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DiagnosticsChunk) GetFile() string {
@@ -3024,7 +3167,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3179,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_cluster_proto_msgTypes[39]
+	mi := &file_carillon_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3192,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -3071,7 +3214,7 @@ var File_carillon_v1_cluster_proto protoreflect.FileDescriptor
 const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x19carillon/v1/cluster.proto\x12\vcarillon.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb8\b\n" +
+	"\rStatusRequest\"\xed\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -3105,7 +3248,13 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\bsurvives\x18< \x01(\v2\x15.carillon.v1.SurvivalR\bsurvives\x12G\n" +
 	"\x12replace_dead_after\x18= \x01(\v2\x19.google.protobuf.DurationR\x10replaceDeadAfter\x124\n" +
 	"\n" +
-	"dead_nodes\x18> \x03(\v2\x15.carillon.v1.DeadNodeR\tdeadNodes\"\x80\x01\n" +
+	"dead_nodes\x18> \x03(\v2\x15.carillon.v1.DeadNodeR\tdeadNodes\x123\n" +
+	"\astorage\x18Z \x01(\v2\x19.carillon.v1.TimerStorageR\astorage\"c\n" +
+	"\fTimerStorage\x12\x1b\n" +
+	"\tin_memory\x18\x01 \x01(\x03R\binMemory\x12\x17\n" +
+	"\aon_disk\x18\x02 \x01(\x03R\x06onDisk\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x03 \x01(\x03R\tdiskBytes\"\x80\x01\n" +
 	"\x0eReplicaTrouble\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x05R\x05shard\x12\x16\n" +
@@ -3127,7 +3276,7 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x13.carillon.v1.MemberR\amembers\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x03R\n" +
 	"mapVersion\x12\x16\n" +
-	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\xb2\x03\n" +
+	"\x06shards\x18\x03 \x01(\x05R\x06shards\"\xe7\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
@@ -3145,7 +3294,8 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x0fdirectory_voter\x18\v \x01(\bR\x0edirectoryVoter\x127\n" +
 	"\btroubles\x18\f \x03(\v2\x1b.carillon.v1.ReplicaTroubleR\btroubles\x12\x18\n" +
 	"\adrained\x18\x14 \x01(\bR\adrained\x12%\n" +
-	"\x0efailure_domain\x18< \x01(\tR\rfailureDomain\"\x0f\n" +
+	"\x0efailure_domain\x18< \x01(\tR\rfailureDomain\x123\n" +
+	"\astorage\x18Z \x01(\v2\x19.carillon.v1.TimerStorageR\astorage\"\x0f\n" +
 	"\rShardsRequest\"]\n" +
 	"\x0eShardsResponse\x12*\n" +
 	"\x06shards\x18\x01 \x03(\v2\x12.carillon.v1.ShardR\x06shards\x12\x1f\n" +
@@ -3269,8 +3419,7 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\x0eCheckupRequest\"Y\n" +
 	"\x0fCheckupResponse\x12.\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x18.carillon.v1.NodeCheckupR\x05nodes\x12\x16\n" +
-	"\x06silent\x18\x02 \x03(\tR\x06silent\"\xe9\n" +
-	"\n" +
+	"\x06silent\x18\x02 \x03(\tR\x06silent\"\x8d\r\n" +
 	"\vNodeCheckup\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x1b\n" +
@@ -3308,7 +3457,14 @@ const file_carillon_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"open_files\x18\x1e \x01(\x03R\topenFiles\x12(\n" +
 	"\x10open_files_limit\x18\x1f \x01(\x03R\x0eopenFilesLimit\x12$\n" +
-	"\x0eopen_files_low\x18  \x01(\bR\fopenFilesLow\"d\n" +
+	"\x0eopen_files_low\x18  \x01(\bR\fopenFilesLow\x12(\n" +
+	"\x10far_memory_bytes\x18! \x01(\x03R\x0efarMemoryBytes\x12(\n" +
+	"\x10far_budget_bytes\x18\" \x01(\x03R\x0efarBudgetBytes\x12$\n" +
+	"\x0efar_disk_bytes\x18# \x01(\x03R\ffarDiskBytes\x124\n" +
+	"\bload_lag\x18$ \x01(\v2\x19.google.protobuf.DurationR\aloadLag\x12!\n" +
+	"\fload_stalled\x18% \x01(\bR\vloadStalled\x12%\n" +
+	"\x0espills_failing\x18& \x01(\bR\rspillsFailing\x12(\n" +
+	"\x10far_damage_found\x18' \x01(\x03R\x0efarDamageFound\"d\n" +
 	"\x12DiagnosticsRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12:\n" +
 	"\vcpu_profile\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
@@ -3352,132 +3508,136 @@ func file_carillon_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_cluster_proto_rawDescData
 }
 
-var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_carillon_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_carillon_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: carillon.v1.StatusRequest
 	(*StatusResponse)(nil),        // 1: carillon.v1.StatusResponse
-	(*ReplicaTrouble)(nil),        // 2: carillon.v1.ReplicaTrouble
-	(*Survival)(nil),              // 3: carillon.v1.Survival
-	(*DeadNode)(nil),              // 4: carillon.v1.DeadNode
-	(*MembersRequest)(nil),        // 5: carillon.v1.MembersRequest
-	(*MembersResponse)(nil),       // 6: carillon.v1.MembersResponse
-	(*Member)(nil),                // 7: carillon.v1.Member
-	(*ShardsRequest)(nil),         // 8: carillon.v1.ShardsRequest
-	(*ShardsResponse)(nil),        // 9: carillon.v1.ShardsResponse
-	(*Shard)(nil),                 // 10: carillon.v1.Shard
-	(*ForecastRequest)(nil),       // 11: carillon.v1.ForecastRequest
-	(*ForecastResponse)(nil),      // 12: carillon.v1.ForecastResponse
-	(*ForecastSeries)(nil),        // 13: carillon.v1.ForecastSeries
-	(*Move)(nil),                  // 14: carillon.v1.Move
-	(*ChangeResponse)(nil),        // 15: carillon.v1.ChangeResponse
-	(*DrainRequest)(nil),          // 16: carillon.v1.DrainRequest
-	(*RemoveRequest)(nil),         // 17: carillon.v1.RemoveRequest
-	(*SetCopiesRequest)(nil),      // 18: carillon.v1.SetCopiesRequest
-	(*SplitRequest)(nil),          // 19: carillon.v1.SplitRequest
-	(*FinalizeRequest)(nil),       // 20: carillon.v1.FinalizeRequest
-	(*BackupStatus)(nil),          // 21: carillon.v1.BackupStatus
-	(*BackupRequest)(nil),         // 22: carillon.v1.BackupRequest
-	(*BackupChunk)(nil),           // 23: carillon.v1.BackupChunk
-	(*RestoreRequest)(nil),        // 24: carillon.v1.RestoreRequest
-	(*MergeOptions)(nil),          // 25: carillon.v1.MergeOptions
-	(*RestoreResponse)(nil),       // 26: carillon.v1.RestoreResponse
-	(*EndRestoreRequest)(nil),     // 27: carillon.v1.EndRestoreRequest
-	(*VitalsRequest)(nil),         // 28: carillon.v1.VitalsRequest
-	(*VitalsResponse)(nil),        // 29: carillon.v1.VitalsResponse
-	(*NodeVitals)(nil),            // 30: carillon.v1.NodeVitals
-	(*HistoryRequest)(nil),        // 31: carillon.v1.HistoryRequest
-	(*HistoryResponse)(nil),       // 32: carillon.v1.HistoryResponse
-	(*Activity)(nil),              // 33: carillon.v1.Activity
-	(*CheckupRequest)(nil),        // 34: carillon.v1.CheckupRequest
-	(*CheckupResponse)(nil),       // 35: carillon.v1.CheckupResponse
-	(*NodeCheckup)(nil),           // 36: carillon.v1.NodeCheckup
-	(*DiagnosticsRequest)(nil),    // 37: carillon.v1.DiagnosticsRequest
-	(*DiagnosticsChunk)(nil),      // 38: carillon.v1.DiagnosticsChunk
-	(*SetLogLevelRequest)(nil),    // 39: carillon.v1.SetLogLevelRequest
-	nil,                           // 40: carillon.v1.NodeVitals.LatenessEntry
-	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 42: google.protobuf.Duration
+	(*TimerStorage)(nil),          // 2: carillon.v1.TimerStorage
+	(*ReplicaTrouble)(nil),        // 3: carillon.v1.ReplicaTrouble
+	(*Survival)(nil),              // 4: carillon.v1.Survival
+	(*DeadNode)(nil),              // 5: carillon.v1.DeadNode
+	(*MembersRequest)(nil),        // 6: carillon.v1.MembersRequest
+	(*MembersResponse)(nil),       // 7: carillon.v1.MembersResponse
+	(*Member)(nil),                // 8: carillon.v1.Member
+	(*ShardsRequest)(nil),         // 9: carillon.v1.ShardsRequest
+	(*ShardsResponse)(nil),        // 10: carillon.v1.ShardsResponse
+	(*Shard)(nil),                 // 11: carillon.v1.Shard
+	(*ForecastRequest)(nil),       // 12: carillon.v1.ForecastRequest
+	(*ForecastResponse)(nil),      // 13: carillon.v1.ForecastResponse
+	(*ForecastSeries)(nil),        // 14: carillon.v1.ForecastSeries
+	(*Move)(nil),                  // 15: carillon.v1.Move
+	(*ChangeResponse)(nil),        // 16: carillon.v1.ChangeResponse
+	(*DrainRequest)(nil),          // 17: carillon.v1.DrainRequest
+	(*RemoveRequest)(nil),         // 18: carillon.v1.RemoveRequest
+	(*SetCopiesRequest)(nil),      // 19: carillon.v1.SetCopiesRequest
+	(*SplitRequest)(nil),          // 20: carillon.v1.SplitRequest
+	(*FinalizeRequest)(nil),       // 21: carillon.v1.FinalizeRequest
+	(*BackupStatus)(nil),          // 22: carillon.v1.BackupStatus
+	(*BackupRequest)(nil),         // 23: carillon.v1.BackupRequest
+	(*BackupChunk)(nil),           // 24: carillon.v1.BackupChunk
+	(*RestoreRequest)(nil),        // 25: carillon.v1.RestoreRequest
+	(*MergeOptions)(nil),          // 26: carillon.v1.MergeOptions
+	(*RestoreResponse)(nil),       // 27: carillon.v1.RestoreResponse
+	(*EndRestoreRequest)(nil),     // 28: carillon.v1.EndRestoreRequest
+	(*VitalsRequest)(nil),         // 29: carillon.v1.VitalsRequest
+	(*VitalsResponse)(nil),        // 30: carillon.v1.VitalsResponse
+	(*NodeVitals)(nil),            // 31: carillon.v1.NodeVitals
+	(*HistoryRequest)(nil),        // 32: carillon.v1.HistoryRequest
+	(*HistoryResponse)(nil),       // 33: carillon.v1.HistoryResponse
+	(*Activity)(nil),              // 34: carillon.v1.Activity
+	(*CheckupRequest)(nil),        // 35: carillon.v1.CheckupRequest
+	(*CheckupResponse)(nil),       // 36: carillon.v1.CheckupResponse
+	(*NodeCheckup)(nil),           // 37: carillon.v1.NodeCheckup
+	(*DiagnosticsRequest)(nil),    // 38: carillon.v1.DiagnosticsRequest
+	(*DiagnosticsChunk)(nil),      // 39: carillon.v1.DiagnosticsChunk
+	(*SetLogLevelRequest)(nil),    // 40: carillon.v1.SetLogLevelRequest
+	nil,                           // 41: carillon.v1.NodeVitals.LatenessEntry
+	(*timestamppb.Timestamp)(nil), // 42: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 43: google.protobuf.Duration
 }
 var file_carillon_v1_cluster_proto_depIdxs = []int32{
-	41, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	2,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
-	42, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
-	14, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
-	21, // 4: carillon.v1.StatusResponse.backups:type_name -> carillon.v1.BackupStatus
-	3,  // 5: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
-	42, // 6: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
-	4,  // 7: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
-	7,  // 8: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
-	2,  // 9: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
-	10, // 10: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
-	2,  // 11: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
-	41, // 12: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
-	42, // 13: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
-	41, // 14: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
-	42, // 15: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
-	13, // 16: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
-	42, // 17: carillon.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	41, // 18: carillon.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
-	25, // 19: carillon.v1.RestoreRequest.merge:type_name -> carillon.v1.MergeOptions
-	30, // 20: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
-	42, // 21: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
-	40, // 22: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
-	42, // 23: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
-	41, // 24: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
-	42, // 25: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
-	33, // 26: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
-	33, // 27: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
-	42, // 28: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
-	42, // 29: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
-	36, // 30: carillon.v1.CheckupResponse.nodes:type_name -> carillon.v1.NodeCheckup
-	42, // 31: carillon.v1.NodeCheckup.moves_stalled:type_name -> google.protobuf.Duration
-	42, // 32: carillon.v1.NodeCheckup.since_scrape:type_name -> google.protobuf.Duration
-	42, // 33: carillon.v1.NodeCheckup.certificate_left:type_name -> google.protobuf.Duration
-	42, // 34: carillon.v1.NodeCheckup.clock_offset:type_name -> google.protobuf.Duration
-	42, // 35: carillon.v1.NodeCheckup.clock_guard:type_name -> google.protobuf.Duration
-	42, // 36: carillon.v1.NodeCheckup.flush_median:type_name -> google.protobuf.Duration
-	42, // 37: carillon.v1.NodeCheckup.flush_p99:type_name -> google.protobuf.Duration
-	42, // 38: carillon.v1.NodeCheckup.leader_lease:type_name -> google.protobuf.Duration
-	42, // 39: carillon.v1.DiagnosticsRequest.cpu_profile:type_name -> google.protobuf.Duration
-	0,  // 40: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
-	5,  // 41: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
-	8,  // 42: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
-	11, // 43: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
-	28, // 44: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
-	31, // 45: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
-	39, // 46: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
-	34, // 47: carillon.v1.Cluster.Checkup:input_type -> carillon.v1.CheckupRequest
-	37, // 48: carillon.v1.Cluster.Diagnostics:input_type -> carillon.v1.DiagnosticsRequest
-	16, // 49: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
-	17, // 50: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
-	18, // 51: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
-	19, // 52: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
-	20, // 53: carillon.v1.Cluster.Finalize:input_type -> carillon.v1.FinalizeRequest
-	22, // 54: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
-	24, // 55: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
-	27, // 56: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
-	1,  // 57: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
-	6,  // 58: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
-	9,  // 59: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
-	12, // 60: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
-	29, // 61: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
-	32, // 62: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
-	29, // 63: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
-	35, // 64: carillon.v1.Cluster.Checkup:output_type -> carillon.v1.CheckupResponse
-	38, // 65: carillon.v1.Cluster.Diagnostics:output_type -> carillon.v1.DiagnosticsChunk
-	15, // 66: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
-	15, // 67: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
-	15, // 68: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
-	15, // 69: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
-	15, // 70: carillon.v1.Cluster.Finalize:output_type -> carillon.v1.ChangeResponse
-	23, // 71: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
-	26, // 72: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
-	15, // 73: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
-	57, // [57:74] is the sub-list for method output_type
-	40, // [40:57] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	42, // 0: carillon.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	3,  // 1: carillon.v1.StatusResponse.troubles:type_name -> carillon.v1.ReplicaTrouble
+	43, // 2: carillon.v1.StatusResponse.restoring_left:type_name -> google.protobuf.Duration
+	15, // 3: carillon.v1.StatusResponse.moves:type_name -> carillon.v1.Move
+	22, // 4: carillon.v1.StatusResponse.backups:type_name -> carillon.v1.BackupStatus
+	4,  // 5: carillon.v1.StatusResponse.survives:type_name -> carillon.v1.Survival
+	43, // 6: carillon.v1.StatusResponse.replace_dead_after:type_name -> google.protobuf.Duration
+	5,  // 7: carillon.v1.StatusResponse.dead_nodes:type_name -> carillon.v1.DeadNode
+	2,  // 8: carillon.v1.StatusResponse.storage:type_name -> carillon.v1.TimerStorage
+	8,  // 9: carillon.v1.MembersResponse.members:type_name -> carillon.v1.Member
+	3,  // 10: carillon.v1.Member.troubles:type_name -> carillon.v1.ReplicaTrouble
+	2,  // 11: carillon.v1.Member.storage:type_name -> carillon.v1.TimerStorage
+	11, // 12: carillon.v1.ShardsResponse.shards:type_name -> carillon.v1.Shard
+	3,  // 13: carillon.v1.Shard.troubles:type_name -> carillon.v1.ReplicaTrouble
+	42, // 14: carillon.v1.ForecastRequest.from:type_name -> google.protobuf.Timestamp
+	43, // 15: carillon.v1.ForecastRequest.step:type_name -> google.protobuf.Duration
+	42, // 16: carillon.v1.ForecastResponse.start:type_name -> google.protobuf.Timestamp
+	43, // 17: carillon.v1.ForecastResponse.step:type_name -> google.protobuf.Duration
+	14, // 18: carillon.v1.ForecastResponse.series:type_name -> carillon.v1.ForecastSeries
+	43, // 19: carillon.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	42, // 20: carillon.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	26, // 21: carillon.v1.RestoreRequest.merge:type_name -> carillon.v1.MergeOptions
+	31, // 22: carillon.v1.VitalsResponse.nodes:type_name -> carillon.v1.NodeVitals
+	43, // 23: carillon.v1.NodeVitals.clock_offset:type_name -> google.protobuf.Duration
+	41, // 24: carillon.v1.NodeVitals.lateness:type_name -> carillon.v1.NodeVitals.LatenessEntry
+	43, // 25: carillon.v1.HistoryRequest.step:type_name -> google.protobuf.Duration
+	42, // 26: carillon.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
+	43, // 27: carillon.v1.HistoryResponse.step:type_name -> google.protobuf.Duration
+	34, // 28: carillon.v1.HistoryResponse.steps:type_name -> carillon.v1.Activity
+	34, // 29: carillon.v1.HistoryResponse.overall:type_name -> carillon.v1.Activity
+	43, // 30: carillon.v1.Activity.lateness_median:type_name -> google.protobuf.Duration
+	43, // 31: carillon.v1.Activity.lateness_p99:type_name -> google.protobuf.Duration
+	37, // 32: carillon.v1.CheckupResponse.nodes:type_name -> carillon.v1.NodeCheckup
+	43, // 33: carillon.v1.NodeCheckup.moves_stalled:type_name -> google.protobuf.Duration
+	43, // 34: carillon.v1.NodeCheckup.since_scrape:type_name -> google.protobuf.Duration
+	43, // 35: carillon.v1.NodeCheckup.certificate_left:type_name -> google.protobuf.Duration
+	43, // 36: carillon.v1.NodeCheckup.clock_offset:type_name -> google.protobuf.Duration
+	43, // 37: carillon.v1.NodeCheckup.clock_guard:type_name -> google.protobuf.Duration
+	43, // 38: carillon.v1.NodeCheckup.flush_median:type_name -> google.protobuf.Duration
+	43, // 39: carillon.v1.NodeCheckup.flush_p99:type_name -> google.protobuf.Duration
+	43, // 40: carillon.v1.NodeCheckup.leader_lease:type_name -> google.protobuf.Duration
+	43, // 41: carillon.v1.NodeCheckup.load_lag:type_name -> google.protobuf.Duration
+	43, // 42: carillon.v1.DiagnosticsRequest.cpu_profile:type_name -> google.protobuf.Duration
+	0,  // 43: carillon.v1.Cluster.Status:input_type -> carillon.v1.StatusRequest
+	6,  // 44: carillon.v1.Cluster.Members:input_type -> carillon.v1.MembersRequest
+	9,  // 45: carillon.v1.Cluster.Shards:input_type -> carillon.v1.ShardsRequest
+	12, // 46: carillon.v1.Cluster.Forecast:input_type -> carillon.v1.ForecastRequest
+	29, // 47: carillon.v1.Cluster.Vitals:input_type -> carillon.v1.VitalsRequest
+	32, // 48: carillon.v1.Cluster.History:input_type -> carillon.v1.HistoryRequest
+	40, // 49: carillon.v1.Cluster.SetLogLevel:input_type -> carillon.v1.SetLogLevelRequest
+	35, // 50: carillon.v1.Cluster.Checkup:input_type -> carillon.v1.CheckupRequest
+	38, // 51: carillon.v1.Cluster.Diagnostics:input_type -> carillon.v1.DiagnosticsRequest
+	17, // 52: carillon.v1.Cluster.Drain:input_type -> carillon.v1.DrainRequest
+	18, // 53: carillon.v1.Cluster.Remove:input_type -> carillon.v1.RemoveRequest
+	19, // 54: carillon.v1.Cluster.SetCopies:input_type -> carillon.v1.SetCopiesRequest
+	20, // 55: carillon.v1.Cluster.Split:input_type -> carillon.v1.SplitRequest
+	21, // 56: carillon.v1.Cluster.Finalize:input_type -> carillon.v1.FinalizeRequest
+	23, // 57: carillon.v1.Cluster.Backup:input_type -> carillon.v1.BackupRequest
+	25, // 58: carillon.v1.Cluster.Restore:input_type -> carillon.v1.RestoreRequest
+	28, // 59: carillon.v1.Cluster.EndRestore:input_type -> carillon.v1.EndRestoreRequest
+	1,  // 60: carillon.v1.Cluster.Status:output_type -> carillon.v1.StatusResponse
+	7,  // 61: carillon.v1.Cluster.Members:output_type -> carillon.v1.MembersResponse
+	10, // 62: carillon.v1.Cluster.Shards:output_type -> carillon.v1.ShardsResponse
+	13, // 63: carillon.v1.Cluster.Forecast:output_type -> carillon.v1.ForecastResponse
+	30, // 64: carillon.v1.Cluster.Vitals:output_type -> carillon.v1.VitalsResponse
+	33, // 65: carillon.v1.Cluster.History:output_type -> carillon.v1.HistoryResponse
+	30, // 66: carillon.v1.Cluster.SetLogLevel:output_type -> carillon.v1.VitalsResponse
+	36, // 67: carillon.v1.Cluster.Checkup:output_type -> carillon.v1.CheckupResponse
+	39, // 68: carillon.v1.Cluster.Diagnostics:output_type -> carillon.v1.DiagnosticsChunk
+	16, // 69: carillon.v1.Cluster.Drain:output_type -> carillon.v1.ChangeResponse
+	16, // 70: carillon.v1.Cluster.Remove:output_type -> carillon.v1.ChangeResponse
+	16, // 71: carillon.v1.Cluster.SetCopies:output_type -> carillon.v1.ChangeResponse
+	16, // 72: carillon.v1.Cluster.Split:output_type -> carillon.v1.ChangeResponse
+	16, // 73: carillon.v1.Cluster.Finalize:output_type -> carillon.v1.ChangeResponse
+	24, // 74: carillon.v1.Cluster.Backup:output_type -> carillon.v1.BackupChunk
+	27, // 75: carillon.v1.Cluster.Restore:output_type -> carillon.v1.RestoreResponse
+	16, // 76: carillon.v1.Cluster.EndRestore:output_type -> carillon.v1.ChangeResponse
+	60, // [60:77] is the sub-list for method output_type
+	43, // [43:60] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_cluster_proto_init() }
@@ -3491,7 +3651,7 @@ func file_carillon_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_cluster_proto_rawDesc), len(file_carillon_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -163,6 +163,14 @@ func Comment(name string) string {
 		return "Survives says which failures the cluster would survive now."
 	case "carillon.v1.StatusResponse.replace_dead_after":
 		return "Replace_dead_after is the --replace-dead-after of the metadata group's leader. It is not set while that option is off. Dead_nodes are the members that the leader is going to replace, or is replacing."
+	case "carillon.v1.StatusResponse.storage":
+		return "Storage says where the leaders of the shards keep their timers. An older version does not set it."
+	case "carillon.v1.TimerStorage":
+		return "TimerStorage says where replicas keep their pending, paused and dead timers. All of them are equally durable."
+	case "carillon.v1.TimerStorage.on_disk":
+		return "On_disk counts the far timers that have left memory until they are nearly due."
+	case "carillon.v1.TimerStorage.disk_bytes":
+		return "Disk_bytes is the size of the files that hold those."
 	case "carillon.v1.ReplicaTrouble":
 		return "ReplicaTrouble is a replica that does not do its part: it has failed, is not open, lags, or its node does not answer."
 	case "carillon.v1.ReplicaTrouble.shard":
@@ -172,7 +180,7 @@ func Comment(name string) string {
 	case "carillon.v1.ReplicaTrouble.reason":
 		return "Reason says why, in words."
 	case "carillon.v1.ReplicaTrouble.topic":
-		return "Topic is clock, disk, memory or certificate if the trouble is with one of these; otherwise it is empty."
+		return "Topic is clock, disk, memory, certificate or far-timers if the trouble is with one of these; otherwise it is empty."
 	case "carillon.v1.Survival":
 		return "Survival says how much may fail at once, so that each shard and the metadata group still have a majority. It counts the replicas that vote and are in sync at this moment, not those that are planned."
 	case "carillon.v1.Survival.node_failures":
@@ -203,6 +211,8 @@ func Comment(name string) string {
 		return "Drained is true if it gives its replicas up, or has done so."
 	case "carillon.v1.Member.failure_domain":
 		return "Failure_domain is the node's --failure-domain; empty if it has none."
+	case "carillon.v1.Member.storage":
+		return "Storage adds up all its replicas. It is not set if the node does not answer."
 	case "carillon.v1.Shard.leader":
 		return "Leader is empty while there is none that the asked node knows."
 	case "carillon.v1.Shard.firing":
@@ -347,6 +357,14 @@ func Comment(name string) string {
 		return "Open_files is 0 if the system does not tell."
 	case "carillon.v1.NodeCheckup.open_files_low":
 		return "Open_files_low is true if the node has refused a connection for lack of file descriptors in the last minute."
+	case "carillon.v1.NodeCheckup.far_memory_bytes":
+		return "Far_memory_bytes is the memory that far timers take. Beyond far_budget_bytes they move to disk; that is -1 with --far-timer-memory off. Far_disk_bytes is the size of the files of those on disk."
+	case "carillon.v1.NodeCheckup.load_lag":
+		return "Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node loads no timers from disk, for lack of memory."
+	case "carillon.v1.NodeCheckup.spills_failing":
+		return "Spills_failing is true if the node has lately failed to move timers to disk."
+	case "carillon.v1.NodeCheckup.far_damage_found":
+		return "Far_damage_found counts how often the node has found timers on disk damaged, since its start."
 	case "carillon.v1.DiagnosticsRequest.node":
 		return "Node is the member that is meant; empty means the asked one."
 	case "carillon.v1.DiagnosticsRequest.cpu_profile":

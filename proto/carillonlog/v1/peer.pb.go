@@ -1467,6 +1467,8 @@ type NodeReport struct {
 	Disk string `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
 	// Memory says the same of its memory.
 	Memory string `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
+	// FarTimers says why it does not move far timers to disk or back in time; empty if it does.
+	FarTimers string `protobuf:"bytes,90,opt,name=far_timers,json=farTimers,proto3" json:"far_timers,omitempty"`
 	// Certificate says that its own ends soon; empty if it does not.
 	Certificate string `protobuf:"bytes,31,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Auth says that its calls need a token. Tls is 0 without, then allow, prefer, require.
@@ -1582,6 +1584,13 @@ func (x *NodeReport) GetDisk() string {
 func (x *NodeReport) GetMemory() string {
 	if x != nil {
 		return x.Memory
+	}
+	return ""
+}
+
+func (x *NodeReport) GetFarTimers() string {
+	if x != nil {
+		return x.FarTimers
 	}
 	return ""
 }
@@ -2381,7 +2390,11 @@ type ReplicaReport struct {
 	Checkpoint       uint64   `protobuf:"varint,14,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	CheckpointHashes []uint64 `protobuf:"fixed64,15,rep,packed,name=checkpoint_hashes,json=checkpointHashes,proto3" json:"checkpoint_hashes,omitempty"`
 	// Servers is set if the replica is open.
-	Servers       *Servers `protobuf:"bytes,20,opt,name=servers,proto3" json:"servers,omitempty"`
+	Servers *Servers `protobuf:"bytes,20,opt,name=servers,proto3" json:"servers,omitempty"`
+	// InMemory, OnDisk and DiskBytes are those of carillon.v1.TimerStorage.
+	InMemory      int64 `protobuf:"varint,90,opt,name=in_memory,json=inMemory,proto3" json:"in_memory,omitempty"`
+	OnDisk        int64 `protobuf:"varint,91,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
+	DiskBytes     int64 `protobuf:"varint,92,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2526,6 +2539,27 @@ func (x *ReplicaReport) GetServers() *Servers {
 		return x.Servers
 	}
 	return nil
+}
+
+func (x *ReplicaReport) GetInMemory() int64 {
+	if x != nil {
+		return x.InMemory
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetOnDisk() int64 {
+	if x != nil {
+		return x.OnDisk
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
 }
 
 // Standing is how far a replica has come: the answer to one that may have forgotten how far it had come itself.
@@ -2956,7 +2990,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06before\x18\x03 \x01(\x03R\x06before\x12\x16\n" +
 	"\x06counts\x18\x04 \x03(\x03R\x06counts\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xd3\x06\n" +
+	"\x06paused\x18\x06 \x01(\x03R\x06paused\"\xf2\x06\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -2968,7 +3002,9 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\fzone_release\x18\x06 \x01(\tR\vzoneRelease\x12\x14\n" +
 	"\x05clock\x18\a \x01(\tR\x05clock\x12\x12\n" +
 	"\x04disk\x18\x1e \x01(\tR\x04disk\x12\x16\n" +
-	"\x06memory\x18< \x01(\tR\x06memory\x12 \n" +
+	"\x06memory\x18< \x01(\tR\x06memory\x12\x1d\n" +
+	"\n" +
+	"far_timers\x18Z \x01(\tR\tfarTimers\x12 \n" +
 	"\vcertificate\x18\x1f \x01(\tR\vcertificate\x12\x12\n" +
 	"\x04auth\x18  \x01(\bR\x04auth\x12\x10\n" +
 	"\x03tls\x18! \x01(\rR\x03tls\x12\x16\n" +
@@ -3049,7 +3085,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"rateTicket\x12\x1f\n" +
 	"\vlast_ticket\x18\a \x01(\x04R\n" +
 	"lastTicket\x12\"\n" +
-	"\rrate_taken_ns\x18\b \x01(\x03R\vrateTakenNs\"\xe0\x03\n" +
+	"\rrate_taken_ns\x18\b \x01(\x03R\vrateTakenNs\"\xb5\x04\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
@@ -3072,7 +3108,11 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"checkpoint\x18\x0e \x01(\x04R\n" +
 	"checkpoint\x12+\n" +
 	"\x11checkpoint_hashes\x18\x0f \x03(\x06R\x10checkpointHashes\x121\n" +
-	"\aservers\x18\x14 \x01(\v2\x17.carillonlog.v1.ServersR\aservers\"r\n" +
+	"\aservers\x18\x14 \x01(\v2\x17.carillonlog.v1.ServersR\aservers\x12\x1b\n" +
+	"\tin_memory\x18Z \x01(\x03R\binMemory\x12\x17\n" +
+	"\aon_disk\x18[ \x01(\x03R\x06onDisk\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\\ \x01(\x03R\tdiskBytes\"r\n" +
 	"\bStanding\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +

@@ -42,6 +42,7 @@ func TestJSON(t *testing.T) {
 		Troubles:         problem,
 		Level:            8,
 		LevelHeldBackBy:  []string{"n3"},
+		Storage:          &client.TimerStorage{InMemory: 9, OnDisk: 10, DiskBytes: 11},
 	}))
 	try(PrintMembers(s, []client.Member{{}, {
 		ID:             "n",
@@ -55,6 +56,7 @@ func TestJSON(t *testing.T) {
 		Version:        "v",
 		BootID:         "b",
 		DirectoryVoter: true,
+		Storage:        &client.TimerStorage{InMemory: 3, OnDisk: 4, DiskBytes: 5},
 		Troubles:       problem,
 	}}))
 	try(PrintShards(s, []client.Shard{{}, {

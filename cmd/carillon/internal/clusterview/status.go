@@ -108,6 +108,15 @@ func leadersCount(s client.ClusterStatus, count int64) string {
 	return fmt.Sprintf("%d on the shards with a leader; unknown on the others", count)
 }
 
+// storageSummary says how many timers the leaders have in memory and on disk. Both are empty while none is on disk.
+func storageSummary(s client.ClusterStatus) (inMemory, onDisk string) {
+	if s.Storage == nil || s.Storage.OnDisk == 0 {
+		return "", ""
+	}
+	onDisk = fmt.Sprintf("%s (%s)", leadersCount(s, s.Storage.OnDisk), render.Size(s.Storage.DiskBytes))
+	return leadersCount(s, s.Storage.InMemory), onDisk
+}
+
 // backupSummary says where the scheduled backups go, and how old the last one is.
 func backupSummary(s client.ClusterStatus) string {
 	b := s.Backups
@@ -134,6 +143,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 	if len(status.LevelHeldBackBy) > 0 {
 		level += ", held back by " + strings.Join(status.LevelHeldBackBy, ", ") + " (down, or on an older version)"
 	}
+	inMemory, onDisk := storageSummary(status)
 	err := s.Print(status, []render.Row{
 		{Name: "ready", Value: ready},
 		{Name: "copies", Value: replicaSummary(status)},
@@ -143,6 +153,8 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "shards with a leader", Value: fmt.Sprintf("%d of %d", status.ShardsWithLeader, status.Shards)},
 		{Name: "timers pending", Value: leadersCount(status, status.Pending)},
 		{Name: "timers overdue", Value: leadersCount(status, status.Overdue)},
+		{Name: "timers in memory", Value: inMemory},
+		{Name: "far timers on disk", Value: onDisk},
 		{Name: "backups", Value: backupSummary(status)},
 		{Name: "cluster", Value: render.Safe(strings.TrimSpace(status.ClusterName + " " + status.ClusterID))},
 		{Name: "directory led by", Value: render.Safe(status.DirectoryLeader)},

@@ -65,3 +65,19 @@ func TestReplicaSummary(t *testing.T) {
 		}
 	}
 }
+
+// A line that said "0 on disk" would read as if the timers were not durable.
+func TestStorageIsShownOnceTimersAreOnDisk(t *testing.T) {
+	t.Parallel()
+	for storage, want := range map[*client.TimerStorage][2]string{
+		nil:           {},
+		{InMemory: 7}: {},
+		{InMemory: 7, OnDisk: 900, DiskBytes: 40 << 10}: {"7", "900 (40 KiB)"},
+		{OnDisk: 5_000_000, DiskBytes: 1200 << 20}:      {"0", "5000000 (1,200 MiB)"},
+	} {
+		inMemory, onDisk := storageSummary(client.ClusterStatus{Shards: 2, ShardsWithLeader: 2, Storage: storage})
+		if got := [2]string{inMemory, onDisk}; got != want {
+			t.Errorf("%+v: got %q, want %q", storage, got, want)
+		}
+	}
+}

@@ -36,6 +36,7 @@ var checks = []check{
 	{"clocks", needsCheckups, checkClocks},
 	{"memory", needsCheckups, checkMemory},
 	{"disk", needsCheckups, checkDisk},
+	{"far-timers", needsCheckups, checkFarTimers},
 	{"flush", needsCheckups, checkFlush},
 	{"open-files", needsCheckups, checkOpenFiles},
 	{"backups", needsMetadata, checkBackups},

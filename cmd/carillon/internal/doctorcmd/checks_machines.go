@@ -82,15 +82,16 @@ func checkMemory(f *facts, o *outcome) string {
 		}
 		percent := 100 * n.MemoryUsedBytes / n.MemoryLimitBytes
 		fullest = max(fullest, percent)
+		limit := render.Size(n.MemoryLimitBytes)
 		full := finding{
 			Severity: warning,
-			Problem:  fmt.Sprintf("uses %d%% of its %s, and will refuse new timers from 70%%", percent, size(n.MemoryLimitBytes)),
+			Problem:  fmt.Sprintf("uses %d%% of its %s, and will refuse new timers from 70%%", percent, limit),
 			Remedy:   "Raise the limit, add nodes, or work off backlogs and purge dead letters.",
 			Docs:     "docs/operations/troubleshooting.md#memory-is-full",
 		}
 		if n.MemoryLow {
 			full.Severity = critical
-			full.Problem = fmt.Sprintf("uses %d%% of its %s, and refuses new timers", percent, size(n.MemoryLimitBytes))
+			full.Problem = fmt.Sprintf("uses %d%% of its %s, and refuses new timers", percent, limit)
 		}
 		if n.MemoryLow || percent >= memoryWarningPercent {
 			o.add(full, n.Node)
@@ -103,16 +104,23 @@ func checkDisk(f *facts, o *outcome) string {
 	least := int64(math.MaxInt64)
 	for _, n := range f.nodes {
 		least = min(least, n.DiskFreeBytes)
+		free := render.Size(n.DiskFreeBytes)
 		full := finding{
 			Severity: warning,
-			Problem:  fmt.Sprintf("%s free; new timers are refused below %s", size(n.DiskFreeBytes), size(n.DiskReserveBytes)),
+			Problem:  fmt.Sprintf("%s free; new timers are refused below %s", free, render.Size(n.DiskReserveBytes)),
 			Remedy:   "Free space or enlarge the disk. Never delete files from the data directory.",
 			Docs:     "docs/operations/troubleshooting.md#a-disk-is-full",
 		}
 		if n.DiskFreeBytes < n.DiskReserveBytes {
 			full.Severity = critical
 		}
-		if n.DiskFreeBytes < 2*n.DiskReserveBytes {
+		switch {
+		case n.DiskFreeBytes < 2*n.DiskReserveBytes:
+			o.add(full, n.Node)
+		case n.DiskFreeBytes < n.FarDiskBytes:
+			full.Problem = fmt.Sprintf("%s free, less than the %s of its far timers, whose files are rewritten "+
+				"while snapshots still keep the old ones", free, render.Size(n.FarDiskBytes))
+			full.Docs = "docs/operations/sizing.md#disk"
 			o.add(full, n.Node)
 		}
 		volatile := finding{
@@ -129,7 +137,7 @@ func checkDisk(f *facts, o *outcome) string {
 			o.add(volatile, n.Node)
 		}
 	}
-	return "at least " + size(least) + " free"
+	return "at least " + render.Size(least) + " free"
 }
 
 func checkFlush(f *facts, o *outcome) string {
@@ -210,12 +218,4 @@ func checkMonitoring(f *facts, o *outcome) string {
 		}
 	}
 	return "/metrics is being read"
-}
-
-// size formats a number of bytes.
-func size(bytes int64) string {
-	if bytes < 10<<30 {
-		return render.Thousands(bytes>>20) + " MiB"
-	}
-	return render.Thousands(bytes>>30) + " GiB"
 }

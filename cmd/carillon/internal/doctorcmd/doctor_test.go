@@ -19,7 +19,7 @@ func fitCluster() *facts {
 		tokens:     []client.Token{{Name: "shop", Roles: []string{"schedule"}}},
 		status: client.ClusterStatus{
 			ClusterID: "c1", NodeID: "n1", Now: now, Ready: true, DirectoryLeader: "n1",
-			Members: 3, Shards: 2, Copies: 6, CopiesWhole: 6,
+			Members: 3, Shards: 2, Copies: 6, CopiesWhole: 6, Level: 4,
 			Backups:  &client.BackupStatus{Every: time.Hour, Last: now.Add(-time.Hour)},
 			Survives: client.Survival{NodeFailures: 1, DomainFailures: 1, Domains: []string{"a", "b", "c"}},
 		},
@@ -32,6 +32,7 @@ func fitCluster() *facts {
 			ClockGuard:      500 * time.Millisecond,
 			MemoryUsedBytes: 100 << 20, MemoryLimitBytes: 1000 << 20, MemoryLimitSource: "cgroup",
 			DiskFreeBytes: 20 << 30, DiskReserveBytes: 1 << 30,
+			FarMemoryBytes: 50 << 20, FarBudgetBytes: 125 << 20, FarDiskBytes: 10 << 30,
 			Flushes: 1000, FlushMedian: time.Millisecond, FlushP99: 5 * time.Millisecond, LeaderLease: 400 * time.Millisecond,
 			OpenFiles: 100, OpenFilesLimit: 65535,
 		})
@@ -113,6 +114,26 @@ var flaws = []flaw{
 	{"disk", warning, "1,536 MiB free", func(_ *facts, n *node) { n.DiskFreeBytes = 1536 << 20 }},
 	{"disk", critical, "5 MiB free", func(_ *facts, n *node) { n.DiskFreeBytes = 5 << 20 }},
 	{"disk", critical, "tmpfs", func(_ *facts, n *node) { n.VolatileFileSystem = "tmpfs" }},
+	{"disk", warning, "less than the 30 GiB of its far timers", func(_ *facts, n *node) { n.FarDiskBytes = 30 << 30 }},
+	{"far-timers", warning, "loads no far timers", func(_ *facts, n *node) { n.LoadStalled = true }},
+	{"far-timers", critical, "nearly gone; the first was due 1m ago", func(_ *facts, n *node) {
+		n.LoadStalled, n.LoadLag = true, time.Minute
+	}},
+	{"far-timers", critical, "is behind", func(f *facts, n *node) {
+		n.LoadLag = time.Minute
+		f.status.Troubles = []client.ReplicaTrouble{{Node: "n2", Shard: ofNode, Topic: "far-timers"}}
+	}},
+	{"far-timers", warning, "fails to move", func(_ *facts, n *node) { n.SpillsFailing = true }},
+	{"far-timers", warning, "found damage", func(_ *facts, n *node) { n.FarDamageFound = 1 }},
+	{"far-timers", warning, "300 MiB of its 1,000 MiB, because --far-timer-memory is off", func(_ *facts, n *node) {
+		n.FarMemoryBytes, n.FarBudgetBytes = 300<<20, -1
+	}},
+	{"far-timers", warning, "--far-timer-memory is 800 MiB", func(_ *facts, n *node) {
+		n.FarMemoryBytes, n.FarBudgetBytes = 300<<20, 800<<20
+	}},
+	{"far-timers", warning, "only from feature level 4", func(f *facts, n *node) {
+		n.FarMemoryBytes, f.status.Level = 300<<20, 3
+	}},
 	{"flush", warning, "30ms in the median", func(_ *facts, n *node) { n.FlushMedian = 30 * time.Millisecond }},
 	{"flush", warning, "leader lease", func(_ *facts, n *node) { n.FlushP99 = 200 * time.Millisecond }},
 	{"flush", warning, "different --timeouts", func(_ *facts, n *node) { n.Timeouts = 2 }},

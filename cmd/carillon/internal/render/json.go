@@ -61,7 +61,9 @@ var jsonFields = map[reflect.Type]string{
 		cluster_id cluster_name? node_id version ready not_ready? members members_alive shards shards_with_leader
 		pending overdue map_version now troubles level level_held_back_by level_held? backups?
 		copies? copies_whole? restoring_left?
-		moves? directory_leader? survives? replace_dead_after? dead_nodes?`,
+		moves? directory_leader? survives? replace_dead_after? dead_nodes? storage?`,
+
+	reflect.TypeFor[client.TimerStorage](): `in_memory on_disk disk_bytes`,
 
 	reflect.TypeFor[client.Survival](): `node_failures domain_failures domains summary reason?`,
 
@@ -93,7 +95,7 @@ var jsonFields = map[reflect.Type]string{
 
 	reflect.TypeFor[client.Member](): `
 		id alive leads replicas client_addr peer_addr gossip_addr http_addr directory_voter version boot_id
-		troubles drained? failure_domain?`,
+		troubles drained? failure_domain? storage?`,
 
 	reflect.TypeFor[client.Shard](): `
 		id leader firing epoch replicas pending overdue applied_index troubles`,
@@ -103,7 +105,8 @@ var jsonFields = map[reflect.Type]string{
 		tls_mode certificate_left certificate_expires_soon auth_required accepts_jwts clock_offset clock_guard
 		test_clock memory_used_bytes memory_limit_bytes memory_limit_source memory_low disk_free_bytes
 		disk_reserve_bytes volatile_file_system? flushes flush_median flush_p99 leader_lease open_files
-		open_files_limit open_files_low`,
+		open_files_limit open_files_low far_memory_bytes far_budget_bytes far_disk_bytes load_lag load_stalled
+		spills_failing far_damage_found`,
 
 	reflect.TypeFor[client.LogLevel](): `node level`,
 

@@ -23,6 +23,17 @@ func Thousands(n int64) string {
 	return text
 }
 
+// Size formats a number of bytes, rounded down to a unit in which it has at most five digits.
+func Size(bytes int64) string {
+	switch {
+	case bytes > 0 && bytes < 1<<20:
+		return Thousands(bytes>>10) + " KiB"
+	case bytes < 10<<30:
+		return Thousands(bytes>>20) + " MiB"
+	}
+	return Thousands(bytes>>30) + " GiB"
+}
+
 // Plural formats a count with a regular noun: "1 node", "3 nodes".
 func Plural(n int, noun string) string {
 	if n == 1 {

@@ -44,6 +44,7 @@ func (v *Viewer) reportedProblems(state *directory.State, reports nodereport.Rep
 			{"disk", report.GetDisk()},
 			{"memory", report.GetMemory()},
 			{"certificate", report.GetCertificate()},
+			{"far-timers", report.GetFarTimers()},
 		} {
 			if about.reason != "" {
 				problems = append(problems, &problem{Node: node, Shard: nodereport.OfNode, Reason: about.reason, Topic: about.topic})

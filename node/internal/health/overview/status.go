@@ -43,6 +43,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 	status.MembersAlive = int32(len(state.Members) - len(v.deps.Liveness.DownMembers(state)))
 
 	reports := v.deps.Reports.Gather(ctx, state)
+	status.Storage = &carillonv1.TimerStorage{}
 	for _, leader := range nodereport.Leaders(state.ShardCount(), reports) {
 		if leader.Replica != nil {
 			status.ShardsWithLeader++
@@ -52,6 +53,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 		}
 		status.Pending += leader.Replica.GetPending()
 		status.Overdue += leader.Replica.GetOverdue()
+		addStorage(status.Storage, leader.Replica)
 	}
 	status.NotReady = v.whyNotReady(state, reports)
 	status.Ready = status.NotReady == ""

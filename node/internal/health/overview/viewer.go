@@ -129,6 +129,7 @@ func (v *Viewer) Members(ctx context.Context) (*carillonv1.MembersResponse, erro
 			Troubles:       problems[id],
 			Drained:        state.Departures[id] != directory.Staying,
 			FailureDomain:  member.FailureDomain,
+			Storage:        storageOf(reports[id]),
 		})
 	}
 	return response, nil

@@ -2,7 +2,7 @@
 
 import { call } from "../api.js";
 import { h, live } from "../dom.js";
-import { count, counted, gibibytes, span } from "../format.js";
+import { byteSize, count, counted, gibibytes, span } from "../format.js";
 import { badge, card, heading, table } from "../parts.js";
 
 /** @typedef {import("../api.js").Json} Json */
@@ -49,7 +49,8 @@ export function health(status, vitals) {
     h("span", {}, `${count(status.membersAlive)} of ${count(status.members)} nodes alive · ${count(status.shardsWithLeader)} of ${count(status.shards)} shards with a leader · `,
       `${count(status.copiesWhole)} of ${count(status.copies)} replicas in sync`,
       status.shardsWithLeader > 0 &&
-        ` · all namespaces: ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`),
+        ` · all namespaces: ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`,
+      status.storage?.onDisk && ` · ${counted(status.storage.onDisk, "far timer")} on disk`),
     h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
 }
 
@@ -69,8 +70,15 @@ function nodeTable(members, vitals) {
     "#Shards led": (m) => count(m.leads),
     "#Replicas": (m) => count(m.replicas),
     "#Clock offset": (m) => m.vitals && span(m.vitals.clockOffset),
+    "#Timers in memory": (m) => m.storage && count(m.storage.inMemory),
+    "#Far timers on disk": (m) => m.storage && onDisk(m.storage),
     "#Disk free": (m) => m.vitals && gibibytes(m.vitals.diskFreeBytes),
   });
+}
+
+/** @param {Json} storage */
+function onDisk({ onDisk: timers, diskBytes }) {
+  return [count(timers), timers && h("small.block", {}, byteSize(diskBytes))];
 }
 
 /** @param {Json} shard @param {number} place of its leader among the nodes */
