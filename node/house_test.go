@@ -161,6 +161,7 @@ var mayImport = map[string][]string{
 	},
 	"shard":                    {"shard/group", "shard/executor", "shard/recur", "raftfsm", "proto/carillonlog/v1"},
 	"shard/group":              {"shard/executor"}, // its histograms
+	"shard/coldstore":          {"raftfsm/cold"},
 	"shard/segment":            {},
 	"shard/recur":              {"proto/input"}, // "@every 1d"
 	"shard/ring":               {"proto/carillon/v1"},
@@ -195,6 +196,7 @@ var mayImport = map[string][]string{
 var mayNotReach = []struct{ from, to, why string }{
 	{"client", "github.com/hashicorp/raft", "users link the SDK: it must not bring a consensus library along"},
 	{"client", "go.etcd.io/bbolt", "users link the SDK: it must not bring a database along"},
+	{"client", "github.com/cockroachdb/pebble", "users link the SDK: it must not bring a database along"},
 	{"client", "github.com/hashicorp/memberlist", "users link the SDK: it must not bring a gossip library along"},
 	{"client", module + "/shard", "the SDK knows the contract alone"},
 	{"client", "github.com/jackc/pgx", "users link the SDK: its outbox takes their own driver's transaction"},

@@ -1,0 +1,120 @@
+package coldstore
+
+import (
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// DefaultCacheBytes holds the filters and index blocks of about 100 million timers.
+	DefaultCacheBytes = 256 << 20
+
+	// minCacheBytes is the capacity that a cache starts with, and cacheStep the unit in which it grows.
+	minCacheBytes = 16 << 20
+	cacheStep     = 1 << 20
+
+	// maxOpenTables bounds the files that the stores of a node keep open. A read in progress may hold a few more.
+	maxOpenTables   = 2000
+	fileCacheShards = 4
+)
+
+// Cache is what the stores of one node share: the cache of blocks, the open files, and the turn to compact.
+// It takes no memory until a store is opened, and then grows and shrinks with what the stores hold.
+type Cache struct {
+	maxBytes int64
+	// compacting has an element while a compaction runs. Stores get their turn in the order in which they asked.
+	compacting chan struct{}
+
+	mu sync.Mutex
+	// What follows is guarded by mu.
+	blocks     *pebble.Cache // nil before the first store and after Close
+	tables     *pebble.FileCache
+	wanted     int64 // by all stores together
+	growth     int64 // of the capacity, above minCacheBytes
+	undoGrowth func()
+	closed     bool
+}
+
+// CacheStats describes the cache of blocks. All is zero until a store is opened.
+type CacheStats struct {
+	Bytes    int64 // held now
+	Capacity int64 // what it may hold now
+	Hits     int64
+	Misses   int64
+}
+
+// NewCache returns a cache that grows from 16 MiB to at most maxBytes. Zero means DefaultCacheBytes.
+func NewCache(maxBytes int64) *Cache {
+	if maxBytes == 0 {
+		maxBytes = DefaultCacheBytes
+	}
+	return &Cache{
+		maxBytes:   max(maxBytes, minCacheBytes),
+		compacting: make(chan struct{}, 1),
+		undoGrowth: func() {},
+	}
+}
+
+// Stats does not wait for the disk.
+func (c *Cache) Stats() CacheStats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.blocks == nil {
+		return CacheStats{}
+	}
+	metrics := c.blocks.Metrics()
+	return CacheStats{
+		Bytes:    metrics.Size,
+		Capacity: minCacheBytes + c.growth,
+		Hits:     metrics.Hits,
+		Misses:   metrics.Misses,
+	}
+}
+
+// Close frees the cache once its last store is gone. No store can be opened with it afterwards.
+func (c *Cache) Close() {
+	c.mu.Lock()
+	blocks, tables := c.blocks, c.tables
+	c.blocks, c.tables = nil, nil
+	c.closed = true
+	c.mu.Unlock()
+
+	if blocks != nil {
+		tables.Unref()
+		blocks.Unref()
+	}
+}
+
+// acquire returns Pebble's two caches. The caller must call Unref on both.
+func (c *Cache) acquire() (*pebble.Cache, *pebble.FileCache, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, nil, errClosed
+	}
+	if c.blocks == nil {
+		c.blocks = pebble.NewCache(minCacheBytes)
+		c.tables = pebble.NewFileCache(fileCacheShards, maxOpenTables)
+	}
+	c.blocks.Ref()
+	c.tables.Ref()
+	return c.blocks, c.tables, nil
+}
+
+// want changes the number of bytes that the stores would like to have cached.
+//
+// The cache grows by a negative reservation. The other way, a large cache of which most is reserved, fails on machines
+// with many cores: Pebble splits it into up to 64 parts, each then too small for the filter of one table.
+func (c *Cache) want(change int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wanted += change
+	growth := min(c.wanted, c.maxBytes-minCacheBytes) / cacheStep * cacheStep
+	if c.blocks == nil || growth == c.growth {
+		return
+	}
+	undo := c.blocks.Reserve(int(-growth))
+	c.undoGrowth() // second, or the cache would shrink for a moment and evict
+	c.growth, c.undoGrowth = growth, undo
+}

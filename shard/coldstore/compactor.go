@@ -1,0 +1,152 @@
+package coldstore
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// retryPause follows a failure of background work. Pebble would try again at once, and spin on a full disk.
+const retryPause = 10 * time.Second
+
+// compactor decides when the compactions of one store run: one at a time in the whole node, not soon after a failure,
+// and never after damage. It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
+// Pebble's own scheduler knows one store only, and polls ten times a second.
+type compactor struct {
+	turn    chan struct{} // Cache.compacting
+	health  *health
+	wanted  chan struct{} // Pebble has a compaction waiting
+	done    chan struct{} // the compaction that was granted has ended
+	stopped chan struct{}
+	running sync.WaitGroup
+	// failure is the error of the last compaction; nil if it has succeeded.
+	failure atomic.Pointer[error]
+}
+
+func newCompactor(turn chan struct{}, health *health) *compactor {
+	return &compactor{
+		turn:    turn,
+		health:  health,
+		wanted:  make(chan struct{}, 1),
+		done:    make(chan struct{}, 1),
+		stopped: make(chan struct{}),
+	}
+}
+
+func (c *compactor) start(db pebble.DBForCompaction) {
+	c.running.Go(func() {
+		for {
+			select {
+			case <-c.wanted:
+				c.compactAll(db)
+			case <-c.stopped:
+				return
+			}
+		}
+	})
+}
+
+// stop waits for the compaction that is running.
+func (c *compactor) stop() {
+	close(c.stopped)
+	c.running.Wait()
+}
+
+func (c *compactor) isStopped() bool {
+	select {
+	case <-c.stopped:
+		return true
+	default:
+		return false
+	}
+}
+
+// compactAll grants compactions until Pebble declines one. Only then will Pebble call TrySchedule again.
+func (c *compactor) compactAll(db pebble.DBForCompaction) {
+	for !c.isStopped() && c.health.damage() == nil {
+		select {
+		case c.turn <- struct{}{}:
+		case <-c.stopped:
+			return
+		}
+		accepted := db.Schedule(c)
+		if accepted {
+			<-c.done
+		}
+		<-c.turn
+		if !accepted {
+			return
+		}
+		if c.failure.Load() != nil {
+			c.pause()
+		}
+	}
+}
+
+func (c *compactor) pause() {
+	select {
+	case <-time.After(retryPause):
+	case <-c.stopped:
+	}
+}
+
+func (c *compactor) listener() *pebble.EventListener {
+	return &pebble.EventListener{
+		CompactionEnd:   c.compactionEnded,
+		BackgroundError: c.backgroundError,
+		DataCorruption:  func(info pebble.DataCorruptionInfo) { _ = c.health.damaged(info.Details) },
+		TableDeleted: func(info pebble.TableDeleteInfo) {
+			if info.Err != nil {
+				c.health.Errorf("%s", info)
+			}
+		},
+	}
+}
+
+func (c *compactor) compactionEnded(info pebble.CompactionInfo) {
+	c.health.Infof("%s", info)
+	if info.Err != nil {
+		c.failure.Store(&info.Err)
+	} else {
+		c.failure.Store(nil)
+	}
+}
+
+// backgroundError gets the failures of compactions, and of the job that reads the statistics of tables.
+func (c *compactor) backgroundError(err error) {
+	if c.isStopped() {
+		return
+	}
+	if !errors.Is(c.health.classify(err), cold.ErrDamaged) {
+		c.health.logger.Warn("cold store compaction failed; will retry", "err", err)
+	}
+	// A compaction holds Pebble's main mutex here, and pauses in compactAll. The other job holds no lock, and this is
+	// the only place where it can be slowed.
+	failure := c.failure.Load()
+	if failure == nil || !errors.Is(err, *failure) {
+		c.pause()
+	}
+}
+
+// TrySchedule never grants a compaction at once. Pebble keeps it waiting until compactAll offers the turn.
+func (c *compactor) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+	select {
+	case c.wanted <- struct{}{}:
+	default:
+	}
+	return false, nil
+}
+
+func (c *compactor) Done() { c.done <- struct{}{} }
+
+func (*compactor) Register(int, pebble.DBForCompaction)              {}
+func (*compactor) Unregister()                                       {}
+func (*compactor) UpdateGetAllowedWithoutPermission()                {}
+func (*compactor) Started()                                          {}
+func (*compactor) MeasureCPU(pebble.CompactionGoroutineKind)         {}
+func (*compactor) CumulativeStats(pebble.CompactionGrantHandleStats) {}

@@ -1,0 +1,86 @@
+package coldstore
+
+import (
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
+)
+
+const (
+	// pebbleFormat is the first format whose tables have a checksum in their footer too. Checkpoints travel between
+	// nodes, so a newer format needs a new feature level.
+	pebbleFormat = pebble.FormatTableFormatV6
+
+	// duePrefix starts the keys of the records, which raftfsm sorts by due time. They are scanned, and read singly
+	// only when they are known to exist.
+	duePrefix = 'd'
+
+	blockBytes = 8 << 10
+	tableBytes = 16 << 20
+	// syncBytes is how much of a table is handed to the disk at a time, so that the Raft log's fsync never finds a
+	// whole table queued ahead of it.
+	syncBytes = 512 << 10
+
+	filterBitsPerKey = 10
+)
+
+// pebbleOptions returns the options that are the same for all stores.
+func pebbleOptions() *pebble.Options {
+	options := &pebble.Options{
+		FormatMajorVersion: pebbleFormat,
+		DisableWAL:         true,
+		MemTableSize:       64 << 10, // never written, but charged to the cache
+		BytesPerSync:       syncBytes,
+		// The MANIFEST is in memory, and is copied into each checkpoint.
+		MaxManifestFileSize: 64 << 10,
+		// Open has compared the tables with the catalog.
+		DisableConsistencyCheck: true,
+
+		L0CompactionThreshold: 12,
+		L0StopWritesThreshold: 1000, // concerns only the memtable, but must not be below the threshold above
+		LBaseMaxBytes:         128 << 20,
+	}
+	for level := range options.Levels {
+		options.TargetFileSizes[level] = tableBytes
+		options.Levels[level] = pebble.LevelOptions{
+			BlockSize:    blockBytes,
+			FilterPolicy: idFilter{FilterPolicy: bloom.FilterPolicy(filterBitsPerKey)},
+			Compression:  func() *sstable.CompressionProfile { return sstable.SnappyCompression },
+		}
+	}
+	options.Experimental.ReadSamplingMultiplier = -1 // reads cause no compactions
+	options.Experimental.SpanPolicyFunc = cutAtNextPrefix
+	return options
+}
+
+// cutAtNextPrefix keeps keys with different first bytes in different tables.
+func cutAtNextPrefix(first []byte) (policy pebble.SpanPolicy, end []byte, err error) {
+	if len(first) > 0 && first[0] < 0xff {
+		end = []byte{first[0] + 1}
+	}
+	return policy, end, nil
+}
+
+func isDueKey(key []byte) bool { return len(key) > 0 && key[0] == duePrefix }
+
+// idFilter is a Bloom filter that leaves out the due keys, which halves its cost in CPU and cache.
+type idFilter struct{ pebble.FilterPolicy }
+
+// Name is stored in each table. It must change if the filter does.
+func (idFilter) Name() string { return "carillon.id-bloom.1" }
+
+func (f idFilter) MayContain(kind pebble.FilterType, filter, key []byte) bool {
+	return isDueKey(key) || f.FilterPolicy.MayContain(kind, filter, key)
+}
+
+func (f idFilter) NewWriter(kind pebble.FilterType) pebble.FilterWriter {
+	return idFilterWriter{FilterWriter: f.FilterPolicy.NewWriter(kind)}
+}
+
+type idFilterWriter struct{ pebble.FilterWriter }
+
+func (w idFilterWriter) AddKey(key []byte) {
+	if !isDueKey(key) {
+		w.FilterWriter.AddKey(key)
+	}
+}

@@ -1,0 +1,132 @@
+package coldstore
+
+import (
+	"path/filepath"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// diskBytesPerCacheByte estimates the cache that a store needs from the size of the tables that have filters.
+// An ID takes about 64 bytes there, and 2 bytes of filter and index.
+const diskBytesPerCacheByte = 32
+
+// store implements cold.Store.
+type store struct {
+	owner     *Stores
+	name      string
+	health    *health
+	files     *files
+	compactor *compactor
+	db        *pebble.DB
+	options   *pebble.Options
+
+	// Opening, Write and destroy use these two, one after the other.
+	cacheWanted   int64 // this store's part of the cache
+	tablesWritten int   // gives each new table a name of its own
+
+	checkpointMu sync.Mutex
+
+	mu sync.Mutex // never held during I/O, or while waiting for Pebble's main mutex
+	// What follows is guarded by mu.
+	users  int // views and calls in progress
+	closed bool
+	// beforeIngest is the content that views get while tables are ingested. See ingest.
+	beforeIngest *pebble.Iterator
+}
+
+// openStore opens Pebble on what fill has put into an empty file system.
+func openStore(owner *Stores, name string, fill func(*files) error) (*store, error) {
+	blocks, tables, err := owner.cache.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer blocks.Unref()
+	defer tables.Unref()
+
+	s := &store{owner: owner, name: name, health: &health{logger: owner.logger}}
+	s.files = newFiles(owner.disk, filepath.Join(owner.dir, name), s.health)
+	s.compactor = newCompactor(owner.cache.compacting, s.health)
+	if err := owner.disk.MkdirAll(s.files.dir, dirMode); err != nil {
+		return nil, err
+	}
+	if err := fill(s.files); err != nil {
+		return nil, err
+	}
+
+	s.options = pebbleOptions()
+	s.options.FS = s.files
+	s.options.Cache = blocks
+	s.options.FileCache = tables
+	s.options.Logger = s.health
+	s.options.EventListener = s.compactor.listener()
+	s.options.Experimental.CompactionScheduler = s.compactor
+	s.options.EnsureDefaults()
+	s.db, err = pebble.Open(liveDir, s.options)
+	if err != nil {
+		return nil, s.health.classify(err)
+	}
+	s.compactor.start(s.db)
+	s.resizeCache()
+	return s, nil
+}
+
+// resizeCache tells the cache how much this store would like to have in it.
+func (s *store) resizeCache() {
+	filtered, err := s.db.EstimateDiskUsage([]byte{duePrefix + 1}, []byte{0xff})
+	if err != nil {
+		return // the last estimate will do
+	}
+	wanted := int64(filtered / diskBytesPerCacheByte)
+	s.owner.cache.want(wanted - s.cacheWanted)
+	s.cacheWanted = wanted
+}
+
+// DiskBytes implements cold.Store. It includes the tables that only an old view still needs.
+func (s *store) DiskBytes() int64 { return s.files.diskBytes() }
+
+// acquire keeps the store from being destroyed until release is called.
+func (s *store) acquire() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errClosed
+	}
+	if err := s.health.damage(); err != nil {
+		return err
+	}
+	s.users++
+	return nil
+}
+
+func (s *store) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users--
+	if s.closed && s.users == 0 {
+		s.owner.busy.Go(s.destroy)
+	}
+}
+
+// Close implements cold.Store. A second call does nothing.
+func (s *store) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
+	s.closed = true
+	if s.users == 0 {
+		s.owner.busy.Go(s.destroy)
+	}
+}
+
+func (s *store) destroy() {
+	s.files.discarded.Store(true)
+	s.compactor.stop()
+	if err := s.db.Close(); err != nil {
+		s.owner.logger.Warn("failed to close a cold store", "err", err)
+	}
+	s.owner.cache.want(-s.cacheWanted)
+	s.owner.remove(s.name)
+}
