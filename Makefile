@@ -50,7 +50,7 @@ wait $$clusters && exit $$failed
 endef
 
 .PHONY: alerts lint docs clients openapi outbox bench-outbox proxies page screenshots dist tools shipping
-.PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
+.PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-far bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -146,6 +146,9 @@ bench: ## the benchmarks of the wheel, the queue, the executor and the state; th
 
 bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against path/to/carillon' compares with another build (15 min)
 	go run ./jepsen-lite/benchcluster -binary $(BIN) -json jepsen-lite/out/bench-cluster.json $(BENCHFLAGS)
+
+bench-far: build ## measure a node with 1 and 10 million far timers (10 min); BENCHFLAGS=-h lists the options
+	go run ./jepsen-lite/benchcluster far -binary $(BIN) -json jepsen-lite/out/bench-far.json $(BENCHFLAGS)
 
 bench-sdks: build ## measure a worker of the Python and JavaScript SDKs beside Celery (1 min); needs Debian's redis-server, python3-celery and python3-redis
 	PYTHONPATH=$(CURDIR)/client/python $(PYTHON) client/benchmark/run.py $(BIN)

@@ -1,6 +1,17 @@
-// Command benchcluster measures Carillon alone, or two of its binaries at the same time.
+// Command benchcluster measures Carillon alone, or two of its binaries at the same time. "benchcluster far" measures it
+// with many far timers.
 package main
 
-import "github.com/carillon-timers/carillon/jepsen-lite/measure"
+import (
+	"os"
 
-func main() { measure.Main() }
+	"github.com/carillon-timers/carillon/jepsen-lite/measure"
+)
+
+func main() {
+	if len(os.Args) > 1 && os.Args[1] == "far" {
+		measure.Far(os.Args[2:])
+		return
+	}
+	measure.Main()
+}

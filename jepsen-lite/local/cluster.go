@@ -32,14 +32,20 @@ type Node struct {
 
 // NewCluster plans a cluster of n nodes under dir, on ports that are free now; extra are further arguments of each.
 func NewCluster(binary, dir string, n, shards int, extra ...string) (*Cluster, error) {
-	binary, err := filepath.Abs(binary)
-	if err != nil {
-		return nil, err
-	}
 	ports, err := FreePorts(4 * n)
 	if err != nil {
 		return nil, err
 	}
+	return NewClusterOn(binary, dir, ports, shards, extra...)
+}
+
+// NewClusterOn is NewCluster on the given ports, four for each node: client, peer, gossip and HTTP.
+func NewClusterOn(binary, dir string, ports []int, shards int, extra ...string) (*Cluster, error) {
+	binary, err := filepath.Abs(binary)
+	if err != nil {
+		return nil, err
+	}
+	n := len(ports) / 4
 	c := &Cluster{binary: binary, dir: dir, extra: extra}
 	for four := range slices.Chunk(ports, 4) {
 		c.plan(four)

@@ -76,8 +76,15 @@ func (d *driver) fire(ctx context.Context, target string, count int64, rate floa
 
 // fireInto is fire for a caller who chooses the IDs.
 func (d *driver) fireInto(ctx context.Context, target string, a *arrivals, rate float64, strike func() error) (fires, error) {
+	base := time.Now().Add(fireAhead + time.Duration(len(a.at))*time.Second/fireFill)
+	return d.fireFrom(ctx, target, a, base, rate, strike)
+}
+
+// fireFrom is fireInto for a caller who also chooses the first due time.
+func (d *driver) fireFrom(
+	ctx context.Context, target string, a *arrivals, base time.Time, rate float64, strike func() error,
+) (fires, error) {
 	count := int64(len(a.at))
-	base := time.Now().Add(fireAhead + time.Duration(count)*time.Second/fireFill)
 	due := func(i int64) time.Time { // whole milliseconds: nothing finer is promised by any of the systems
 		if rate > 0 {
 			return base.Add(time.Duration(float64(i) / rate * 1e9)).Truncate(time.Millisecond)

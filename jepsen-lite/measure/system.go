@@ -1,8 +1,9 @@
 // Package measure puts the same loads on Carillon and on what one would use instead, each as real processes on this machine, and prints one
 // table: rates, lateness, and what the servers took of the processors and of the memory.
 //
-// steps.go says what is measured for each target, and system.go what a system has to offer. The method and the figures
-// are in docs/reference/performance.md.
+// steps.go says what is measured for each target, and system.go what a system has to offer. far.go is the benchmark
+// of far timers, which has a command line of its own. The method and the figures are in
+// docs/reference/performance.md.
 package measure
 
 import (

@@ -1,0 +1,299 @@
+package measure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+const (
+	// calmLimit bounds the wait for calm between two steps.
+	calmLimit = 10 * time.Second
+
+	// The churn is churnTimers of jsonBytes on one shard. That is just more log than makes a quiet shard take a
+	// snapshot, so the churn pays for one snapshot, as a light load does in the long run.
+	churnTimers = 6000
+	churnRate   = 2000
+	churnBatch  = 100
+	churnTag    = "{churn}"
+	// snapshotLimit bounds the wait for that snapshot.
+	snapshotLimit = 30 * time.Second
+
+	// probesPerShard timers are overdue when killed nodes start.
+	probesPerShard = 16
+
+	// A read is repeated readRepeats times, but not once readTime has passed.
+	readRepeats = 5
+	readTime    = time.Second
+	// pageRows is the size of a page in the web UI.
+	pageRows = 50
+)
+
+// The rows that more than one step needs.
+const (
+	rowNearLateness = "lateness of near timers at 1,000 fires/s, p50 / p99, ms"
+	rowDiskLateness = "lateness of timers from disk at 1,000 fires/s, p50 / p99, ms"
+	aimLateness     = "p99 1.5x"
+)
+
+// farStep measures something and records it.
+type farStep func(context.Context) error
+
+// runSteps goes on after a step that has failed, and returns all failures.
+func (c *farCluster) runSteps(ctx context.Context, steps ...farStep) (failed error) {
+	for _, step := range steps {
+		if err := errors.Join(ctx.Err(), c.checkDisk()); err != nil {
+			return errors.Join(failed, err)
+		}
+		if err := step(ctx); err != nil {
+			c.note("FAILED: %v.", err)
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+// nearSteps are the steps with the usual server flags. Those that leave the nodes with much to do come last.
+func (c *farCluster) nearSteps() []farStep {
+	return []farStep{
+		c.footprint,
+		c.nearLateness,
+		c.churn,
+		c.reads,
+		c.crash("start after kill -9 to the first fire / to fires on all shards, s", "2 s"),
+		c.throughput,
+		c.crash("the same after a kill at the end of that load, s", ""),
+		c.peak,
+	}
+}
+
+// footprint records the memory and the disk of a node.
+func (c *farCluster) footprint(ctx context.Context) error {
+	u, errUsage := c.usage()
+	disk, errDisk := diskUse(c.cluster.Nodes[0].Dir)
+	m, errMetrics := c.metrics(ctx)
+	if err := errors.Join(errUsage, errDisk, errMetrics); err != nil {
+		return err
+	}
+	c.record("resident memory of a node, settled / peak of the fill, MiB", "1,024", mib(u.memory), mib(u.peakMemory))
+	c.record("data directory of a node, MiB", "", mib(disk))
+	cold, coldBytes := m[0]["carillon_cold_timers"], m[0]["carillon_cold_disk_bytes"]
+	c.record("timers on disk / MiB of their store", "", cold, mib(int64(coldBytes)))
+	return nil
+}
+
+// peak records the most memory that a node has had, also in the reads and the starts.
+func (c *farCluster) peak(context.Context) error {
+	u, err := c.usage()
+	if err == nil {
+		c.record("peak of resident memory in the fill and all of the above, MiB", "", mib(max(c.peakMemory, u.peakMemory)))
+	}
+	return err
+}
+
+// check fails if a timer came early or never.
+func (f fires) check() error {
+	if f.early+f.lost > 0 {
+		return fmt.Errorf("%d timers came early and %d never: expected none", f.early, f.lost)
+	}
+	return nil
+}
+
+// steadyFires is how many timers fall due while lateness is measured.
+func (c *farCluster) steadyFires() int64 { return int64(2 * steadyRate * c.options.duration.Seconds()) }
+
+func (c *farCluster) nearLateness(ctx context.Context) error {
+	f, err := c.driver.fire(ctx, "near timers", c.steadyFires(), steadyRate, nil)
+	if err := errors.Join(err, f.check()); err != nil {
+		return fmt.Errorf("lateness of near timers: %w", err)
+	}
+	c.record(rowNearLateness, aimLateness, f.p50, f.p99)
+	return nil
+}
+
+// throughput is T8.
+func (c *farCluster) throughput(ctx context.Context) error {
+	if err := c.awaitCalm(ctx, "the throughput", calmLimit); err != nil {
+		return err
+	}
+	rows, err := c.driver.life(ctx)
+	if err != nil {
+		return fmt.Errorf("throughput: %w", err)
+	}
+	c.record("near timers/s scheduled, fired, worked and acked", "", rows[0].Values...)
+	return nil
+}
+
+// churn records what a node writes for near timers that come and go, up to the end of the snapshot that they cause.
+func (c *farCluster) churn(ctx context.Context) error {
+	if err := c.awaitCalm(ctx, "the churn", calmLimit); err != nil {
+		return err
+	}
+	from, errUsage := c.usage()
+	before, errMetrics := c.metrics(ctx)
+	if err := errors.Join(errUsage, errMetrics); err != nil {
+		return err
+	}
+	shard, err := c.churnShard(ctx)
+	if err != nil {
+		return fmt.Errorf("churn: %w", err)
+	}
+	snapshots := fmt.Sprintf(`carillon_shard_snapshots_total{shard="%d"}`, shard)
+	err = poll(ctx, snapshotLimit, func() (bool, error) {
+		now, err := c.metrics(ctx)
+		return err == nil && leastGrowth(before, now, snapshots) > 0, err
+	})
+	if errors.Is(err, errNotInTime) {
+		c.note("no snapshot followed the churn within %v, so its figure is too low.", snapshotLimit)
+	} else if err != nil {
+		return err
+	}
+	to, err := c.usage()
+	if err == nil {
+		perByte := float64(to.written-from.written) / (churnTimers * jsonBytes)
+		c.record("bytes that a node wrote for each byte of a light churn", "the same at any count", perByte)
+	}
+	return err
+}
+
+// churnShard takes the timers of the churn through their lives, and returns their shard.
+func (c *farCluster) churnShard(ctx context.Context) (shard int, err error) {
+	a, began, payload := newArrivals(churnTimers), time.Now(), make([]byte, jsonBytes)
+	a.ids = churnTag + a.ids
+	sendAt := func(i int64) time.Time { return began.Add(time.Duration(i) * time.Second / churnRate) }
+	due := func(i int64) time.Time { return sendAt(i - i%churnBatch).Add(lifeAhead) }
+	stop := c.driver.working(ctx, a.handle)
+	l := load{callers: 1, batch: churnBatch, count: churnTimers, end: began.Add(callLimit)}
+	_, err = l.run(ctx, func(ctx context.Context, first, n int64) error {
+		if err := pause(ctx, sendAt(first)); err != nil {
+			return err
+		}
+		var timers []client.Timer
+		for i := first; i < first+n; i++ {
+			timers = append(timers, client.Timer{ID: a.ids.of(i), Due: due(i), Queue: carillonQueue, Payload: payload})
+		}
+		results, err := c.client.ScheduleBatch(ctx, timers)
+		shard = results[0].Shard
+		return err
+	})
+	if err == nil {
+		err = a.wait(ctx, fireWait)
+	}
+	if err := errors.Join(err, stop()); err != nil {
+		return 0, err
+	}
+	return shard, a.sum(due).check()
+}
+
+// reads records the times of the calls that concern all timers.
+func (c *farCluster) reads(ctx context.Context) (failed error) {
+	list := func(sort client.Sort) farStep {
+		return func(ctx context.Context) error {
+			page, err := c.client.ListPage(ctx, client.ListQuery{Limit: pageRows, Sort: sort})
+			want := min(pageRows, int(c.progress.Filled))
+			if err == nil && len(page.Timers) != want {
+				return fmt.Errorf("the page has %d timers: expected %d", len(page.Timers), want)
+			}
+			return err
+		}
+	}
+	for _, read := range []struct {
+		what string
+		call farStep
+	}{
+		{"count of all timers", c.checkCount},
+		{"first page of a list by ID", list(client.SortByID)},
+		{"first page of a list by due time", list(client.SortByDue)},
+		{"forecast of the next hour", c.forecast(time.Minute, 60)},
+		{"forecast of the next 30 days", c.forecast(time.Hour, 30*24)},
+	} {
+		took, err := timeRead(ctx, read.call)
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", read.what, err))
+			continue
+		}
+		c.record(read.what+", ms", "", took)
+	}
+	return failed
+}
+
+// timeRead is the median time of a read in milliseconds.
+func timeRead(ctx context.Context, read farStep) (float64, error) {
+	var took []time.Duration
+	for end := time.Now().Add(readTime); len(took) < readRepeats && time.Now().Before(end); {
+		began := time.Now()
+		if err := read(ctx); err != nil {
+			return 0, err
+		}
+		took = append(took, time.Since(began))
+	}
+	slices.Sort(took)
+	return quantile(took, 0.5), nil
+}
+
+// forecast asks for a forecast as the web UI does, and checks that it has all timers.
+func (c *farCluster) forecast(step time.Duration, steps int) farStep {
+	return func(ctx context.Context) error {
+		forecast, err := c.client.Forecast(ctx, client.ForecastQuery{Namespace: "default", Step: step, Steps: steps})
+		var sum int64
+		for _, series := range forecast.Series {
+			sum += series.Before + series.After
+			for _, count := range series.Counts {
+				sum += count
+			}
+		}
+		if err == nil && sum != c.progress.Filled {
+			return fmt.Errorf("the forecast has %d timers: expected %d", sum, c.progress.Filled)
+		}
+		return err
+	}
+}
+
+// crash is a step that kills all nodes, and records how long after their start overdue timers fire.
+func (c *farCluster) crash(what, aim string) farStep {
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, restartLimit)
+		defer cancel()
+		a, probed := newArrivals(int64(probesPerShard*c.shards)), time.Now()
+		err := c.driver.fill(ctx, int64(len(a.at)), a.ids, probed.Add(callLimit), func(int64) time.Time { return probed })
+		if err != nil {
+			return err
+		}
+		c.kill()
+		began := time.Now()
+		if err := c.launch(ctx); err != nil {
+			return fmt.Errorf("start after a kill: %w", err)
+		}
+		stop := c.driver.working(ctx, a.handle)
+		err = a.wait(ctx, restartLimit)
+		if err := errors.Join(err, stop()); err != nil {
+			return fmt.Errorf("%d of %d timers fired after a kill: %w", a.came.Load(), len(a.at), err)
+		}
+		var waits []float64
+		for i := range a.at {
+			waits = append(waits, time.Unix(0, a.at[i].Load()).Sub(began).Seconds())
+		}
+		c.record(what, aim, slices.Min(waits), slices.Max(waits))
+		if _, err := c.Leader(ctx); err != nil {
+			return err
+		}
+		return c.checkCount(ctx)
+	}
+}
+
+// standIns gives an empty cluster the figures that need far timers: the lateness of near timers for that of timers from
+// disk, calls on timers in memory for calls on timers on disk, and the first million for the last.
+func (c *farCluster) standIns(ctx context.Context) error {
+	c.record(rowDiskLateness, aimLateness, c.column.values(Row{Target: farTarget, What: rowNearLateness})...)
+	if err := c.fillSegment(ctx, fillBatch, time.Now().Add(callLimit), client.Fail); err != nil {
+		return err
+	}
+	if err := c.getAndCancel(ctx); err != nil {
+		return err
+	}
+	return c.fillAndSettle(ctx, min(segmentTimers, c.options.checkpoints[0]))
+}
