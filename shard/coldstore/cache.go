@@ -14,15 +14,16 @@ const (
 	minCacheBytes = 16 << 20
 	cacheStep     = 1 << 20
 
-	// maxOpenTables bounds the files that the stores of a node keep open. A read in progress may hold a few more.
-	maxOpenTables   = 2000
-	fileCacheShards = 4
+	defaultOpenTables = 2000
+	minOpenTables     = 32
+	fileCacheShards   = 4
 )
 
 // Cache is what the stores of one node share: the cache of blocks, the open files, and the turn to compact.
 // It takes no memory until a store is opened, and then grows and shrinks with what the stores hold.
 type Cache struct {
-	maxBytes int64
+	maxBytes   int64
+	openTables int
 	// compacting has an element while a compaction runs. Stores get their turn in the order in which they asked.
 	compacting chan struct{}
 
@@ -44,13 +45,18 @@ type CacheStats struct {
 	Misses   int64
 }
 
-// NewCache returns a cache that grows from 16 MiB to at most maxBytes. Zero means DefaultCacheBytes.
-func NewCache(maxBytes int64) *Cache {
+// NewCache returns a cache that grows from 16 MiB to at most maxBytes, and keeps at most openTables files open.
+// A read or a compaction in progress holds a few more. Zero means DefaultCacheBytes, and 2,000 files.
+func NewCache(maxBytes int64, openTables int) *Cache {
+	if openTables == 0 {
+		openTables = defaultOpenTables
+	}
 	if maxBytes == 0 {
 		maxBytes = DefaultCacheBytes
 	}
 	return &Cache{
 		maxBytes:   max(maxBytes, minCacheBytes),
+		openTables: max(openTables, minOpenTables),
 		compacting: make(chan struct{}, 1),
 		undoGrowth: func() {},
 	}
@@ -95,7 +101,7 @@ func (c *Cache) acquire() (*pebble.Cache, *pebble.FileCache, error) {
 	}
 	if c.blocks == nil {
 		c.blocks = pebble.NewCache(minCacheBytes)
-		c.tables = pebble.NewFileCache(fileCacheShards, maxOpenTables)
+		c.tables = pebble.NewFileCache(fileCacheShards, c.openTables)
 	}
 	c.blocks.Ref()
 	c.tables.Ref()

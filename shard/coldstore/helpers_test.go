@@ -31,7 +31,7 @@ func (f *faults) inject(op errorfs.Op) error {
 
 // newStores returns stores with a cache of their own.
 func newStores(t testing.TB) (*Stores, *faults) {
-	cache := NewCache(0)
+	cache := NewCache(0, 0)
 	t.Cleanup(cache.Close)
 	return newStoresWith(t, cache)
 }

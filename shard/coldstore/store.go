@@ -8,8 +8,8 @@ import (
 )
 
 // diskBytesPerCacheByte estimates the cache that a store needs from the size of the tables that have filters.
-// An ID takes about 64 bytes there, and 2 bytes of filter and index.
-const diskBytesPerCacheByte = 32
+// An ID takes about 48 bytes there, and at most 2 bytes of filter and index.
+const diskBytesPerCacheByte = 24
 
 // store implements cold.Store.
 type store struct {
@@ -18,6 +18,7 @@ type store struct {
 	health    *health
 	files     *files
 	compactor *compactor
+	reclaimer *reclaimer
 	db        *pebble.DB
 	options   *pebble.Options
 
@@ -67,6 +68,7 @@ func openStore(owner *Stores, name string, fill func(*files) error) (*store, err
 		return nil, s.health.classify(err)
 	}
 	s.compactor.start(s.db)
+	s.reclaimer = startReclaimer(s.db)
 	s.resizeCache()
 	return s, nil
 }
@@ -123,7 +125,9 @@ func (s *store) Close() {
 
 func (s *store) destroy() {
 	s.files.discarded.Store(true)
+	// In this order: Pebble panics if it is granted a compaction that the reclaimer has withdrawn.
 	s.compactor.stop()
+	s.reclaimer.stop()
 	if err := s.db.Close(); err != nil {
 		s.owner.logger.Warn("failed to close a cold store", "err", err)
 	}

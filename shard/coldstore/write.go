@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -32,6 +33,7 @@ func (s *store) Write(runs ...[]cold.Change) error {
 	if err := s.writeTables(tables); err != nil {
 		return fmt.Errorf("write to cold store: %w", s.health.classify(err))
 	}
+	s.reclaimer.notify()
 	s.resizeCache()
 	return nil
 }
@@ -95,7 +97,13 @@ func (s *store) writeTables(tables [][]cold.Change) (err error) {
 			}
 		}
 	}()
+	var previous []byte // the last key of the table before
 	for _, changes := range tables {
+		changes, err = s.attachIfSmall(changes, previous)
+		if err != nil {
+			return err
+		}
+		previous = changes[len(changes)-1].Key
 		s.tablesWritten++
 		name := path.Join(liveDir, fmt.Sprintf("new-%d%s", s.tablesWritten, tableSuffix))
 		names = append(names, name)
@@ -104,6 +112,30 @@ func (s *store) writeTables(tables [][]cold.Change) (err error) {
 		}
 	}
 	return s.ingest(names)
+}
+
+// attachIfSmall lets a small table start with the key that precedes it in the store, set to the value that it has.
+//
+// Pebble merges only tables that overlap. Without this, a trickle of ever later timers would leave one file for each
+// write in the last level. The key must lie above previous, since the tables of one write must not overlap.
+func (s *store) attachIfSmall(changes []cold.Change, previous []byte) ([]cold.Change, error) {
+	size := 0
+	for _, change := range changes {
+		size += len(change.Key) + len(change.Value)
+	}
+	first := changes[0]
+	if size >= smallTableBytes || first.Value == nil {
+		return changes, nil
+	}
+	neighbors, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first.Key[:1]})
+	if err != nil {
+		return nil, err
+	}
+	if neighbors.SeekLT(first.Key) && bytes.Compare(neighbors.Key(), previous) > 0 {
+		same := cold.Change{Key: bytes.Clone(neighbors.Key()), Value: append([]byte{}, neighbors.Value()...)}
+		changes = append([]cold.Change{same}, changes...)
+	}
+	return changes, neighbors.Close()
 }
 
 func (s *store) writeTable(name string, changes []cold.Change) error {
