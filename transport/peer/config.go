@@ -104,6 +104,9 @@ type limits struct {
 	// SnapshotRate bounds the bytes per second of all snapshots that this node sends, SnapshotSends how many are under
 	// way at once, until their last byte; the others wait.
 	SnapshotRate, SnapshotSends int
+	// LargeSnapshot is the size beyond which a transfer may take hours. As many again of those are under way, so that
+	// the others do not wait for them. It is far more than sockets hold.
+	LargeSnapshot int64
 	// SnapshotStall is how long a transfer may make no progress.
 	SnapshotStall time.Duration
 	// RestoreTimeout is how long a follower may take from the last byte to its answer.
@@ -125,6 +128,7 @@ var defaults = limits{
 	PipelineDepth:   4,
 	SnapshotRate:    64 << 20,
 	SnapshotSends:   2,
+	LargeSnapshot:   256 << 20,
 	SnapshotStall:   10 * time.Second,
 	RestoreTimeout:  10 * time.Minute,
 }

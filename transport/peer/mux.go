@@ -27,6 +27,7 @@ type Mux struct {
 	limiter       limiter
 	snapshotRate  *rate.Limiter
 	snapshotSlots chan struct{} // holds a token per snapshot being sent
+	largeSlots    chan struct{} // the same for those beyond LargeSnapshot
 	// handlers is set before Run.
 	handlers   [256]methodHandler
 	handshakes atomic.Int32
@@ -52,6 +53,7 @@ func newMux(c config) *Mux {
 		limiter:       newLimiter(c.Handlers, c.GroupHandlers),
 		snapshotRate:  newSnapshotLimiter(c.SnapshotRate),
 		snapshotSlots: make(chan struct{}, c.SnapshotSends),
+		largeSlots:    make(chan struct{}, c.SnapshotSends),
 		links:         map[string]*link{},
 		groups:        map[uint32]*groupTransport{},
 		conns:         map[*conn]struct{}{},

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,8 +18,8 @@ import (
 )
 
 // A snapshot has a connection of its own: after the handshake the leader sends one Install frame, then data frames
-// until the size is reached. The follower sends a Progress frame now and then, and at last the response. Each side
-// gives up when the other makes no progress for SnapshotStall.
+// until the size is reached. Towards the end the follower sends a Progress frame now and then, and at last the
+// response. Each side gives up when the other makes no progress for SnapshotStall. Nothing bounds the whole.
 
 // sendSnapshot is the leader's side.
 func (g *groupTransport) sendSnapshot(
@@ -29,12 +30,16 @@ func (g *groupTransport) sendSnapshot(
 	defer cancel(nil)
 	stopWatching := context.AfterFunc(m.context(), func() { cancel(ErrClosed) })
 	defer stopWatching()
+	slots := m.snapshotSlots
+	if args.Size > m.config.LargeSnapshot {
+		slots = m.largeSlots
+	}
 	select {
-	case m.snapshotSlots <- struct{}{}:
+	case slots <- struct{}{}:
 	case <-ctx.Done():
 		return &CallError{Node: node, Err: context.Cause(ctx)}
 	}
-	release := sync.OnceFunc(func() { <-m.snapshotSlots })
+	release := sync.OnceFunc(func() { <-slots })
 	defer release()
 	dctx, done := context.WithTimeout(ctx, m.config.DialTimeout)
 	defer done()
@@ -174,7 +179,7 @@ func (m *Mux) receiveSnapshot(ctx context.Context, nc net.Conn, br *bufio.Reader
 		m.snapshotFailed(from.self.node, h.group, err)
 		return
 	}
-	r.remaining = command.(*raft.InstallSnapshotRequest).Size
+	r.remaining.Store(command.(*raft.InstallSnapshotRequest).Size)
 	answer, err := m.install(ctx, from, h.group, r, command)
 	payload := append([]byte(nil), responseOK)
 	if err == nil {
@@ -223,6 +228,9 @@ func (m *Mux) install(ctx context.Context, from hello, group uint32, r *snapshot
 		case a := <-answer:
 			return a.Response, a.Error
 		case <-tick.C:
+			if r.farFromEnd() {
+				continue // the leader reads only after its last byte, and the frames of hours would fill the socket
+			}
 			_ = r.nc.SetWriteDeadline(now().Add(m.config.SnapshotStall))
 			if _, err := r.nc.Write(progress); err != nil {
 				_ = r.nc.Close() // so that Raft's reading ends too
@@ -236,12 +244,13 @@ func (m *Mux) install(ctx context.Context, from hello, group uint32, r *snapshot
 	}
 }
 
-// snapshotReader gives Raft the data of the frames. Touched by Raft's main loop alone once it is handed over.
+// snapshotReader gives Raft the data of the frames. Touched by Raft's main loop alone once it is handed over, but
+// for remaining.
 type snapshotReader struct {
 	mux       *Mux
 	nc        net.Conn
 	in        *reassembler
-	remaining int64
+	remaining atomic.Int64
 	chunk     []byte
 	err       error
 }
@@ -249,7 +258,7 @@ type snapshotReader struct {
 // Read implements io.Reader; it ends with io.EOF after the size that was announced.
 func (r *snapshotReader) Read(p []byte) (int, error) {
 	for len(r.chunk) == 0 {
-		if r.err == nil && r.remaining == 0 {
+		if r.err == nil && r.remaining.Load() == 0 {
 			r.err = io.EOF
 		}
 		if r.err != nil {
@@ -262,19 +271,30 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// WriteTo implements io.WriterTo. Raft copies the rest of a snapshot that it refuses to io.Discard, for transports that
+// use the connection again. This one does not, so a large rest is not waited for.
+func (r *snapshotReader) WriteTo(w io.Writer) (int64, error) {
+	if w == io.Discard && r.farFromEnd() {
+		return 0, nil
+	}
+	return io.Copy(w, struct{ io.Reader }{r})
+}
+
+func (r *snapshotReader) farFromEnd() bool { return r.remaining.Load() > r.mux.config.LargeSnapshot }
+
 func (r *snapshotReader) fill() {
 	_ = r.nc.SetReadDeadline(now().Add(r.mux.config.SnapshotStall))
 	h, body, err := r.in.next()
 	switch {
 	case errors.Is(err, io.EOF):
-		r.err = fmt.Errorf("snapshot ends with %d bytes to come: %w", r.remaining, io.ErrUnexpectedEOF)
+		r.err = fmt.Errorf("snapshot ends with %d bytes to come: %w", r.remaining.Load(), io.ErrUnexpectedEOF)
 	case err != nil:
 		r.err = stallError(err, r.mux.config.SnapshotStall)
-	case h.typ != typeSnapshotData || len(body) == 0 || int64(len(body)) > r.remaining:
+	case h.typ != typeSnapshotData || len(body) == 0 || int64(len(body)) > r.remaining.Load():
 		r.err = fmt.Errorf("%w: type %d of %d bytes in a snapshot", ErrBadFrame, h.typ, len(body))
 	default:
 		r.chunk = body
-		r.remaining -= int64(len(body))
+		r.remaining.Add(-int64(len(body)))
 	}
 }
 

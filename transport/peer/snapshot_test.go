@@ -187,3 +187,81 @@ func TestSnapshotRefusedByRaft(t *testing.T) {
 		}
 	})
 }
+
+// zeros never ends.
+type zeros struct{}
+
+func (zeros) Read(b []byte) (int, error) {
+	clear(b)
+	return len(b), nil
+}
+
+// drain reads a snapshot without keeping it, and answers.
+func drain(rpc raft.RPC) {
+	_, err := io.Copy(struct{ io.Writer }{io.Discard}, rpc.Reader)
+	rpc.Respond(&raft.InstallSnapshotResponse{Term: 1, Success: err == nil}, err)
+}
+
+// The leader reads nothing while it sends, so progress frames filled the socket, and that ended a long transfer.
+func TestSnapshotTakesMoreThanAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate, seconds = 4 << 10, 4000
+		a, b := two(t, memnet.New(), func(c *config) {
+			c.SnapshotRate, c.LargeSnapshot = rate, 1<<20
+			c.SnapshotStall = 1100 * time.Millisecond
+			c.DeadAfter = time.Hour
+		})
+		defer b.stop()
+		defer a.stop()
+		defer serve(b.m.Group(1), drain)()
+		var resp raft.InstallSnapshotResponse
+		if err := a.m.Group(1).InstallSnapshot("", "b", install(rate*seconds), &resp, zeros{}); err != nil || !resp.Success {
+			t.Errorf("install: %+v, %v", resp, err)
+		}
+	})
+}
+
+func TestSmallSnapshotDoesNotWaitForLargeOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := two(t, memnet.New(), func(c *config) { c.SnapshotRate, c.LargeSnapshot = 1<<20, 1<<20 })
+		defer b.stop()
+		defer a.stop()
+		var wg sync.WaitGroup
+		var order []int
+		var mu sync.Mutex
+		for i, size := range []int{4 << 20, 4 << 20, 1 << 10} {
+			defer serve(b.m.Group(uint32(i)), drain)()
+			wg.Go(func() {
+				err := a.m.Group(uint32(i)).InstallSnapshot("", "b", install(size), new(raft.InstallSnapshotResponse), zeros{})
+				if err != nil {
+					t.Error(err)
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				order = append(order, size)
+			})
+			time.Sleep(time.Second)
+		}
+		wg.Wait()
+		if order[0] != 1<<10 {
+			t.Errorf("they ended in the order %v", order)
+		}
+	})
+}
+
+// Raft reads the rest of a snapshot that it refuses, as for a lack of disk space.
+func TestLargeSnapshotThatIsRefusedIsNotSentToItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := two(t, memnet.New(), func(c *config) { c.LargeSnapshot = 1 << 20 })
+		defer b.stop()
+		defer a.stop()
+		defer serve(b.m.Group(1), func(rpc raft.RPC) {
+			_, _ = io.Copy(io.Discard, rpc.Reader)
+			rpc.Respond(nil, errors.New("no room"))
+		})()
+		err := a.m.Group(1).InstallSnapshot("", "b", install(64<<20), new(raft.InstallSnapshotResponse), zeros{})
+		if sent := a.m.Stats().SnapshotBytes; err == nil || sent > 1<<20 {
+			t.Errorf("%v after %d bytes", err, sent)
+		}
+	})
+}
