@@ -17,21 +17,25 @@ const (
 	holdersPoll = 200 * time.Millisecond
 	// askSnapshotEvery is the pause after all other nodes have been asked for a snapshot in vain.
 	askSnapshotEvery = 5 * time.Second
-	// snapshotTimeout bounds one request: the other node writes the snapshot at a limited rate, and then sends it.
-	snapshotTimeout = time.Hour
+	// snapshotTimeout bounds one request: the other node writes the snapshot at a limited rate, and then sends it. A
+	// terabyte of far timers takes five hours. The transport ends a transfer that stalls within seconds.
+	snapshotTimeout = 48 * time.Hour
 )
 
 // replaceDamagedSnapshots waits until a replica whose snapshots are damaged has one from another node. It returns false
 // for other failures, and if there is no other node.
 func (s *supervisor) replaceDamagedSnapshots(ctx context.Context, failure error) bool {
-	var damaged *group.DamagedError
-	if !errors.As(failure, &damaged) || !damaged.Snapshots {
+	if !areDamagedSnapshots(failure) {
 		return false
 	}
 	for len(s.holders()) == 0 && ctx.Err() == nil { // after a start, shards open before the metadata is known
 		loop.Sleep(ctx, holdersPoll)
 	}
 	if len(s.holders()) < 2 {
+		if ctx.Err() == nil {
+			s.log.Error("replica snapshots are damaged, and no other node has a replica; "+
+				"put back a copy of the data directory, or restore a backup into a new cluster", "error", failure)
+		}
 		return false
 	}
 	s.log.Error("replica snapshots are damaged; asking the other nodes for one", "error", failure)
@@ -97,4 +101,9 @@ func (s *supervisor) discardDamagedLog(ctx context.Context, failure error) bool 
 func isDamagedLog(err error) bool {
 	var damaged *group.DamagedError
 	return errors.As(err, &damaged) && !damaged.Snapshots
+}
+
+func areDamagedSnapshots(err error) bool {
+	var damaged *group.DamagedError
+	return errors.As(err, &damaged) && damaged.Snapshots
 }

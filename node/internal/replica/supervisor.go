@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -122,11 +123,13 @@ func isOrderedStop(ctx context.Context, err error) bool {
 	return errors.Is(err, errBelowFirstTerm) || ctx.Err() != nil && errors.Is(err, group.ErrUnavailable)
 }
 
-// isPermanent reports whether an error is damage or an unknown entry, which reopening does not cure.
+// isPermanent reports whether an error is damage or an unknown entry, which reopening does not cure. An entry that
+// failed because the system did not give a file, as when too many are open, may be applied the next time.
 func isPermanent(err error) bool {
 	var damaged *group.DamagedError
 	var apply *group.ApplyError
-	return errors.As(err, &damaged) || errors.As(err, &apply)
+	var system syscall.Errno
+	return errors.As(err, &damaged) || errors.As(err, &apply) && !errors.As(apply, &system)
 }
 
 func (s *supervisor) recordStop(err error) {
@@ -189,7 +192,8 @@ func (s *supervisor) run(ctx context.Context, o opening) error {
 	}
 	stopElection()
 
-	if errors.Is(err, group.ErrSlowStop) && !isPermanent(err) {
+	// Damaged snapshots are replaced next, which must wait until nothing uses them.
+	if errors.Is(err, group.ErrSlowStop) && (!isPermanent(err) || areDamagedSnapshots(err)) {
 		s.recordStop(err)
 		s.log.Error("replica is slow to stop; it is reopened once it has ended", "error", err)
 		select {
