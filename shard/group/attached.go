@@ -147,7 +147,8 @@ func attach(a Attacher, snapshotDir string) (fileList, error) {
 func writeList(snapshotDir string, list fileList) error {
 	raw := list.encode()
 	if len(raw) > maxListBytes {
-		return fmt.Errorf("the list of %d attached files has %d bytes: expected at most %d", len(list), len(raw), maxListBytes)
+		return fmt.Errorf("the list of %d attached files has %d bytes: expected at most %d",
+			len(list), len(raw), maxListBytes)
 	}
 	f, err := os.Create(filepath.Join(snapshotDir, listFile))
 	if err != nil {

@@ -96,13 +96,18 @@ func (r *replica) pad(ctx context.Context) error {
 }
 
 // snapshotPays says whether a snapshot fits on the disk, and frees at least half of what it takes to write: by the
-// entries that can be cut then, and by being smaller than the last one.
+// entries that can be cut then, by being smaller than the last one, and by the files that only the last one still has.
 func (r *replica) snapshotPays(s Shortage) (bool, error) {
-	entries, lastSize := r.snapshots.sinceLast()
-	if entries == 0 || s.StateBytes > s.FreeBytes/4*3 {
+	if s.StateBytes > s.FreeBytes/4*3 {
 		return false, nil
 	}
-	needed := max(worthFreeing, s.StateBytes/2) - max(0, lastSize-s.StateBytes)
+	entries, lastSize := r.snapshots.sinceLast()
+	stale, _ := r.snapshots.staleBytes()
+	needed := max(worthFreeing, s.StateBytes/2) - stale
+	if entries == 0 {
+		return needed <= 0, nil
+	}
+	needed -= max(0, lastSize-s.StateBytes)
 	if needed <= 0 {
 		return true, nil
 	}
@@ -113,7 +118,7 @@ func (r *replica) snapshotPays(s Shortage) (bool, error) {
 
 // dropSpare removes what only spares a follower a snapshot, or serves if the newest snapshot gets damaged.
 func (r *replica) dropSpare() error {
-	if err := r.trim(0); err != nil {
+	if err := r.trim(0, false); err != nil {
 		return err
 	}
 	if files, ok := r.stores.Snapshots.(*snapshotFiles); ok {
@@ -122,8 +127,9 @@ func (r *replica) dropSpare() error {
 	return nil
 }
 
-// trim cuts the log before the newest snapshot down to so many bytes, but to no fewer entries than minTrailing.
-func (r *replica) trim(keepBytes int64) error {
+// trim cuts the log before the newest snapshot down to so many bytes and to Config.TrailingLogs, but to no fewer entries
+// than minTrailing. If retain is set, what followers lack stays all the same (retention.go).
+func (r *replica) trim(keepBytes int64, retain bool) error {
 	first, err := r.disk.FirstIndex()
 	if err != nil {
 		return err
@@ -136,11 +142,19 @@ func (r *replica) trim(keepBytes int64) error {
 	if first == 0 || covered < first+r.minTrailing() {
 		return nil
 	}
-	cut, exceeded, err := r.reachBack(covered, 0, keepBytes)
-	if err != nil || !exceeded {
+	byCount := covered - min(covered, r.c.TrailingLogs)
+	byBytes, exceeded, err := r.reachBack(covered, byCount, keepBytes)
+	if err != nil {
 		return err
 	}
-	if err := r.cache.DeleteRange(first, min(cut, covered-r.minTrailing())); err != nil {
+	cut := byCount
+	if exceeded {
+		cut = max(cut, min(byBytes, covered-r.minTrailing()))
+	}
+	if retain {
+		cut = r.retention.lower(cut)
+	}
+	if err := r.cache.cut(first, cut); err != nil {
 		return fmt.Errorf("truncate the log: %w", err)
 	}
 	return nil

@@ -57,7 +57,7 @@ type Config struct {
 	MaxQueuedBytes int
 
 	// TrailingLogs is how many entries stay in the log after a snapshot, for followers that lag. Default 2,048, at
-	// least MinTrailingLogs.
+	// least MinTrailingLogs. With attached files more stay while a follower lacks them (retention.go).
 	TrailingLogs uint64
 	// TrailingBytes bounds those entries in bytes, but 64 times InFlight of them always stay. Default 32 MiB; once a
 	// snapshot is larger, its size.

@@ -4,7 +4,7 @@
 //
 // The user supplies a Machine, which is the replicated state, and gets a Group. Propose and Submit write, Read makes a
 // read linearizable, Holds says whether the replica may act as the leader, and Transfer and Reconfigure change who
-// leads and who votes.
+// leads and who votes. A Snapshot that is an Attacher has files beside its state, which are read only to be sent.
 //
 // Invariants:
 //
@@ -29,7 +29,7 @@
 //	verifications   waits for the futures of VerifyLeader
 //	compaction      frees disk space when the node asks
 //	liveness        starts an election in place of a leader that a majority misses
-//	snapshots       takes snapshots, in turn with the node's other groups
+//	snapshots       takes snapshots, in turn with the node's other groups, and drops what is not needed any more
 //
 // The node runs Heartbeats.Run once for all its groups; that starts a goroutine for each heartbeat in flight.
 //

@@ -126,6 +126,7 @@ type replica struct {
 	reads       chan struct{} // holds a signal if there are readers
 	verifying   verifications
 	snapshots   *snapshots
+	retention   *retention
 	cache       *logCache     // disk, as Raft sees it
 	shortages   chan Shortage // holds at most one call of Compact
 
@@ -189,11 +190,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		verifying:   newVerifications(),
 		shortages:   make(chan Shortage, 1),
 	}
-	if files, ok := stores.Snapshots.(*snapshotFiles); ok {
-		files.stepLog = stepLog{r.log}
-	}
+	r.retention = newRetention(r)
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
-	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}}
+	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}, retention: r.retention}
 	r.disk.leads = func() bool {
 		running := r.raft.Load()
 		return running != nil && running.State() == raft.Leader
@@ -204,6 +203,10 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
+	if files, ok := stores.Snapshots.(*snapshotFiles); ok {
+		files.stepLog = stepLog{r.log}
+		files.receiving = r.snapshots.setReceiving
+	}
 	return r, nil
 }
 

@@ -62,8 +62,8 @@ func (w wanted) Read(b []byte) (int, error) {
 }
 
 // ReceiveSnapshot waits until a snapshot has come over the transport, and puts it in the place of the damaged ones in
-// the directory of a replica that is not open, which are kept beside. It returns the context's error if none comes, and
-// closes the transport, if it can be closed.
+// the directory of a replica that is not open, which are kept beside without their attached files.
+// It returns the context's error if none comes, and closes the transport, if it can be closed.
 func ReceiveSnapshot(ctx context.Context, dir string, t raft.Transport, logger *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -112,11 +112,32 @@ func storeSnapshot(
 		return err
 	}
 	if n, err := io.Copy(sink, content); err != nil || n != request.Size {
-		return errors.Join(fmt.Errorf("received %d of %d bytes", n, request.Size), err, sink.Cancel())
+		return errors.Join(fmt.Errorf("received %d of %d bytes", n, request.Size), err, sink.Cancel(), os.RemoveAll(received))
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(snapshotDir+damagedSuffix), os.Rename(snapshotDir, snapshotDir+damagedSuffix),
-		os.Rename(filepath.Join(received, snapshotsDir), snapshotDir), os.Remove(received))
+	err = errors.Join(os.RemoveAll(snapshotDir+damagedSuffix), os.Rename(snapshotDir, snapshotDir+damagedSuffix),
+		os.Rename(filepath.Join(received, snapshotsDir), snapshotDir), os.Remove(received), syncDir(dir))
+	if err != nil {
+		return err
+	}
+	if err := stripDamaged(dir); err != nil { // no reason for another transfer: the next start tries again
+		logger.Warn("failed to remove the files of damaged snapshots", "error", err)
+	}
+	return nil
+}
+
+// stripDamaged removes the attached files of the snapshots that were put aside in a replica's directory. They may be
+// half of the disk.
+func stripDamaged(dir string) error {
+	aside := filepath.Join(dir, snapshotsDir+damagedSuffix)
+	entries, _ := os.ReadDir(aside) // mostly there is none
+	var err error
+	for _, entry := range entries {
+		if entry.IsDir() {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(aside, entry.Name(), attachedDir)))
+		}
+	}
+	return err
 }

@@ -109,3 +109,39 @@ func TestReceiveSnapshotEndsWithItsContext(t *testing.T) {
 		}
 	})
 }
+
+// A replica that finds damage in an attached file while it runs gets another's files, keeps its log, and does not keep
+// the damaged files.
+func TestAttachedFilesHeal(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		leader := c.attachEverywhere(10)
+		leader.shelve("sound", "far")
+		n := c.followerOf(leader)
+		n.group.Fail(&DamagedError{Path: "far", Cause: errors.New("bad bit"), Snapshots: true})
+		n.wg.Wait()
+		entries, dir := n.logEntries(), n.group.c.Dir
+		_, n.transport = raft.NewInmemTransport(raft.ServerAddress(n.id))
+		c.heal()
+		received := make(chan error, 1)
+		go func() { received <- ReceiveSnapshot(t.Context(), dir, n.transport, slog.New(slog.DiscardHandler)) }()
+		if err := leader.group.SendSnapshot(t.Context(), n.id); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-received; err != nil {
+			t.Fatal(err)
+		}
+		for pattern, want := range map[string]int{stateFile: 1, attachedDir: 0} {
+			if got, _ := filepath.Glob(filepath.Join(dir, snapshotsDir+damagedSuffix, "*", pattern)); len(got) != want {
+				t.Errorf("%v are put aside, want %d", got, want)
+			}
+		}
+		n.restart()
+		leader.write(1)
+		c.inStep()
+		n.wantShelved("sound", "far")
+		if got := n.logEntries(); got != entries+1 {
+			t.Errorf("its log had %d entries, and has %d", entries, got)
+		}
+	}, withLibraries)
+}

@@ -49,7 +49,8 @@ func NewHeartbeats(c HeartbeatConfig) *Heartbeats {
 
 // A claim is what a heartbeat says of one group: the sender leads it in the term, or misses the leader of the term. It
 // travels as group (4 bytes), term (8) and kind (1), little-endian. Its answer has 8 bytes: 0 for no, else the
-// receiver's commit index and 1.
+// receiver's commit index and 1. A leader may add from which entry on it retains its log: that claim has the index in
+// the place of the term, and is answered with 0, as it is by versions that do not know it.
 type claim struct {
 	of   *liveness
 	to   raft.Server
@@ -58,8 +59,8 @@ type claim struct {
 }
 
 const (
-	claimLeads, claimMisses byte = 1, 2
-	claimBytes, answerBytes      = 13, 8
+	claimLeads, claimMisses, claimRetains byte = 1, 2, 3
+	claimBytes, answerBytes                    = 13, 8
 )
 
 // join has a replica served until leave is called.
@@ -153,6 +154,7 @@ func (b *Heartbeats) send(ctx context.Context, node raft.ServerAddress, claims [
 	_, awake := b.view(now)
 	for i, c := range claims {
 		switch answer := binary.LittleEndian.Uint64(answers[i*answerBytes:]); {
+		case c.kind == claimRetains:
 		case c.kind == claimLeads && answer > 0:
 			c.of.followed(c.to, c.term, answer-1, sent)
 		case c.kind == claimLeads:
@@ -183,6 +185,8 @@ func (b *Heartbeats) Answer(from string, heartbeat []byte) ([]byte, error) {
 			agrees = l.follows(node, term, now)
 		case kind == claimMisses:
 			agrees = l.missesToo(node, term, now, awake)
+		case kind == claimRetains && l.r.Leader() == from:
+			l.r.retention.ask(term, now)
 		}
 		if agrees {
 			answer = l.r.raft.Load().CommitIndex() + 1

@@ -222,6 +222,10 @@ func (l *leadership) watch(term uint64) {
 	if !found || l.r.disk.writing(l.r.c.WriteTimeout) > limit {
 		return
 	}
+	if l.r.awaitsTransfer() {
+		l.movedAt = now
+		return
+	}
 	if wait := min(now.Sub(at), now.Sub(l.movedAt)); wait > wedgedAfter*limit {
 		l.r.log.Error("entry not applied although a quorum answers; stopping the replica",
 			"epoch", term, "waited", wait)

@@ -87,11 +87,7 @@ func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) tim
 	if leads && !r.leadership.silent.Load() {
 		led = r.servers()
 	}
-	for _, s := range led {
-		if s.Address != self {
-			add(claim{l, s, term, claimLeads})
-		}
-	}
+	l.claimLead(led, term, add)
 	had := len(l.followers)
 	maps.DeleteFunc(l.followers, func(node raft.ServerAddress, _ *follower) bool {
 		return !slices.ContainsFunc(led, func(s raft.Server) bool { return s.Address == node })
@@ -117,6 +113,24 @@ func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) tim
 		l.setLeader("")
 	}
 	return never
+}
+
+// claimLead makes the claims of a leader for the servers that it leads.
+func (l *liveness) claimLead(led []raft.Server, term uint64, add func(claim)) {
+	if len(led) == 0 {
+		return
+	}
+	self := l.r.transport.LocalAddr()
+	oldest, retains := l.r.retention.oldestNeeded()
+	for _, s := range led {
+		if s.Address == self {
+			continue
+		}
+		add(claim{l, s, term, claimLeads})
+		if retains {
+			add(claim{l, s, oldest, claimRetains})
+		}
+	}
 }
 
 // followed notes that a server has accepted a joint heartbeat of this leader.

@@ -16,7 +16,9 @@ const (
 // ones would take 4 MiB in each group, and stay for as long as the group is idle.
 type logCache struct {
 	raft.LogStore
-	readAhead *readAhead // set before sharing
+	// These are set before sharing.
+	readAhead *readAhead
+	retention *retention
 
 	mu      sync.RWMutex
 	entries [cachedEntries]*raft.Log // by index, modulo their number; guarded by mu
@@ -67,8 +69,24 @@ func (c *logCache) evict(index uint64) {
 	}
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange implements raft.LogStore. Raft cuts the tail of the log where it conflicts with the leader's, and the head
+// after a snapshot; of the head there stays what is retained for followers.
 func (c *logCache) DeleteRange(first, last uint64) error {
+	end, err := c.LastIndex()
+	if err != nil {
+		return err
+	}
+	if last < end {
+		last = c.retention.lower(last)
+	}
+	return c.cut(first, last)
+}
+
+// cut deletes the entries from an index to another, if there are any.
+func (c *logCache) cut(first, last uint64) error {
+	if last < first {
+		return nil
+	}
 	c.mu.Lock()
 	clear(c.entries[:])
 	c.bytes = 0

@@ -69,7 +69,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &persisting{snapshot, f.r}, nil
+	return &persisting{Snapshot: snapshot, r: f.r, restored: f.r.snapshots.info().Restored}, nil
 }
 
 // Restore implements raft.FSM: the state is replaced.
@@ -105,15 +105,17 @@ func (f *fsm) restore(state io.Reader, opened *openSnapshot) error {
 		return err
 	}
 	var size int64
+	var attached attachment
 	if opened != nil {
 		meta := opened.meta
 		if index > meta.Index {
 			return fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
+		attached = attachmentOf(opened.dir(), opened.files)
 		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
 	}
 	f.r.applied.Store(index)
-	f.r.snapshots.reset(size)
+	f.r.snapshots.reset(size, attached)
 	return nil
 }

@@ -28,16 +28,15 @@ const (
 type persisting struct {
 	Snapshot
 	r *replica
+	// restored is how many snapshots had been restored when this one was begun.
+	restored uint64
 }
 
 // Persist implements raft.FSMSnapshot. Raft closes the sink.
 func (p *persisting) Persist(sink raft.SnapshotSink) error {
-	files, err := p.attach(sink)
+	attached, err := p.attach(sink)
 	if err != nil {
 		return fmt.Errorf("attach files: %w", err)
-	}
-	if len(files) > 0 {
-		stepLog{p.r.log}.step("attached")
 	}
 	w := &paced{w: sink, stop: p.r.stopping, rate: p.r.c.SnapshotRate, haste: p.r.snapshots.haste}
 	// Raft's store has the file open, too, but does not flush it before the end. In tests there is none.
@@ -50,29 +49,33 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 	if err != nil {
 		return err
 	}
-	p.r.snapshots.wrote(n)
-	return nil
+	return p.r.snapshots.wrote(n, attached, p.restored)
 }
 
 // attach has the snapshot attach its files, if it has any.
-func (p *persisting) attach(sink raft.SnapshotSink) (fileList, error) {
+func (p *persisting) attach(sink raft.SnapshotSink) (attachment, error) {
 	attacher, ok := p.Snapshot.(Attacher)
 	if !ok {
-		return nil, nil
+		return attachment{}, nil
 	}
 	if own, ok := sink.(*fileSink); ok {
-		return attach(attacher, own.dir)
+		files, err := attach(attacher, own.dir)
+		if err != nil || len(files) == 0 {
+			return attachment{}, err
+		}
+		own.s.step("attached")
+		return attachmentOf(own.dir, files), nil
 	}
 	// Another store has no place for files, and a snapshot without them would lose what they hold.
 	scratch, err := os.MkdirTemp("", "carillon-snapshot-")
 	if err != nil {
-		return nil, err
+		return attachment{}, err
 	}
 	files, err := attach(attacher, scratch)
 	if len(files) > 0 {
 		err = fmt.Errorf("the store of snapshots is a %T: expected one that keeps files", p.r.stores.Snapshots)
 	}
-	return nil, errors.Join(err, os.RemoveAll(scratch))
+	return attachment{}, errors.Join(err, os.RemoveAll(scratch))
 }
 
 // paced writes at a bounded rate until the replica stops.

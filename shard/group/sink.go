@@ -53,6 +53,7 @@ func (k *fileSink) begin() error {
 		k.unpacker = newUnpacker(k.dir, k.SnapshotSink)
 		k.unpacker.stepLog = k.s.stepLog
 		k.to = k.unpacker
+		k.s.receiving(true)
 	}
 	_, err := k.to.Write(k.start)
 	k.start = nil
@@ -78,6 +79,7 @@ func (k *fileSink) Close() error {
 	}
 	k.ended = true
 	if k.unpacker != nil {
+		defer k.s.receiving(false)
 		k.s.step("receive-stored")
 	}
 	return k.s.reap(k.s.retain)
@@ -90,6 +92,7 @@ func (k *fileSink) Cancel() error {
 	}
 	k.ended = true
 	if k.unpacker != nil {
+		defer k.s.receiving(false)
 		_ = k.unpacker.close() // that it is incomplete is no news
 	}
 	return errors.Join(k.SnapshotSink.Cancel(), os.RemoveAll(k.dir))

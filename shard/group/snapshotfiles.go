@@ -46,6 +46,8 @@ type snapshotFiles struct {
 	retain int
 	// log is the group's; nil if it is not known.
 	log raft.LogStore
+	// receiving is told when attached files begin and end to come. Set before sharing.
+	receiving func(bool)
 
 	mu sync.Mutex
 	// readers counts who has each snapshot open. obsolete are those that are being removed, or will be by their last
@@ -58,11 +60,12 @@ type snapshotFiles struct {
 // has left over. log is the group's.
 func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logger) (raft.SnapshotStore, error) {
 	s := &snapshotFiles{
-		dir:      filepath.Join(dir, snapshotsDir),
-		retain:   retain,
-		log:      log,
-		readers:  map[string]int{},
-		obsolete: map[string]bool{},
+		dir:       filepath.Join(dir, snapshotsDir),
+		retain:    retain,
+		log:       log,
+		receiving: func(bool) {},
+		readers:   map[string]int{},
+		obsolete:  map[string]bool{},
 	}
 	err := s.tidy(dir)
 	if err == nil {
@@ -88,7 +91,7 @@ func (s *snapshotFiles) tidy(dir string) error {
 	for _, path := range append(unfinished, received) {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
-	return err
+	return errors.Join(err, stripDamaged(dir))
 }
 
 // Create implements raft.SnapshotStore.
@@ -257,7 +260,9 @@ type openSnapshot struct {
 	closed bool
 }
 
-func (o *openSnapshot) attachedDir() string { return filepath.Join(o.s.dir, o.meta.ID, attachedDir) }
+func (o *openSnapshot) dir() string { return filepath.Join(o.s.dir, o.meta.ID) }
+
+func (o *openSnapshot) attachedDir() string { return filepath.Join(o.dir(), attachedDir) }
 
 // Read implements io.Reader.
 func (o *openSnapshot) Read(b []byte) (int, error) {

@@ -44,6 +44,11 @@ type snapshots struct {
 	restored uint64
 	// requested says that a snapshot is to be taken, however little the log has grown.
 	requested bool
+	attached  attachment
+	// receiving says that attached files are coming from the leader. leaveSlot gives back the slot of the last snapshot
+	// that was begun, if that has not happened yet.
+	receiving bool
+	leaveSlot func()
 }
 
 // SnapshotInfo is about the last snapshot that this replica took by itself since it was opened.
@@ -125,18 +130,28 @@ func (n *snapshots) haste() float64 {
 	return min(max(n.part()/2, 1), persistHaste)
 }
 
-// reset: a snapshot of so many bytes was restored.
-func (n *snapshots) reset(size int64) {
+// reset: a snapshot with a state of so many bytes was restored.
+func (n *snapshots) reset(size int64, attached attachment) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.entries, n.bytes, n.size = 0, 0, size
+	n.attached = attached
 	n.restored++
 }
 
-func (n *snapshots) wrote(bytes int64) {
+// errSuperseded ends a snapshot of a state that has been replaced. Raft would take it for its newest, forget the one
+// that it has installed, and need that again.
+var errSuperseded = errors.New("a snapshot of the leader has been installed meanwhile")
+
+// wrote: a snapshot was written, which was begun after so many had been restored.
+func (n *snapshots) wrote(size int64, attached attachment, restored uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.size = bytes
+	if n.restored != restored {
+		return errSuperseded
+	}
+	n.size, n.attached = size, attached
+	return nil
 }
 
 func (n *snapshots) info() SnapshotInfo {
@@ -149,15 +164,21 @@ func (n *snapshots) info() SnapshotInfo {
 
 // run takes snapshots until the context ends.
 func (n *snapshots) run(ctx context.Context) {
+	upkeep := time.NewTicker(upkeepEvery)
+	defer upkeep.Stop()
 	for {
 		select {
 		case <-n.due:
+		case <-upkeep.C:
+			n.upkeep(ctx)
+			continue
 		case <-ctx.Done():
 			return
 		}
 		for n.await(ctx) {
 			if n.take(ctx) {
 				n.trimLog(ctx)
+				n.dropStale()
 				break
 			}
 			select {
@@ -172,7 +193,7 @@ func (n *snapshots) run(ctx context.Context) {
 // since a follower that is sent one needs all that was written meanwhile.
 func (n *snapshots) trimLog(ctx context.Context) {
 	_, size := n.sinceLast()
-	if err := n.r.trim(max(n.r.c.TrailingBytes, size)); err != nil && ctx.Err() == nil {
+	if err := n.r.trim(max(n.r.c.TrailingBytes, size), true); err != nil && ctx.Err() == nil {
 		n.r.log.Warn("failed to compact raft log", "error", err)
 	}
 }
@@ -212,14 +233,17 @@ func (n *snapshots) await(ctx context.Context) bool {
 func (n *snapshots) take(ctx context.Context) bool {
 	select {
 	case n.r.d.SnapshotSlots <- struct{}{}:
-		defer func() { <-n.r.d.SnapshotSlots }()
 	case <-ctx.Done():
 		return false
 	}
-	if n.r.leadership.transferring.Load() {
+	leaveSlot := sync.OnceFunc(func() { <-n.r.d.SnapshotSlots })
+	defer leaveSlot()
+	n.mu.Lock()
+	if n.receiving || n.r.leadership.transferring.Load() {
+		n.mu.Unlock()
 		return false
 	}
-	n.mu.Lock()
+	n.leaveSlot = leaveSlot
 	entries, bytes, requested := n.entries, n.bytes, n.requested
 	n.requested = false
 	n.mu.Unlock()

@@ -99,7 +99,7 @@ func TestSnapshotHaste(t *testing.T) {
 	}
 	<-n.full
 	// A snapshot of three times the threshold: the next one is due after three times as much.
-	n.reset(3000)
+	n.reset(3000, attachment{})
 	for _, c := range []struct {
 		entries uint64
 		bytes   int64

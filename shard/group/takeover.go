@@ -73,6 +73,9 @@ func (r *replica) takeOver(ctx context.Context, node string, needed func() bool)
 	if leader := r.Leader(); leader != node && leader != "" {
 		return
 	}
+	if r.snapshots.isReceiving() {
+		return // it cannot win, and Raft would stand only at the end of the transfer, against whoever leads by then
+	}
 	if running.State() == raft.Follower && needed() && campaigner.Campaign(ctx) == nil {
 		r.log.Info("leader lost or resigned; starting an election", "leader", node)
 	}

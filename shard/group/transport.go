@@ -2,8 +2,8 @@ package group
 
 import (
 	"errors"
-	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +21,8 @@ type contactTransport struct {
 	r *replica
 	// restored has the followers that took a snapshot and have had no entries since.
 	restored sync.Map
+	// sending counts the snapshots with attached files that are on their way.
+	sending atomic.Int32
 }
 
 // SetHeartbeatHandler does nothing.
@@ -84,6 +86,9 @@ func (t *contactTransport) answered(
 		signal(t.r.reads) // Raft v1.8.0 does not look at the term in the answer to a heartbeat, but for a round of reads
 	case resp.Success:
 		t.r.lease.note(id, args.Term, sent)
+		if !isHeartbeat(args) {
+			t.r.retention.note(id, progress{term: args.Term, index: args.PrevLogEntry + uint64(len(args.Entries))})
+		}
 	}
 }
 
@@ -93,16 +98,6 @@ func (t *contactTransport) TimeoutNow(
 	err := t.Transport.TimeoutNow(id, target, args, resp)
 	if err != nil {
 		t.r.leadership.refused.Store(&err)
-	}
-	return err
-}
-
-func (t *contactTransport) InstallSnapshot(
-	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
-) error {
-	err := t.Transport.InstallSnapshot(id, target, args, resp, data)
-	if err == nil {
-		t.restored.Store(id, nil)
 	}
 	return err
 }

@@ -1,0 +1,127 @@
+package group
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// The state replaces its files as it compacts them, and the snapshots keep the old ones on the disk. That takes no
+// entries, so the growth of the log does not tell. The number of links to each file does.
+
+const (
+	// upkeepEvery is how often a group with attached files looks for what it need not keep any more.
+	upkeepEvery = 30 * time.Second
+	// Files that the state has dropped may take one part in staleParts of the attached bytes.
+	staleParts = 8
+)
+
+// attachment is about the files of the last snapshot that was taken or restored.
+type attachment struct {
+	bytes int64
+	// copied of them were never shared with the state. The next snapshot has as many.
+	copied int64
+}
+
+// attachmentOf is called while the state has just those files which the snapshot in a directory has.
+func attachmentOf(snapshotDir string, files fileList) attachment {
+	a := attachment{bytes: files.bytes()}
+	for _, file := range files {
+		if stat, ok := statAttached(snapshotDir, file); ok && stat.Nlink == 1 {
+			a.copied += file.Size
+		}
+	}
+	return a
+}
+
+func statAttached(snapshotDir string, file attachedFile) (*syscall.Stat_t, bool) {
+	info, err := os.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
+	if err != nil {
+		return nil, false // it is being removed, or damaged: Open tells
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return stat, ok
+}
+
+func (n *snapshots) attachedBytes() int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.attached.bytes
+}
+
+// upkeep cuts the log that was retained for a follower which has caught up since, and lets go of stale files.
+func (n *snapshots) upkeep(ctx context.Context) {
+	if n.attachedBytes() == 0 {
+		return
+	}
+	if n.r.retention.isHolding() {
+		n.trimLog(ctx)
+	}
+	n.dropStale()
+}
+
+// dropStale removes the older snapshots if they alone keep much on the disk, and asks for a new one if the newest does.
+func (n *snapshots) dropStale() {
+	newest, older := n.staleBytes()
+	limit := max(n.attachedBytes()/staleParts, worthFreeing)
+	if newest > limit {
+		n.r.RequestSnapshot()
+	}
+	if files, ok := n.r.stores.Snapshots.(*snapshotFiles); ok && older > limit {
+		if err := files.keepNewest(); err != nil {
+			n.r.log.Warn("failed to remove old snapshots", "error", err)
+		}
+	}
+}
+
+// staleBytes is what becomes free if the newest snapshot is replaced, and if the older ones are removed.
+func (n *snapshots) staleBytes() (newest, older int64) {
+	files, ok := n.r.stores.Snapshots.(*snapshotFiles)
+	if !ok {
+		return 0, 0
+	}
+	newest, older = files.unsharedBytes()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return max(0, newest-n.attached.copied), older
+}
+
+// unsharedBytes adds up the attached files to which only snapshots have links: those of the newest snapshot, and the
+// others. A snapshot that is being sent counts as somebody else, since it stays. What cannot be read counts nothing.
+func (s *snapshotFiles) unsharedBytes() (newest, older int64) {
+	type seen struct {
+		links    uint64
+		inNewest bool
+	}
+	inodes := map[uint64]seen{}
+	all, _ := s.all()
+	for i, snapshot := range all {
+		s.mu.Lock()
+		stays := s.readers[snapshot.ID] > 0
+		s.mu.Unlock()
+		if stays {
+			continue
+		}
+		snapshotDir := filepath.Join(s.dir, snapshot.ID)
+		files, _ := readList(snapshotDir)
+		for _, file := range files {
+			stat, ok := statAttached(snapshotDir, file)
+			if !ok {
+				continue
+			}
+			before := inodes[stat.Ino]
+			now := seen{links: before.links + 1, inNewest: before.inNewest || i == 0}
+			inodes[stat.Ino] = now
+			switch {
+			case now.links != uint64(stat.Nlink):
+			case now.inNewest:
+				newest += file.Size
+			default:
+				older += file.Size
+			}
+		}
+	}
+	return newest, older
+}
