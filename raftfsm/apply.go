@@ -8,7 +8,8 @@ import (
 
 // Apply applies the log entry at the index and pushes the ops that follow from it. An error means that this replica
 // must stop: the entry is damaged, from a newer version, or out of order (it wraps ErrCorrupt or ErrUnsupported).
-// Nothing of it is applied, and every later call returns the same error.
+// Nothing of it is applied, and every later call returns the same error. The same holds if a cold timer cannot be read,
+// but then a part of the entry may be applied.
 func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -28,7 +29,15 @@ func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	if index <= f.s.index {
 		return Applied{}, f.fail("apply entry %d: entry %d has been applied: %w", index, f.s.index, ErrCorrupt)
 	}
-	a := f.applyEntry(index, e)
+	f.fetchForApply(e.commands)
+	var a Applied
+	if f.poison == nil {
+		a = f.applyEntry(index, e)
+	}
+	if f.poison != nil {
+		f.ops = f.ops[:0]
+		return Applied{}, f.poison
+	}
 	f.push()
 	return a, nil
 }

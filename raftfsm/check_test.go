@@ -43,7 +43,10 @@ func (s *state) check() error {
 			return fmt.Errorf("%s index: %w", name, err)
 		}
 	}
-	var sum uint64
+	if err := s.checkCold(); err != nil {
+		return err
+	}
+	sum := s.cold.sum
 	for _, part := range []func(*uint64) error{s.checkRecords, s.checkFinished, s.checkRequests, s.checkEpochs} {
 		if err := part(&sum); err != nil {
 			return err
@@ -66,7 +69,7 @@ func (s *state) checkRecords(sum *uint64) error {
 			continue
 		}
 		namespace, c := s.table.namespace(&r), s.table.body(&r)
-		t := s.find(namespace, c.id)
+		t := s.findInTable(namespace, c.id)
 		if !t.pending || t.slot != slot {
 			return fmt.Errorf("slot %d (%s/%s) is not what its key finds", slot, namespace, c.id)
 		}
@@ -93,6 +96,9 @@ func (s *state) checkRecords(sum *uint64) error {
 		accepted[r.accepted] = true
 		payloads += int64(len(c.payload))
 		*sum += s.recordSum(&r, &c)
+	}
+	for _, counts := range s.cold.queues {
+		payloads += counts.payloadBytes
 	}
 	if payloads != s.payloads || paused != s.paused || dead != s.dead {
 		return fmt.Errorf("payloads of %d bytes, %d paused, %d dead, counted %d, %d, %d", payloads, paused, dead, s.payloads, s.paused, s.dead)
@@ -198,7 +204,7 @@ func (s *state) checkFinished(sum *uint64) error {
 	at := int64(-1 << 63)
 	return s.finished.each(func(seq uint64, item []byte) error {
 		it := finishedOf(item)
-		t := s.find(it.namespace, it.id)
+		t := s.findInTable(it.namespace, it.id)
 		if got, ok := s.findFinished(&t); !ok || got != seq {
 			return fmt.Errorf("finished %d (%s/%s) is not what its key finds: %d", seq, it.namespace, it.id, got)
 		}
@@ -273,7 +279,7 @@ func (l *leaderState) check(s *state) error {
 		return err
 	}
 	for key, n := range l.absent {
-		if t := s.find(key.namespace, key.id); t.pending || n == 0 {
+		if t := s.findInTable(key.namespace, key.id); t.pending || n == 0 {
 			return fmt.Errorf("%s/%s has %d holds apart from its slot", key.namespace, key.id, n)
 		}
 		held += int(n)

@@ -138,12 +138,13 @@ func (f *FSM) applyFence(m *logv1.Gate) Result {
 	case f.s.level < fenceLevel:
 		return Result{Code: StaleEpoch, Detail: "the shard has not risen to the feature level yet"}
 	case m.Step == FenceCut:
+		f.s.cold.strays = f.s.cold.strays || m.Modulus > o.Modulus && f.s.cold.timers > 0
 		o.Modulus, o.Shards = max(o.Modulus, m.Modulus), max(o.Shards, m.Shards)
 	case m.Step == FenceOpen:
 		return f.open(m)
 	case m.Step == FenceAdopt && o.Modulus != 0 && !o.Adopting:
 		return Result{}
-	case m.Step != FenceDiscard && !o.Closed && f.s.table.count() > f.s.receipts.count:
+	case m.Step != FenceDiscard && !o.Closed && f.s.records() > f.s.receipts.count:
 		return Result{Code: AlreadyExists}
 	case m.Step == FenceAdopt:
 		f.empty()
@@ -172,8 +173,7 @@ func (f *FSM) empty() {
 	for i := range s.epochs {
 		s.sum += s.epochSum(&s.epochs[i])
 	}
-	f.s = s
-	f.lead.reset()
+	f.setState(s)
 }
 
 // open counts as the beginning of an epoch: what is due may be out already, from the shard that had it.
@@ -229,7 +229,7 @@ func (f *FSM) applyImport(m *logv1.Import) Result {
 		}
 		f.takeMemories(m)
 	}
-	return Result{ShardTimers: int64(s.table.count() - s.receipts.count)}
+	return Result{ShardTimers: int64(s.records() - s.receipts.count)}
 }
 
 // evict leaves no trace of a timer, and returns its place.

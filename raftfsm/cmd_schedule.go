@@ -167,11 +167,7 @@ func (f *FSM) arm(slot uint32, r *record) {
 	case f.o.TestClock != nil:
 		op.When = 0 // Describe says when
 	case p.extra:
-		g := f.s.table.header(r)
-		op.When -= wheel.Tick(g.leeway())
-		if g.Expiry != 0 {
-			op.When = min(op.When, wheel.Tick(g.Expiry))
-		}
+		op.When = wheel.Tick(f.s.table.positionOf(r).wake)
 	}
 	f.ops = append(f.ops, op)
 }

@@ -40,6 +40,8 @@ type Options struct {
 	// Now is the node's clock in Unix milliseconds, for readers alone (read_due.go); nil means the clock of the last
 	// entry.
 	Now func() int64
+	// Cold lets far timers leave memory (cold_state.go).
+	Cold ColdOptions
 	// newest is NewestLevel; tests play older versions.
 	newest uint32
 }
@@ -91,6 +93,11 @@ type FSM struct {
 	returned map[timerKey]Returned
 	// poison is the error after which nothing is applied any more. Guarded by mu.
 	poison error
+	// closed says that Close was called. Guarded by mu.
+	closed bool
+	// reader is the stand-in of readerOf. lockedReads counts the reads of the store under the lock. Guarded by mu.
+	reader      *FSM
+	lockedReads uint64
 	// ops collects what one call pushes. Guarded by mu.
 	ops []Op
 	// buried counts the dead letters of the entry that is being applied, looked those that were looked at. Guarded by
@@ -130,7 +137,18 @@ func (f *FSM) returnBuffers(r *applyBuffers) {
 // New returns an empty state.
 func New(o Options) *FSM {
 	o = o.withDefaults()
-	return &FSM{o: o, s: newState(o)}
+	f := &FSM{o: o}
+	f.setState(newState(o))
+	return f
+}
+
+// setState replaces the state, and forgets what the leader knew of the one before. Called with mu held.
+func (f *FSM) setState(s *state) {
+	if f.s != nil {
+		f.s.cold.closeStore()
+	}
+	f.s, s.faultIn = s, f.faultIn
+	f.lead.reset()
 }
 
 // maxKeptOps is how large the buffer of ops stays.

@@ -8,6 +8,7 @@ import "slices"
 func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Result, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.fetchForLeader(cmds)
 	if !f.leads() || epoch != f.s.epoch {
 		return nil, false
 	}
@@ -39,7 +40,7 @@ func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Resul
 		}
 	}
 	f.push()
-	return answers, true
+	return answers, f.poison == nil
 }
 
 // MayAnswer says that Answer is worth asking for a command.

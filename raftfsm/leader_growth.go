@@ -39,6 +39,9 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 	defer f.mu.Unlock()
 	var c command
 	c.of(cmd)
+	if cmd.GetImport() == nil {
+		f.fetch(f.s.wantFor(nil, &c))
+	}
 	switch {
 	case f.remembers(&c):
 		return NoGrowth
@@ -136,8 +139,7 @@ func (f *FSM) HasExpired(now int64) bool {
 func (f *FSM) Replace(r io.Reader) error {
 	f.mu.Lock()
 	if f.poison == nil {
-		f.s = newState(f.o)
-		f.lead.reset()
+		f.setState(newState(f.o))
 		f.ops = append(f.ops[:0], Op{Kind: Reset})
 		f.push()
 	}

@@ -22,6 +22,7 @@ import (
 func (f *FSM) Prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.fetchForLeader(cmds)
 	f.setClocks(nowMs)
 	if epoch > f.lead.epoch && epoch >= f.s.epoch {
 		f.enter(epoch)
@@ -34,6 +35,9 @@ func (f *FSM) Prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, 
 		rejected[i] = f.prepareCommand(epoch, c)
 	}
 	f.s.load.forgetPlaced()
+	for i := 0; f.poison != nil && i < len(cmds); i++ { // a timer that was not found may exist
+		rejected[i] = &Result{Code: StaleEpoch, Detail: "the replica has stopped"}
+	}
 	return f.lead.clock, rejected
 }
 

@@ -95,9 +95,10 @@ type OutdatedPage struct {
 	// Postponed says that a timer is outdated, or may be, but cannot be re-armed now: its delivery is in flight, a
 	// command has locked it, or its calendars are not loaded.
 	Postponed bool
-	// Next is the slot at which the next page begins, if there is More.
-	Next uint32
-	More bool
+	// Next is the slot at which the next page begins, if there is More. For OutdatedCold it is NextCold.
+	Next     uint32
+	NextCold string
+	More     bool
 }
 
 // Outdated looks for timers to re-arm, from a slot on, at an instant of the leader's clock.
@@ -120,6 +121,38 @@ func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
 		}
 	}
 	return page
+}
+
+// OutdatedCold is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
+// at the table, so that it also sees a timer that is loaded meanwhile. It can miss one that is spilled meanwhile: see
+// RecurringSpilled.
+func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	st := f.readStretch([]byte(recurringPrefix+from), prefixEnd(recurringPrefix), outdatedStep)
+	defer st.close()
+	if len(st.timers) == 0 {
+		return OutdatedPage{}
+	}
+	if f.s.owns.Closed || f.o.Repeats == nil {
+		return OutdatedPage{Postponed: true}
+	}
+	reader := f.readerOf(&st.view)
+	for _, timer := range st.timers {
+		t := target{slot: noSlot, pending: true, record: timer.record}
+		if f.s.cold.hidden[timer.name] == 0 && reader.mayBeOutdated(&t.record) {
+			reader.collectOutdated(&t, now, &page)
+		}
+	}
+	page.NextCold, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
+	return page
+}
+
+// RecurringSpilled changes whenever a recurring timer leaves the table for the store.
+func (f *FSM) RecurringSpilled() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.cold.recurringSpilled
 }
 
 // mayBeOutdated says that a record is a timer which recurs or backs off.

@@ -275,6 +275,9 @@ func (f *FSM) Describe(slots []uint32, out []DueInfo) []DueInfo {
 			Locked:     n&slotLockCount != 0,
 		})
 		info := &out[len(out)-1]
+		if info.OK && f.s.cold.timers > 0 && f.waitsForLoader(slot, &r) {
+			info.OK = false
+		}
 		if p.extra {
 			f.describeExtra(info, &r)
 		}
@@ -300,7 +303,7 @@ func (f *FSM) describeExtra(info *DueInfo, r *record) {
 func (f *FSM) Dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []Decision {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	leads := epoch != 0 && epoch == f.lead.led && epoch >= f.s.epoch
+	leads := epoch != 0 && epoch == f.lead.led && epoch >= f.s.epoch && f.poison == nil
 	for _, ref := range refs {
 		// Load all records and blobs before the first is used, as readAhead does.
 		if where := f.s.table.where(ref.Slot); where != 0 {

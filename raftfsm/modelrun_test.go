@@ -27,6 +27,8 @@ type modelRun struct {
 	now       int64
 	snapshots []*Snapshot
 	frozen    [][]byte
+	// applied is told of each entry and of the second replica's results; may be nil.
+	applied func(*logv1.Entry, []Result)
 }
 
 func TestModel(t *testing.T) {
@@ -152,6 +154,9 @@ func (r *modelRun) entry(e *logv1.Entry) {
 	kept(a.Results, b.Results)
 	if !reflect.DeepEqual(a.Results, b.Results) {
 		r.Fatalf("results differ at %d:\n%v\n%v", index, a.Results, b.Results)
+	}
+	if r.applied != nil {
+		r.applied(e, b.Results)
 	}
 	for i, got := range a.Results {
 		got.Detail = ""

@@ -11,6 +11,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	namespace = space(namespace)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.fetchTimer(namespace, id)
 	t := f.s.find(namespace, id)
 	if t.pending {
 		st := f.pending(t.slot, &t.record)
@@ -146,62 +147,57 @@ func (f *FSM) List(q ListQuery) ListPage {
 }
 
 // listByID is List in the order in which the table is indexed.
-func (f *FSM) listByID(q ListQuery) ListPage {
-	namespace, prefix := q.indexRange()
+func (f *FSM) listByID(q ListQuery) (page ListPage) {
+	w := f.newWalk(q)
 	if q.readsErrors() {
 		q.ScanLimit = min(q.ScanLimit, maxErrorScan)
 	}
-	start, size, looked := prefix, 0, 0
+	start, last, size, looked := w.prefix, "", 0, 0
 	if q.After >= start && q.After != "" {
 		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte
 	}
-	last := noSlot
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	t := &f.s.table
-	var page ListPage
 	if !q.Count {
-		page.Timers = make([]Status, 0, min(q.Limit, t.count()))
+		page.Timers = []Status{}
 	}
-	fits := f.choice(q)
-	var one record
-	f.s.order.from(namespace, start, func(slot uint32) bool {
-		one = t.at(slot)
-		r := &one
-		if t.namespace(r) != namespace || !strings.HasPrefix(borrow(t.id(r)), prefix) {
-			return false
-		}
+	w.from(start, coldStretch, func(t *visited) bool {
 		looked++
-		if looked > q.ScanLimit {
+		switch {
+		case looked > q.ScanLimit:
 			page.More = true
-			return false
-		}
-		if !fits(slot, r) || !f.owns(r) {
-			last = slot
-			return true
-		}
-		if q.Count {
+		case !t.fits():
+		case q.Count:
 			page.Count++
-			if q.First && (page.Timers == nil || f.dueOf(slot, r) < page.Timers[0].Record.NextDue) {
-				page.Timers = []Status{f.pending(slot, r)}
+			if q.First {
+				w.keepIfFirst(t, &page)
 			}
-			last = slot
-			return true
+		default:
+			reached := q.Bytes > 0 && size >= q.Bytes
+			size += t.size()
+			page.More = len(page.Timers) == q.Limit || reached || size > MaxPageBytes && len(page.Timers) > 0
+			if !page.More {
+				page.Timers = append(page.Timers, w.show(t))
+			}
 		}
-		reached := q.Bytes > 0 && size >= q.Bytes
-		size += t.size(r)
-		if len(page.Timers) == q.Limit || reached || size > MaxPageBytes && len(page.Timers) > 0 {
-			page.More = true
-			return false
+		if !page.More {
+			last = t.id
 		}
-		page.Timers, last = append(page.Timers, f.pending(slot, r)), slot
-		return true
+		return !page.More
 	})
-	if page.More && last != noSlot {
-		_, id := t.key(last)
-		page.Last = string(id)
+	if page.More {
+		page.Last = strings.Clone(last)
 	}
 	return page
+}
+
+// keepIfFirst makes a timer the only one of a page if it is due before the one that is there.
+func (w *walk) keepIfFirst(t *visited, page *ListPage) {
+	if len(page.Timers) > 0 {
+		if t.in.dueOf(t.slot, &t.record) >= page.Timers[0].Record.NextDue {
+			return
+		}
+		w.unshow(page.Timers[0])
+	}
+	page.Timers = []Status{w.show(t)}
 }
 
 // indexRange is where the records of a query lie in the index: their namespace, and what their keys begin with.
@@ -222,12 +218,21 @@ const noSlot = ^uint32(0)
 func (v *view) size(r *record) int {
 	c, p := v.body(r), &v.profiles[r.profile]
 	n := 96 + len(p.namespace) + len(c.id) + len(p.queue) + len(c.payload) + len(p.contentType) + len(c.lastError) + len(c.extra)
-	for _, pairs := range [2][]byte{c.headers, c.labels} {
-		for _, pair := range pairsOf(pairs, nil) {
-			n += 8 + len(pair.Key) + len(pair.Value)
-		}
+	return n + pairsSize(c.headers) + pairsSize(c.labels)
+}
+
+// pairsSize is about what pairs take in an answer.
+func pairsSize(pairs []byte) (size int) {
+	if len(pairs) == 0 {
+		return 0
 	}
-	return n
+	count, b := cutUvarint(pairs)
+	for range 2 * count {
+		var text string
+		text, b = cutText(b)
+		size += 4 + len(text)
+	}
+	return size
 }
 
 // Stats counts what the shard keeps. Finished timers and requests that are over their retention count until they are
@@ -237,8 +242,8 @@ func (f *FSM) Stats() Stats {
 	defer f.mu.Unlock()
 	s := f.s
 	return Stats{
-		Pending:      s.table.count() - s.paused - s.dead - s.receipts.count,
-		Paused:       s.paused,
+		Pending:      s.records() - s.paused - s.cold.paused - s.dead - s.receipts.count,
+		Paused:       s.paused + s.cold.paused,
 		Dead:         s.dead,
 		Finished:     s.finished.live,
 		Requests:     s.requests.len(),
@@ -247,6 +252,7 @@ func (f *FSM) Stats() Stats {
 		Epoch:        s.epoch,
 		Clock:        s.clock,
 		EpochClock:   s.epochClock,
+		Cold:         s.coldStats(),
 	}
 }
 

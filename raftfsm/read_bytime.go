@@ -46,10 +46,8 @@ func (q ListQuery) Compare(a, b *logv1.ListPosition) int {
 
 // timeScan is one call's part of a list by time.
 type timeScan struct {
-	f                 *FSM
-	query             ListQuery
-	namespace, prefix string
-	page              ListPage
+	*walk
+	page ListPage
 	// candidates may belong to the page. No timer behind until does; until is nil while that is not known.
 	candidates []candidate
 	until      *logv1.ListPosition
@@ -63,8 +61,7 @@ type candidate struct {
 
 // listByTime is List for a query with ByTime. The page's More and Last are about the walk through the index.
 func (f *FSM) listByTime(q ListQuery) ListPage {
-	scan := &timeScan{f: f, query: q, until: q.ByTime.Until, page: ListPage{More: true, Last: q.After}}
-	scan.namespace, scan.prefix = q.indexRange()
+	scan := &timeScan{walk: f.newWalk(q), until: q.ByTime.Until, page: ListPage{More: true, Last: q.After}}
 	for left := q.ScanLimit; left > 0 && scan.page.More; left -= scanStep {
 		scan.step(min(left, scanStep))
 		if len(scan.candidates) > 2*q.Limit {
@@ -78,29 +75,20 @@ func (f *FSM) listByTime(q ListQuery) ListPage {
 
 // step looks at so many records behind the page's Last.
 func (s *timeScan) step(records int) {
-	s.f.mu.Lock()
-	defer s.f.mu.Unlock()
-	t, fits := &s.f.s.table, s.f.choice(s.query)
 	start := s.prefix
 	if s.page.Last != "" {
 		start = max(start, s.page.Last+"\x00")
 	}
 	s.page.More = false
-	var r record
-	s.f.s.order.from(s.namespace, start, func(slot uint32) bool {
-		r = t.at(slot)
-		key := borrow(t.id(&r))
-		if t.namespace(&r) != s.namespace || !strings.HasPrefix(key, s.prefix) {
-			return false
-		}
+	s.from(start, records+1, func(t *visited) bool {
 		if records == 0 {
 			s.page.More = true
 			return false
 		}
 		records--
-		s.page.Last = key
-		if fits(slot, &r) && s.f.owns(&r) {
-			s.consider(slot, &r)
+		s.page.Last = t.id
+		if t.fits() {
+			s.consider(t.in, t.slot, &t.record)
 		}
 		return true
 	})
@@ -108,9 +96,9 @@ func (s *timeScan) step(records int) {
 }
 
 // consider counts a record that fits, and keeps it if it may belong to the page. Called with mu held.
-func (s *timeScan) consider(slot uint32, r *record) {
-	t := &s.f.s.table
-	ms, name := s.positionOf(slot, r)
+func (s *timeScan) consider(in *FSM, slot uint32, r *record) {
+	t := &in.s.table
+	ms, name := s.positionOf(in, slot, r)
 	s.page.Count++
 	if s.query.ByTime.GroupErrors {
 		s.page.Groups.Add(errorGroupOf(t.body(r).lastError), 1, ms)
@@ -129,8 +117,8 @@ func (s *timeScan) consider(slot uint32, r *record) {
 }
 
 // positionOf is Status.Position for a record. The name may lie in the table. Called with mu held.
-func (s *timeScan) positionOf(slot uint32, r *record) (ms int64, name string) {
-	t := &s.f.s.table
+func (s *timeScan) positionOf(in *FSM, slot uint32, r *record) (ms int64, name string) {
+	t := &in.s.table
 	switch {
 	case s.query.Dead:
 		c := t.body(r)
@@ -145,7 +133,7 @@ func (s *timeScan) positionOf(slot uint32, r *record) (ms int64, name string) {
 			return frozenPosition(x), c.id
 		}
 	}
-	return s.f.dueOf(slot, r), borrow(t.id(r))
+	return in.dueOf(slot, r), borrow(t.id(r))
 }
 
 // trim sorts the candidates and drops those that the page has no room for.
@@ -163,6 +151,11 @@ func (s *timeScan) fillPage() {
 	f := s.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	var names []string
+	for _, c := range s.candidates {
+		names = f.s.want(names, s.namespace, c.key)
+	}
+	f.fetch(names)
 	fits, size := f.choice(s.query), 0
 	for i, c := range s.candidates {
 		t := f.s.find(s.namespace, c.key)

@@ -54,7 +54,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.s.find(p.namespace, borrow(v.id(r)))
+	t := f.s.findInTable(p.namespace, borrow(v.id(r)))
 	if !t.pending || f.s.table.profiles[t.record.profile].parked {
 		return r.nextDue
 	}
@@ -70,7 +70,7 @@ func (f *FSM) unchangedDue(v *view, r *record) int64 {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.s.find(v.namespace(r), borrow(v.id(r)))
+	t := f.s.findInTable(v.namespace(r), borrow(v.id(r)))
 	if !t.pending || t.record.revision != r.revision {
 		return r.nextDue
 	}

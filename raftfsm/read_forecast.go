@@ -1,8 +1,8 @@
 package raftfsm
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -18,8 +18,8 @@ func (e *RangeError) Error() string {
 }
 
 // Forecast counts, exactly, what falls due when. The rows are sorted by namespace and queue; if there are more than
-// q.Rows, the rest is in the last one, without names. It looks at all timers, but not under the lock. The only error
-// is a *RangeError.
+// q.Rows, the rest is in the last one, without names. It looks at all timers in memory and at those on disk
+// that wake in its range, but not under the lock. A query that is out of range gets a *RangeError.
 func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
 	switch {
 	case q.Step < 1:
@@ -30,59 +30,102 @@ func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
 		return nil, &RangeError{Field: "from", Value: q.From, Allowed: "the years 1 to 9999"}
 	}
 	f.mu.Lock()
-	owner := &f.s.table
-	v, part := owner.share(), f.part()
-	f.mu.Unlock()
-	defer func() {
-		f.mu.Lock()
+	if f.poison != nil {
 		defer f.mu.Unlock()
-		owner.release()
-	}()
-	return f.forecast(&v, q, part), nil
-}
+		return nil, f.poison
+	}
+	owner := &f.s.table
+	v, onDisk := owner.share(), f.viewCold()
+	f.mu.Unlock()
+	defer f.locked(owner.release)
+	defer onDisk.close()
 
-// forecast counts by the numbers of the profiles: the first pass finds which are in use, the second counts.
-func (f *FSM) forecast(v *view, q ForecastQuery, part Part) []*ForecastRow {
-	const none = -1
-	rowOf := make([]int32, len(v.profiles))
-	var used []uint32
+	rows, rowOf := forecastRows(&v, onDisk, &q)
+	rowOfProfile := make([]*ForecastRow, len(v.profiles))
+	for n := range v.profiles {
+		if p := &v.profiles[n]; p.fits(q.Namespace, q.Queue) {
+			rowOfProfile[n] = rowOf[queueKey{namespace: p.namespace, queue: p.queue}]
+		}
+	}
 	v.each(func(r *record) {
-		if rowOf[r.profile] == 0 {
-			rowOf[r.profile] = none
-			if p := &v.profiles[r.profile]; p.fits(q.Namespace, q.Queue) {
-				used = append(used, r.profile)
-			}
+		if row := rowOfProfile[r.profile]; row != nil && onDisk.part.contains(&v, r) {
+			countDue(row, &q, f.sharedDue(&v, r), v.profiles[r.profile].parked)
 		}
 	})
-	slices.SortFunc(used, func(a, b uint32) int {
-		p, q := &v.profiles[a], &v.profiles[b]
-		return cmp.Or(cmp.Compare(p.namespace, q.namespace), cmp.Compare(p.queue, q.queue))
-	})
+	return rows, f.forecastCold(onDisk, &q, rowOf)
+}
+
+// forecastRows makes the empty rows of the queues that have timers, and says in which row each queue counts.
+func forecastRows(v *view, onDisk *coldView, q *ForecastQuery) (rows []*ForecastRow, rowOf map[queueKey]*ForecastRow) {
+	rowOf = map[queueKey]*ForecastRow{}
+	used := make([]bool, len(v.profiles))
+	v.each(func(r *record) { used[r.profile] = true })
+	for n := range v.profiles {
+		if p := &v.profiles[n]; used[n] && p.fits(q.Namespace, q.Queue) {
+			rowOf[queueKey{namespace: p.namespace, queue: p.queue}] = nil
+		}
+	}
+	for key := range onDisk.queues {
+		if p := (profile{namespace: key.namespace, queue: key.queue}); p.fits(q.Namespace, q.Queue) {
+			rowOf[key] = nil
+		}
+	}
 	limit := q.Rows
 	if limit <= 0 || limit > MaxForecastRows {
 		limit = MaxForecastRows
 	}
-	var rows []*ForecastRow
-	for _, n := range used {
-		p := &v.profiles[n]
-		name := &ForecastRow{Namespace: p.namespace, Queue: p.queue}
-		last := len(rows) - 1
-		switch {
-		case last >= 0 && rows[last].Namespace == name.Namespace && rows[last].Queue == name.Queue:
-		case len(rows) == limit:
-			rows[last].Namespace, rows[last].Queue = "", ""
-		default:
-			name.Counts = make([]int64, q.Steps)
-			rows = append(rows, name)
+	for _, key := range slices.SortedFunc(maps.Keys(rowOf), queueKey.compare) {
+		if len(rows) == limit {
+			rows[limit-1].Namespace, rows[limit-1].Queue = "", ""
+		} else {
+			rows = append(rows, &ForecastRow{Namespace: key.namespace, Queue: key.queue, Counts: make([]int64, q.Steps)})
 		}
-		rowOf[n] = int32(len(rows) - 1)
+		rowOf[key] = rows[len(rows)-1]
 	}
-	v.each(func(r *record) {
-		if n := rowOf[r.profile]; n != none && part.contains(v, r) {
-			countDue(rows[n], &q, f.sharedDue(v, r), v.profiles[r.profile].parked)
+	return rows, rowOf
+}
+
+// forecastCold adds the cold timers. It counts all as paused or as due after the range, and then reads and corrects those
+// that wake before its end. After a split it reads all, until none of another shard is among them.
+func (f *FSM) forecastCold(v *coldView, q *ForecastQuery, rowOf map[queueKey]*ForecastRow) error {
+	wanted := false
+	for key, counts := range v.queues {
+		if row := rowOf[key]; row != nil {
+			row.Paused += counts.paused
+			row.After += counts.timers - counts.paused
+			wanted = true
 		}
+	}
+	if !wanted {
+		return nil
+	}
+	end := lastPosition
+	if !v.strays && q.Step <= (maxDueMillis-q.From)/int64(q.Steps) {
+		end = position{wake: q.From + q.Step*int64(q.Steps)}
+	}
+	if !v.next.before(end) {
+		return nil
+	}
+	strays := false
+	err := v.scan(appendRecordKey(nil, v.next, ""), appendRecordKey(nil, end, ""), func(c *coldRecord) bool {
+		row, stray := rowOf[c.queue()], v.strays && !v.part.has(c)
+		strays = strays || stray
+		switch {
+		case row == nil:
+		case stray && c.profile.parked:
+			row.Paused--
+		case stray:
+			row.After--
+		case !c.profile.parked:
+			row.After--
+			countDue(row, q, f.coldDue(c), false)
+		}
+		return true
 	})
-	return rows
+	if err == nil && v.strays && !strays {
+		v.foundNoStrays()
+	}
+	return err
 }
 
 func countDue(row *ForecastRow, q *ForecastQuery, due int64, parked bool) {

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
 // A snapshot is a magic, the format version (little endian, 32 bits) and chunks. A chunk is its length, CRC32C, and so
@@ -29,7 +30,7 @@ const (
 	maxSnapshotChunk = snapshotChunk + 2*MaxPayloadBytes
 )
 
-// Kinds of message in a snapshot, in their order. Those behind kindTrailer are of version 2, which begins with
+// Kinds of message in a snapshot. Those behind kindTrailer are of version 2, which begins with
 // kindHeader too.
 const (
 	kindHeader byte = iota + 1
@@ -42,7 +43,20 @@ const (
 	kindEnds
 	kindWrites
 	kindEnd
+	kindColdQueue
+	kindTombstones
 )
+
+// rank orders the kinds as they lie in a snapshot: those about cold timers (snapshot_cold.go) come behind the header.
+func rank(kind byte) int {
+	switch kind {
+	case 0, kindHeader:
+		return int(kind)
+	case kindColdQueue, kindTombstones:
+		return int(kindHeader + kind - kindEnd)
+	}
+	return int(kindTombstones) + int(kind)
+}
 
 // Snapshot is the state after one entry. It stays as it is while entries are applied.
 type Snapshot struct {
@@ -58,6 +72,13 @@ type Snapshot struct {
 	// view is the table as it was.
 	view               view
 	finished, requests window
+	// cold has the timers outside the table. err is what Err returns.
+	cold *coldView
+	err  error
+	// pinned is the store while the snapshot waits for its checkpoint. Guarded by f.mu.
+	pinned cold.Store
+	// moved has the names of the timers that have moved between table and store since, if they are noted. Guarded by f.mu.
+	moved []string
 }
 
 var errReleased = errors.New("snapshot is released")
@@ -68,6 +89,11 @@ var errReleased = errors.New("snapshot is released")
 func (f *FSM) Snapshot() (*Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	return f.snapshot(f.viewCold)
+}
+
+// snapshot is Snapshot with one way to take the cold timers. Called with mu held.
+func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
 	if f.poison != nil {
 		return nil, fmt.Errorf("snapshot: %w", f.poison)
 	}
@@ -78,8 +104,10 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 		view:     s.table.share(),
 		finished: s.finished.share(),
 		requests: s.requests.share(),
+		cold:     takeCold(),
 	}
 	h := &snap.header
+	h.Cold = snap.cold.summary()
 	h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted = s.index, s.epoch, s.clock, s.epochClock, s.accepted
 	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.live), uint64(s.requests.live)
 	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.last, s.requests.last, s.level
@@ -103,6 +131,10 @@ func (s *Snapshot) Release() {
 	defer s.f.mu.Unlock()
 	if !s.released {
 		s.owner.release()
+		s.unpin()
+		s.cold.close()
+		tier := &s.cold.s.cold
+		tier.watchers = slices.DeleteFunc(tier.watchers, func(other *Snapshot) bool { return other == s })
 		s.released = true
 		s.view, s.finished, s.requests = view{}, window{}, window{}
 	}
@@ -182,6 +214,9 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 	sw.write(binary.LittleEndian.AppendUint32([]byte(snapshotMagic), version))
 	if err := sw.message(kindHeader, &s.header); err != nil {
+		return sw.written, err
+	}
+	if err := s.cold.write(&sw); err != nil {
 		return sw.written, err
 	}
 	if err := content(&sw); err != nil {

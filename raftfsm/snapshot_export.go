@@ -3,7 +3,10 @@ package raftfsm
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"runtime"
+	"slices"
+	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -15,7 +18,13 @@ const ImportBytes = 96 << 10
 func (s *Snapshot) Epoch() uint64        { return s.header.Epoch }
 func (s *Snapshot) Revision() uint64     { return s.header.Revision }
 func (s *Snapshot) Ownership() Ownership { return ownershipOf(s.header.Ownership) }
-func (s *Snapshot) Timers() uint64       { return s.header.Records - s.receipts }
+func (s *Snapshot) Timers() uint64 {
+	return s.header.Records + s.header.Cold.GetTimers() - s.receipts
+}
+
+// Err says why Records, Changes or Leftovers has ended before it gave everything: cold timers could not be read. Whoever
+// uses one of them asks afterwards.
+func (s *Snapshot) Err() error { return s.err }
 
 // exporter cuts what it is given into Imports.
 type exporter struct {
@@ -25,11 +34,12 @@ type exporter struct {
 	stopped bool
 }
 
-func (s *Snapshot) export(fill func(*exporter)) iter.Seq[*logv1.Import] {
+func (s *Snapshot) export(fill func(*exporter) error) iter.Seq[*logv1.Import] {
 	return func(yield func(*logv1.Import) bool) {
 		e := &exporter{Import: &logv1.Import{Revision: s.Revision()}, yield: yield}
-		fill(e)
-		if e.bytes > 0 {
+		if err := fill(e); err != nil {
+			s.err = err
+		} else if e.bytes > 0 {
 			e.flush()
 		}
 	}
@@ -48,29 +58,63 @@ func put[M vtMessage](e *exporter, list *[]M, m M) {
 	}
 }
 
-func (e *exporter) gone(v *view, r *record) {
-	put(e, &e.Gone, &Pair{Key: v.namespace(r), Value: string(v.id(r))})
-}
+func (e *exporter) gone(namespace, id string) { put(e, &e.Gone, &Pair{Key: namespace, Value: id}) }
 
-// Records gives all timers for a backup, in the order of their stored due times. Each has its true due time if this
-// replica knows it (read_due.go). As all Imports, they are good until Release.
-func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
-	return s.export(func(e *exporter) {
-		items, _ := s.sorted(runtime.Gosched)
-		for i := 0; i < len(items) && !e.stopped; i++ {
-			r := record{where: items[i].where}
-			r.read(s.view.inner(r.where))
-			if !s.view.profiles[r.profile].isReceipt() {
-				put(e, &e.Records, s.backupRecord(&r))
-			}
+// coldGone names the cold timers of a part as gone.
+func (e *exporter) coldGone(v *coldView, p Part) error {
+	if v == nil {
+		return nil
+	}
+	return v.each(summaryPrefix, func(c *coldRecord) bool {
+		if p.has(c) {
+			e.gone(splitColdName(strings.Clone(c.name)))
 		}
+		return !e.stopped
 	})
 }
 
-func (s *Snapshot) backupRecord(r *record) *logv1.Record {
-	m := new(recordMessage).of(&s.view, r)
-	due := s.f.unchangedDue(&s.view, r)
-	if due == r.nextDue {
+// Records gives all timers for a backup, in the order of their stored due times and of their acceptance. Each has its
+// true due time if this replica knows it (read_due.go). As all Imports, they are good until Release.
+func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
+	return s.export(func(e *exporter) error {
+		hot, _ := s.sorted(runtime.Gosched)
+		putHotBefore := func(end position) {
+			for ; len(hot) > 0 && !e.stopped && hot[0].order().before(end); hot = hot[1:] {
+				r := record{where: hot[0].where}
+				r.read(s.view.inner(r.where))
+				if !s.view.profiles[r.profile].isReceipt() {
+					put(e, &e.Records, withDue(new(recordMessage).of(&s.view, &r), s.f.unchangedDue(&s.view, &r)))
+				}
+			}
+		}
+		// The store is in the order of waking, and some timers wake before they are due: they wait here for their turn.
+		var waiting positionHeap[*logv1.Record]
+		putColdUpTo := func(end position) {
+			for waiting.Len() > 0 && !e.stopped && !end.before(waiting[0].at) {
+				putHotBefore(waiting[0].at)
+				put(e, &e.Records, waiting.pop())
+			}
+		}
+		err := s.cold.each(recordPrefix, func(c *coldRecord) bool {
+			order := position{wake: c.record.nextDue, accepted: c.record.accepted}
+			waiting.push(order, withDue(c.message(), s.f.coldDue(c)))
+			putColdUpTo(c.at)
+			return !e.stopped
+		})
+		if err == nil {
+			putColdUpTo(lastPosition)
+			putHotBefore(lastPosition)
+		}
+		return err
+	})
+}
+
+// order is the place of a timer in a backup.
+func (d dueItem) order() position { return position{wake: d.nextDue, accepted: d.accepted} }
+
+// withDue gives a record of a backup its true due time.
+func withDue(m *logv1.Record, due int64) *logv1.Record {
+	if due == m.NextDueMs {
 		return m
 	}
 	m.NextDueMs, m.Timer.DueMs = due, due
@@ -82,24 +126,30 @@ func (s *Snapshot) backupRecord(r *record) *logv1.Record {
 	return m
 }
 
-// Changes gives what brings a copy of a part from an earlier snapshot of this replica, or from nothing, to this one.
-// Remembered writes do not name their timers, so all go along.
+// SnapshotToCopy is Snapshot for one that a later snapshot's Changes begin from. Until it is released, it notes the
+// timers that move between table and store.
+func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	snap, err := f.snapshot(f.viewCold)
+	if err == nil {
+		f.s.cold.watchers = append(f.s.cold.watchers, snap)
+	}
+	return snap, err
+}
+
+// Changes gives what brings a copy of a part from an earlier SnapshotToCopy of this replica, or from nothing, to this
+// snapshot. Remembered writes do not name their timers, so all go along.
 func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
 	since = cmp.Or(since, &Snapshot{})
-	return s.export(func(e *exporter) {
-		anew := since.owner != s.owner // slots tell nothing if the table was replaced
-		for slot := range uint32(len(since.view.pages) * pageSize) {
-			r := since.view.at(slot)
-			changed := r.where != 0 && (anew || s.view.at(slot).revision != r.revision)
-			if changed && p.needs(&since.view, &r) {
-				e.gone(&since.view, &r)
-			}
+	return s.export(func(e *exporter) error {
+		changedTimers := s.changedTimers
+		if since.owner != s.owner { // slots tell nothing if the table was replaced
+			changedTimers = s.allTimersAnew
 		}
-		s.view.each(func(r *record) {
-			if (anew || r.revision > since.Revision()) && !e.stopped && p.needs(&s.view, r) {
-				put(e, &e.Records, new(recordMessage).of(&s.view, r))
-			}
-		})
+		if err := changedTimers(e, since, p); err != nil {
+			return err
+		}
 		for seq := max(s.finished.first, since.finished.last+1); seq <= s.finished.last; seq++ {
 			if s.finished.isGap(seq) {
 				continue
@@ -111,7 +161,76 @@ func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
 		for seq := max(s.requests.first, since.requests.last+1); seq <= s.requests.last; seq++ {
 			put(e, &e.Requests, requestMessage(requestOf(s.requests.at(seq))))
 		}
+		return nil
 	})
+}
+
+// allTimersAnew takes back all timers of an earlier snapshot, and gives all of this one.
+func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
+	since.view.each(func(r *record) {
+		if p.needs(&since.view, r) {
+			e.gone(since.view.namespace(r), string(since.view.id(r)))
+		}
+	})
+	if err := e.coldGone(since.cold, p); err != nil {
+		return err
+	}
+	s.view.each(func(r *record) {
+		if !e.stopped && p.needs(&s.view, r) {
+			put(e, &e.Records, new(recordMessage).of(&s.view, r))
+		}
+	})
+	return s.cold.each(recordPrefix, func(c *coldRecord) bool {
+		if p.has(c) {
+			put(e, &e.Records, c.message())
+		}
+		return !e.stopped
+	})
+}
+
+// changedTimers compares the tables of two snapshots slot by slot. A cold timer cannot change without moving, so of the
+// store it reads only the timers that have moved: those are taken back, and given again wherever they lie now.
+func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
+	var names []string
+	s.f.locked(func() { names = since.moved })
+	moved := map[string]bool{}
+	for _, name := range names {
+		if namespace, id := splitColdName(name); !moved[name] && p.Has(namespace, id) {
+			moved[name] = true
+			e.gone(namespace, id)
+		}
+	}
+	for slot := range uint32(len(since.view.pages) * pageSize) {
+		r := since.view.at(slot)
+		if r.where != 0 && !s.view.isAt(slot, &since.view, &r) && p.needs(&since.view, &r) {
+			e.gone(since.view.namespace(&r), string(since.view.id(&r)))
+		}
+	}
+	s.view.each(func(r *record) {
+		changed := r.revision > since.Revision()
+		changed = changed || len(moved) > 0 && moved[coldName(s.view.namespace(r), borrow(s.view.id(r)))]
+		if changed && !e.stopped && p.needs(&s.view, r) {
+			put(e, &e.Records, new(recordMessage).of(&s.view, r))
+		}
+	})
+	for _, name := range slices.Sorted(maps.Keys(moved)) {
+		c, err := s.cold.get(name)
+		if err != nil || e.stopped {
+			return err
+		}
+		if c != nil {
+			put(e, &e.Records, c.message())
+		}
+	}
+	return nil
+}
+
+// isAt says that a slot has a record of an earlier view, at the same revision. The revision alone does not tell: the
+// timers that an entry below level 1 has made share one, and any of them may come back from the store into the slot.
+func (v *view) isAt(slot uint32, earlier *view, was *record) bool {
+	r := v.at(slot)
+	return r.where != 0 && r.revision == was.revision &&
+		borrow(v.id(&r)) == borrow(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
 }
 
 // needs says that the shard which takes a part over needs a record: one of the part, or the last use of any key.
@@ -121,11 +240,12 @@ func (p Part) needs(v *view, r *record) bool {
 
 // Leftovers gives what deletes a part from the shard that has given it up.
 func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
-	return s.export(func(e *exporter) {
+	return s.export(func(e *exporter) error {
 		s.view.each(func(r *record) {
 			if p.contains(&s.view, r) && !s.view.profiles[r.profile].isKeyUse() {
-				e.gone(&s.view, r)
+				e.gone(s.view.namespace(r), string(s.view.id(r)))
 			}
 		})
+		return e.coldGone(s.cold, p)
 	})
 }

@@ -10,9 +10,9 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// InspectSnapshot gives what lies in a snapshot as messages, in order: the header, records, finished timers, remembered
-// writes, the trailer. Checksums are checked; what a message says is not, nor whether this version knows all of its
-// fields.
+// InspectSnapshot gives what lies in a snapshot as messages, in order: the header, the counts of cold timers, records,
+// finished timers, remembered writes, the trailer. Checksums are checked; what a message says is not, nor whether this
+// version knows all of its fields.
 func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
 	d := &restoring{in: bufio.NewReaderSize(r, 64<<10)}
 	if err := d.magic(); err != nil {
@@ -29,6 +29,9 @@ func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
 		}
 		if err != nil {
 			return err
+		}
+		if kind == kindTombstones {
+			continue
 		}
 		m := messageOf(kind)
 		if m == nil {
@@ -62,6 +65,8 @@ func messageOf(kind byte) message {
 		return &logv1.Finished{}
 	case kindRequest:
 		return &logv1.Request{}
+	case kindColdQueue:
+		return &logv1.ColdQueue{}
 	case kindTrailer, kindEnd:
 		return &logv1.SnapshotTrailer{}
 	}

@@ -27,22 +27,30 @@ const (
 	profileParked
 )
 
-func (p *profile) append(b []byte) []byte {
-	flags := byte(0)
+func (p *profile) flags() (flags byte) {
 	if p.extra {
 		flags |= profileExtra
 	}
 	if p.parked {
 		flags |= profileParked
 	}
-	b = appendText(appendText(appendText(append(b, flags), p.namespace), p.queue), p.contentType)
+	return flags
+}
+
+func (p *profile) setFlags(flags byte) {
+	p.extra, p.parked = flags&profileExtra != 0, flags&profileParked != 0
+}
+
+func (p *profile) append(b []byte) []byte {
+	b = appendText(appendText(appendText(append(b, p.flags()), p.namespace), p.queue), p.contentType)
 	r := &p.retry
 	return appendNumbers(b, uint64(r.Lease), uint64(r.InitialBackoff), uint64(r.MaxBackoff),
 		math.Float64bits(r.Multiplier), uint64(r.MaxAttempts))
 }
 
 func profileOf(b []byte) profile {
-	p := profile{extra: b[0]&profileExtra != 0, parked: b[0]&profileParked != 0}
+	var p profile
+	p.setFlags(b[0])
 	p.namespace, b = cutText(b[1:])
 	p.queue, b = cutText(b)
 	p.contentType, b = cutText(b)

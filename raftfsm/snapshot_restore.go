@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,18 +17,23 @@ import (
 // Restore replaces the state by that of a snapshot, and pushes Reset and an Arm for each timer in the order of
 // (NextDue, Accepted). A snapshot that is damaged, cut short or of a newer version is refused with an error that wraps
 // ErrCorrupt or ErrUnsupported, and the state stays as it was. A replica that has stopped refuses every snapshot.
+//
+// If the snapshot has cold timers, the reader must have a method AttachedDir that returns the directory given to Attach.
 func (f *FSM) Restore(r io.Reader) error {
 	s, err := readSnapshot(r, f.o)
+	if err == nil {
+		err = s.openCheckpoint(r, f.o.Cold.Stores)
+	}
 	if err != nil {
 		return fmt.Errorf("shard %d: restore: %w", f.o.Shard, err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.poison != nil {
-		return fmt.Errorf("restore: %w", f.poison)
+	if f.poison != nil || f.closed {
+		s.cold.closeStore()
+		return fmt.Errorf("restore: %w", cmp.Or(f.poison, errClosed))
 	}
-	f.s = s
-	f.lead.reset()
+	f.setState(s)
 	f.ops = append(f.ops[:0], Op{Kind: Reset})
 	for slot := range s.table.length {
 		if r := s.table.at(slot); !s.table.profiles[r.profile].parked {
@@ -73,7 +79,7 @@ func readSnapshot(r io.Reader, o Options) (*state, error) {
 		if err != nil {
 			return nil, err
 		}
-		if kind < before || (kind == kindHeader) != (before == 0) {
+		if rank(kind) < rank(before) || (kind == kindHeader) != (before == 0) {
 			return nil, fmt.Errorf("message of kind %d after %d: %w", kind, before, ErrCorrupt)
 		}
 		if err := d.message(kind, body); err != nil {
@@ -157,6 +163,9 @@ func (d *restoring) message(kind byte, body []byte) error {
 	if kind >= kindProfile && kind < kindEnd {
 		return readable(kind, func() error { return d.packed(kind, body) })
 	}
+	if kind == kindTombstones {
+		return eachTombstone(body, d.s.cold.hide)
+	}
 	m := messageOf(kind)
 	if m == nil {
 		return fmt.Errorf("message of kind %d: %w", kind, ErrUnsupported)
@@ -176,6 +185,8 @@ func (d *restoring) message(kind byte, body []byte) error {
 		return d.finish(m)
 	case *logv1.Request:
 		return d.request(m)
+	case *logv1.ColdQueue:
+		return d.coldQueue(m)
 	}
 	return d.close(m.(*logv1.SnapshotTrailer))
 }
@@ -393,6 +404,9 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 		return fmt.Errorf("the finished window is too wide: %w", ErrCorrupt)
 	}
 	w.skip(h.FinishedSequence + 1)
+	if err := d.closeCold(); err != nil {
+		return err
+	}
 	if got := s.digest(); got != m.StateHash {
 		return fmt.Errorf("the state hash is %016x, the content gives %016x: %w", m.StateHash, got, ErrCorrupt)
 	}

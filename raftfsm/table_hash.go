@@ -36,11 +36,15 @@ func appendPairs(b []byte, pairs []*logv1.Pair) []byte {
 	return b
 }
 
-// recordSum is the timer's part of the state hash. In its canonical form pairs are as they lie in a blob, and none are
-// a zero. That of a plain timer is as it was before there were others.
+// recordSum is timerSum for a timer of the table.
 func (s *state) recordSum(r *record, c *body) uint64 {
-	p := &s.table.profiles[r.profile]
-	b := append(s.scratch[:0], 1)
+	return timerSum(&s.scratch, &s.table.profiles[r.profile], r, c)
+}
+
+// timerSum is the timer's part of the state hash. In its canonical form pairs are as they lie in a blob, and none are
+// a zero. That of a plain timer is as it was before there were others.
+func timerSum(scratch *[]byte, p *profile, r *record, c *body) uint64 {
+	b := append((*scratch)[:0], 1)
 	if len(c.extra) > 0 || p.retry.MaxAttempts > 0 {
 		b[0] = 4
 		b = appendNumbers(appendText(b, borrow(c.extra)), uint64(p.retry.MaxAttempts))
@@ -57,7 +61,7 @@ func (s *state) recordSum(r *record, c *body) uint64 {
 		math.Float64bits(p.retry.Multiplier), uint64(c.due), uint64(r.nextDue),
 		r.accepted, r.revision, uint64(r.attempt), uint64(c.created))
 	b = append(b, c.payload...)
-	s.scratch = b
+	*scratch = b
 	return xxhash.Sum64(b)
 }
 
@@ -98,7 +102,7 @@ func (s *state) epochSum(r *EpochStart) uint64 {
 func (s *state) digest() uint64 {
 	var buffer [96]byte
 	b := appendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
-		s.finished.last, s.requests.last, uint64(s.table.count()), uint64(s.finished.live))
+		s.finished.last, s.requests.last, uint64(s.records()), uint64(s.finished.live))
 	if s.level > 0 {
 		b = appendNumbers(b, uint64(s.level), s.revision)
 	}

@@ -49,6 +49,10 @@ type state struct {
 
 	retention int64
 	table     table
+	// cold is about the timers that are not in the table; faultIn brings one of them there. payloads, sum and usages
+	// count them too, all other counts and indexes do not.
+	cold    coldTier
+	faultIn func(*target)
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
 	finished, requests window
 
@@ -66,6 +70,7 @@ type state struct {
 func newState(o Options) *state {
 	s := &state{
 		retention: o.Retention,
+		cold:      newColdTier(o),
 		finished:  newWindow(o.MaxFinished),
 		requests:  newWindow(o.MaxRequests),
 		seed:      maphash.MakeSeed(),
@@ -124,8 +129,22 @@ func (s *state) findHash(namespace, id string, hash uint64) target {
 	return t
 }
 
-// look finds the target, which has a key and its hash and nothing else.
+// findInTable is find that leaves a cold timer where it is, and does not find it.
+func (s *state) findInTable(namespace, id string) target {
+	t := target{namespace: namespace, id: id, hash: s.hash(namespace, id)}
+	s.lookInTable(&t)
+	return t
+}
+
+// look finds the target, which has a key and its hash and nothing else. A cold timer comes into the table.
 func (s *state) look(t *target) {
+	s.lookInTable(t)
+	if !t.pending && s.cold.store != nil {
+		s.faultIn(t)
+	}
+}
+
+func (s *state) lookInTable(t *target) {
 	namespace, id := t.namespace, t.id
 	for slot, at, ok := s.byKey.first(t.hash); ok; slot, at, ok = s.byKey.next(t.hash, at) {
 		where := s.table.where(slot)
@@ -202,6 +221,7 @@ func (s *state) tally(r *record, c *body) {
 	s.payloads += int64(len(c.payload))
 	s.usages.add(s.table.namespace(r), 1, c)
 	s.count(r, 1)
+	s.countFar(r, 1)
 }
 
 // count counts a timer by what its profile says. There is nothing to count of most.
@@ -233,6 +253,7 @@ func (s *state) give(where place) {
 	r.read(s.table.inner(where))
 	c := s.table.body(&r)
 	s.count(&r, -1)
+	s.countFar(&r, -1)
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))
 	s.usages.add(s.table.namespace(&r), -1, &c)

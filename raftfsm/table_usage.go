@@ -167,6 +167,7 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 func (f *FSM) UsageOf(namespace, id string) Usage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.fetchTimer(namespace, id)
 	t := f.s.find(namespace, id)
 	if !t.pending {
 		return Usage{}
@@ -186,6 +187,11 @@ func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead i
 			tell(p.queue, int64(count), 0)
 		case p.isDead() && p.namespace[1:] == namespace:
 			tell(p.queue, 0, int64(count))
+		}
+	}
+	for key, counts := range f.s.cold.queues {
+		if key.namespace == namespace {
+			tell(key.queue, counts.timers, 0)
 		}
 	}
 }

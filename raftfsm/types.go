@@ -144,7 +144,8 @@ type Ref struct {
 // DueInfo describes a slot to the executor.
 type DueInfo struct {
 	Ref
-	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed.
+	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed. It is false, too, while the timer
+	// waits for cold timers that come before it: an Arm follows.
 	OK               bool
 	Namespace, Queue string
 	NextDue          int64
@@ -273,4 +274,6 @@ type Stats struct {
 	AppliedIndex, Epoch uint64
 	// Clock is the clock of the last entry, EpochClock that of the entry that opened the epoch.
 	Clock, EpochClock int64
+	// Cold is about the timers on disk.
+	Cold ColdStats
 }

@@ -5215,9 +5215,11 @@ type SnapshotHeader struct {
 	// Epochs are in their order.
 	Epochs []*EpochStart `protobuf:"bytes,11,rep,name=epochs,proto3" json:"epochs,omitempty"`
 	// Level is the feature level; revision is the last that was given.
-	Level         uint32     `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`
-	Revision      uint64     `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
-	Ownership     *Ownership `protobuf:"bytes,14,opt,name=ownership,proto3" json:"ownership,omitempty"`
+	Level     uint32     `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`
+	Revision  uint64     `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	Ownership *Ownership `protobuf:"bytes,14,opt,name=ownership,proto3" json:"ownership,omitempty"`
+	// Cold is set if timers lie in a store beside the snapshot. They do not count among the records.
+	Cold          *ColdSummary `protobuf:"bytes,15,opt,name=cold,proto3" json:"cold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5350,6 +5352,196 @@ func (x *SnapshotHeader) GetOwnership() *Ownership {
 	return nil
 }
 
+func (x *SnapshotHeader) GetCold() *ColdSummary {
+	if x != nil {
+		return x.Cold
+	}
+	return nil
+}
+
+// ColdSummary is what a snapshot knows of the timers in its store.
+type ColdSummary struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Timers uint64                 `protobuf:"varint,1,opt,name=timers,proto3" json:"timers,omitempty"`
+	// Sum is their part of the state hash.
+	Sum uint64 `protobuf:"varint,2,opt,name=sum,proto3" json:"sum,omitempty"`
+	// No timer of the store wakes before next_wake_ms, or then with a place of acceptance before next_accepted.
+	NextWakeMs   int64  `protobuf:"varint,3,opt,name=next_wake_ms,json=nextWakeMs,proto3" json:"next_wake_ms,omitempty"`
+	NextAccepted uint64 `protobuf:"varint,4,opt,name=next_accepted,json=nextAccepted,proto3" json:"next_accepted,omitempty"`
+	// Strays says that some may belong to another shard since a split.
+	Strays bool `protobuf:"varint,5,opt,name=strays,proto3" json:"strays,omitempty"`
+	// Tombstones counts those in the snapshot. Each hides what the store has under one ID.
+	Tombstones    uint64 `protobuf:"varint,6,opt,name=tombstones,proto3" json:"tombstones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColdSummary) Reset() {
+	*x = ColdSummary{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdSummary) ProtoMessage() {}
+
+func (x *ColdSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdSummary.ProtoReflect.Descriptor instead.
+func (*ColdSummary) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ColdSummary) GetTimers() uint64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *ColdSummary) GetSum() uint64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+func (x *ColdSummary) GetNextWakeMs() int64 {
+	if x != nil {
+		return x.NextWakeMs
+	}
+	return 0
+}
+
+func (x *ColdSummary) GetNextAccepted() uint64 {
+	if x != nil {
+		return x.NextAccepted
+	}
+	return 0
+}
+
+func (x *ColdSummary) GetStrays() bool {
+	if x != nil {
+		return x.Strays
+	}
+	return false
+}
+
+func (x *ColdSummary) GetTombstones() uint64 {
+	if x != nil {
+		return x.Tombstones
+	}
+	return 0
+}
+
+// ColdQueue counts the timers of one queue in a snapshot's store.
+type ColdQueue struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue     string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Paused and recurring are among the timers.
+	Timers         int64 `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	Paused         int64 `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	Recurring      int64 `protobuf:"varint,5,opt,name=recurring,proto3" json:"recurring,omitempty"`
+	PayloadBytes   int64 `protobuf:"varint,6,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
+	AttributeBytes int64 `protobuf:"varint,7,opt,name=attribute_bytes,json=attributeBytes,proto3" json:"attribute_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ColdQueue) Reset() {
+	*x = ColdQueue{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdQueue) ProtoMessage() {}
+
+func (x *ColdQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdQueue.ProtoReflect.Descriptor instead.
+func (*ColdQueue) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ColdQueue) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ColdQueue) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ColdQueue) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetPaused() int64 {
+	if x != nil {
+		return x.Paused
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetRecurring() int64 {
+	if x != nil {
+		return x.Recurring
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetPayloadBytes() int64 {
+	if x != nil {
+		return x.PayloadBytes
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetAttributeBytes() int64 {
+	if x != nil {
+		return x.AttributeBytes
+	}
+	return 0
+}
+
 // SnapshotTrailer closes a snapshot.
 type SnapshotTrailer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5363,7 +5555,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5567,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5580,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -5417,7 +5609,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5621,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5634,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -5486,7 +5678,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5690,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5703,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5584,7 +5776,7 @@ type PartialBackup struct {
 
 func (x *PartialBackup) Reset() {
 	*x = PartialBackup{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5596,7 +5788,7 @@ func (x *PartialBackup) String() string {
 func (*PartialBackup) ProtoMessage() {}
 
 func (x *PartialBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5609,7 +5801,7 @@ func (x *PartialBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
 func (*PartialBackup) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PartialBackup) GetLeftOut() []uint32 {
@@ -5643,7 +5835,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5847,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5860,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -5697,7 +5889,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5901,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5914,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -5783,7 +5975,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +5987,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +6000,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -6308,7 +6500,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x13\n" +
 	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\x12\x18\n" +
 	"\x04code\x18\x06 \x01(\rB\x04\x88\xb5\x18\x04R\x04code\x12\x1c\n" +
-	"\x06detail\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x06detail\"\xee\x03\n" +
+	"\x06detail\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x06detail\"\xa5\x04\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -6324,7 +6516,26 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06epochs\x18\v \x03(\v2\x1a.carillonlog.v1.EpochStartR\x06epochs\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12 \n" +
 	"\brevision\x18\r \x01(\x04B\x04\x88\xb5\x18\x01R\brevision\x12=\n" +
-	"\townership\x18\x0e \x01(\v2\x19.carillonlog.v1.OwnershipB\x04\x88\xb5\x18\x02R\townership\"L\n" +
+	"\townership\x18\x0e \x01(\v2\x19.carillonlog.v1.OwnershipB\x04\x88\xb5\x18\x02R\townership\x125\n" +
+	"\x04cold\x18\x0f \x01(\v2\x1b.carillonlog.v1.ColdSummaryB\x04\x88\xb5\x18\x04R\x04cold\"\xb6\x01\n" +
+	"\vColdSummary\x12\x16\n" +
+	"\x06timers\x18\x01 \x01(\x04R\x06timers\x12\x10\n" +
+	"\x03sum\x18\x02 \x01(\x04R\x03sum\x12 \n" +
+	"\fnext_wake_ms\x18\x03 \x01(\x03R\n" +
+	"nextWakeMs\x12#\n" +
+	"\rnext_accepted\x18\x04 \x01(\x04R\fnextAccepted\x12\x16\n" +
+	"\x06strays\x18\x05 \x01(\bR\x06strays\x12\x1e\n" +
+	"\n" +
+	"tombstones\x18\x06 \x01(\x04R\n" +
+	"tombstones\"\xdb\x01\n" +
+	"\tColdQueue\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06timers\x18\x03 \x01(\x03R\x06timers\x12\x16\n" +
+	"\x06paused\x18\x04 \x01(\x03R\x06paused\x12\x1c\n" +
+	"\trecurring\x18\x05 \x01(\x03R\trecurring\x12#\n" +
+	"\rpayload_bytes\x18\x06 \x01(\x03R\fpayloadBytes\x12'\n" +
+	"\x0fattribute_bytes\x18\a \x01(\x03R\x0eattributeBytes\"L\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1d\n" +
 	"\n" +
@@ -6374,7 +6585,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -6429,14 +6640,16 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*EpochStart)(nil),                // 50: carillonlog.v1.EpochStart
 	(*Request)(nil),                   // 51: carillonlog.v1.Request
 	(*SnapshotHeader)(nil),            // 52: carillonlog.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),           // 53: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 54: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 55: carillonlog.v1.BackupHeader
-	(*PartialBackup)(nil),             // 56: carillonlog.v1.PartialBackup
-	(*CommandList)(nil),               // 57: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 58: carillonlog.v1.Result
-	(*ResultList)(nil),                // 59: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 60: google.protobuf.FieldOptions
+	(*ColdSummary)(nil),               // 53: carillonlog.v1.ColdSummary
+	(*ColdQueue)(nil),                 // 54: carillonlog.v1.ColdQueue
+	(*SnapshotTrailer)(nil),           // 55: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 56: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 57: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 58: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 59: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 60: carillonlog.v1.Result
+	(*ResultList)(nil),                // 61: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 62: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -6506,18 +6719,19 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	18, // 64: carillonlog.v1.Finished.health:type_name -> carillonlog.v1.Health
 	50, // 65: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
 	47, // 66: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	55, // 67: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	48, // 68: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	56, // 69: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
-	2,  // 70: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	58, // 71: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	58, // 72: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	60, // 73: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	74, // [74:74] is the sub-list for method output_type
-	74, // [74:74] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	73, // [73:74] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	53, // 67: carillonlog.v1.SnapshotHeader.cold:type_name -> carillonlog.v1.ColdSummary
+	57, // 68: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	48, // 69: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	58, // 70: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	2,  // 71: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	60, // 72: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	60, // 73: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	62, // 74: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	74, // [74:75] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -6551,7 +6765,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

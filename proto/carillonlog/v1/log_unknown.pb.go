@@ -652,6 +652,25 @@ func (m *SnapshotHeader) HasUnknown() bool {
 	if m.GetOwnership().HasUnknown() {
 		return true
 	}
+	if m.GetCold().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *ColdSummary) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *ColdQueue) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
 	return len(m.unknownFields) > 0
 }
 

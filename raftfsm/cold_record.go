@@ -1,0 +1,224 @@
+package raftfsm
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/bits"
+	"slices"
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// The cold store has two keys for each timer, and a third for one that recurs:
+//
+//	d position name   the record    for the loader, a forecast and a backup
+//	i name            its summary   to find a timer by its ID, and for lists
+//	r name            its summary   for the pass that re-arms recurring timers
+//
+// A name is the namespace, a zero byte and the ID. A position is two numbers of 8 bytes that sort as bytes. A value is
+//
+//	lead      varint: the next due time minus the wake time
+//	omitted   uvarint: what a summary leaves out of the timer's size in an answer; 0 in a record
+//	profile   1 byte of flags; queue and content type, each behind its length; the retry policy as five uvarints
+//	blob      as in table_record.go, but without slot and size, with an empty ID and profile 0
+//
+// A summary has no payload and no headers. Each value has its whole profile, so a store needs no dictionary.
+const (
+	recordPrefix    = "d"
+	summaryPrefix   = "i"
+	recurringPrefix = "r"
+
+	positionBytes = 16
+)
+
+// position is the place of a timer in the order in which timers must be in memory.
+type position struct {
+	// wake is when the timer leaves the wheel: its due time, or earlier if it may need a correction or expires.
+	wake     int64
+	accepted uint64
+}
+
+// firstPosition and lastPosition are before and behind those of all timers.
+var (
+	firstPosition = position{wake: math.MinInt64}
+	lastPosition  = position{wake: math.MaxInt64}
+)
+
+func (p position) before(q position) bool {
+	return p.wake < q.wake || p.wake == q.wake && p.accepted < q.accepted
+}
+
+func (p position) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(p.wake)^1<<63), p.accepted)
+}
+
+func positionFrom(b []byte) position {
+	return position{wake: int64(binary.BigEndian.Uint64(b) ^ 1<<63), accepted: binary.BigEndian.Uint64(b[8:])}
+}
+
+// positionOf is the position of a record.
+func (v *view) positionOf(r *record) position {
+	g := v.header(r)
+	wake := r.nextDue - g.leeway()
+	return position{wake: min(wake, cmp.Or(g.Expiry, wake)), accepted: r.accepted}
+}
+
+func coldName(namespace, id string) string { return namespace + "\x00" + id }
+
+func splitColdName(name string) (namespace, id string) {
+	namespace, id, _ = strings.Cut(name, "\x00")
+	return namespace, id
+}
+
+func appendRecordKey(b []byte, at position, name string) []byte {
+	return append(at.append(append(b, recordPrefix...)), name...)
+}
+
+// prefixEnd is the first key behind all that begin with a prefix. No prefix ends with 0xff, which is not in UTF-8.
+func prefixEnd(prefix string) []byte {
+	end := []byte(prefix)
+	end[len(end)-1]++
+	return end
+}
+
+// coldRecord is a timer outside the table. Its texts and bytes belong to a slab, or to the key and value that it was
+// read from.
+type coldRecord struct {
+	name    string
+	at      position
+	profile profile
+	record  record
+	body    body
+	// omitted is what a summary leaves out of the size.
+	omitted int
+}
+
+// coldRecordOf takes a record of the table.
+func (v *view) coldRecordOf(r *record) coldRecord {
+	c := coldRecord{at: v.positionOf(r), profile: v.profiles[r.profile], record: *r, body: v.body(r)}
+	c.name = coldName(c.profile.namespace, c.body.id)
+	return c
+}
+
+func (c *coldRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Repeats }
+
+func (c *coldRecord) queue() queueKey {
+	return queueKey{namespace: c.profile.namespace, queue: c.profile.queue}
+}
+
+// appendValue writes the value of the timer's record key.
+func (c *coldRecord) appendValue(b []byte) []byte {
+	b = binary.AppendVarint(b, c.record.nextDue-c.at.wake)
+	b = binary.AppendUvarint(b, uint64(c.omitted))
+	p := &c.profile
+	b = appendText(appendText(append(b, p.flags()), p.queue), p.contentType)
+	multiplier := bits.ReverseBytes64(math.Float64bits(p.retry.Multiplier)) // a round number then takes a byte or two
+	for _, n := range [...]int64{p.retry.Lease, p.retry.InitialBackoff, p.retry.MaxBackoff, int64(p.retry.MaxAttempts)} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	b = binary.AppendUvarint(b, multiplier)
+	r, content := c.record, c.body
+	r.profile, content.id = 0, ""
+	start := len(b)
+	b = content.appendBlob(b, &r)
+	return append(b[:start], blobInner(b[start:])...)
+}
+
+// appendSummary writes the value of the timer's other keys.
+func (c *coldRecord) appendSummary(b []byte) []byte {
+	summary := *c
+	summary.omitted = len(c.body.payload) + pairsSize(c.body.headers)
+	summary.body.payload, summary.body.headers = nil, nil
+	return summary.appendValue(b)
+}
+
+// appendBlob appends the blob of a timer that has no slot.
+func (c *body) appendBlob(b []byte, r *record) []byte {
+	inner := c.inner(r)
+	start, end := len(b), len(b)+blobSize(inner)
+	b = slices.Grow(b, end-start)[:end]
+	c.put(b[start:end:end], noSlot, r, inner)
+	return b
+}
+
+// read reads a key and its value, of any kind.
+func (c *coldRecord) read(key, value []byte) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("read the value of key %q: %v: %w", key, p, cold.ErrDamaged)
+		}
+	}()
+	c.name = nameInKey(key)
+	lead, b := cutVarint(value)
+	omitted, b := cutUvarint(b)
+	p := &c.profile
+	p.setFlags(b[0])
+	p.queue, b = cutText(b[1:])
+	p.contentType, b = cutText(b)
+	var numbers [5]uint64
+	for i := range numbers {
+		numbers[i], b = cutUvarint(b)
+	}
+	p.retry = RetryPolicy{
+		Lease:          int64(numbers[0]),
+		InitialBackoff: int64(numbers[1]),
+		MaxBackoff:     int64(numbers[2]),
+		MaxAttempts:    uint32(numbers[3]),
+		Multiplier:     math.Float64frombits(bits.ReverseBytes64(numbers[4])),
+	}
+	c.record.read(b)
+	c.body = bodyOf(b)
+	p.namespace, c.body.id = splitColdName(c.name)
+	c.at = position{wake: c.record.nextDue - lead, accepted: c.record.accepted}
+	c.omitted = int(omitted)
+	return nil
+}
+
+func nameInKey(key []byte) string {
+	if key[0] == recordPrefix[0] {
+		return borrow(key[1+positionBytes:])
+	}
+	return borrow(key[1:])
+}
+
+// readCopy is read for a key and a value that the caller does not own.
+func (c *coldRecord) readCopy(key, value []byte) error {
+	b := slices.Concat(key, value)
+	return c.read(b[:len(key)], b[len(key):])
+}
+
+// getCold reads the timer of a name; nil if the store has none.
+func getCold(store cold.View, name string) (*coldRecord, error) {
+	key := append([]byte(summaryPrefix), name...)
+	value, err := store.Get(key)
+	if value == nil || err != nil {
+		return nil, err
+	}
+	var summary coldRecord
+	if err := summary.read(key, value); err != nil {
+		return nil, err
+	}
+	return getColdAt(store, summary.at, name)
+}
+
+// getColdAt reads the timer of a summary.
+func getColdAt(store cold.View, at position, name string) (*coldRecord, error) {
+	key := appendRecordKey(nil, at, name)
+	value, err := store.Get(key)
+	if err != nil {
+		return nil, err
+	}
+	if value == nil {
+		return nil, fmt.Errorf("timer %q has a summary and no record: %w", name, cold.ErrDamaged)
+	}
+	c := new(coldRecord)
+	return c, c.read(key, value)
+}
+
+// sum is the timer's part of the state hash. scratch is a buffer.
+func (c *coldRecord) sum(scratch *[]byte) uint64 {
+	return timerSum(scratch, &c.profile, &c.record, &c.body)
+}

@@ -1,0 +1,95 @@
+package raftfsm
+
+import (
+	"fmt"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// Nobody reads a cold timer until it is due, and by then a second replica may have lost it too. A scrub reads them all.
+// The store checks its own checksums on the way; the scrub finds what those cannot, such as a record that is missing.
+
+// Scrub reads the whole store and compares it with the state hash. If they differ the replica stops, and the error wraps
+// cold.ErrDamaged. pace is told the size of each value, without the lock; the scrub ends if it returns false.
+func (f *FSM) Scrub(pace func(bytes int) bool) error {
+	f.mu.Lock()
+	if f.poison != nil {
+		f.mu.Unlock()
+		return nil
+	}
+	v := f.viewCold()
+	f.mu.Unlock()
+	defer v.close()
+	s := scrub{view: v}
+	for _, keys := range []struct {
+		prefix string
+		check  func(*coldRecord)
+	}{
+		{prefix: recordPrefix, check: s.record},
+		{prefix: summaryPrefix, check: func(c *coldRecord) { s.summaries -= s.hash(c, c.appendValue) }},
+		{prefix: recurringPrefix, check: func(c *coldRecord) { s.recurring -= s.hash(c, c.appendValue) }},
+	} {
+		wanted := true
+		err := v.each(keys.prefix, func(c *coldRecord) bool {
+			keys.check(c)
+			wanted = pace(len(s.scratch) + len(c.body.payload))
+			return wanted
+		})
+		if err != nil || !wanted {
+			return err
+		}
+	}
+	if s.strays == 0 {
+		v.foundNoStrays()
+	}
+	return v.fail(s.verdict())
+}
+
+// scrub is what one has found so far.
+type scrub struct {
+	view *coldView
+	// timers and sum are those of the records. passed counts those that the loader would never come to, strays those of
+	// another shard.
+	timers, passed, strays int
+	sum                    uint64
+	// summaries and recurring are the hashes of the summaries that the records call for, less those that were found.
+	summaries, recurring uint64
+	scratch              []byte
+}
+
+func (s *scrub) record(c *coldRecord) {
+	s.timers++
+	s.sum += c.sum(&s.scratch)
+	if c.at.before(s.view.next) {
+		s.passed++
+	}
+	if !s.view.part.has(c) {
+		s.strays++
+	}
+	summary := s.hash(c, c.appendSummary)
+	s.summaries += summary
+	if c.recurs() {
+		s.recurring += summary
+	}
+}
+
+func (s *scrub) hash(c *coldRecord, appendValue func([]byte) []byte) uint64 {
+	s.scratch = appendValue(appendText(s.scratch[:0], c.name))
+	return xxhash.Sum64(s.scratch)
+}
+
+func (s *scrub) verdict() error {
+	switch v := s.view; {
+	case s.timers != v.timers:
+		return fmt.Errorf("the store has %d timers, expected %d: %w", s.timers, v.timers, cold.ErrDamaged)
+	case s.sum != v.sum:
+		return fmt.Errorf("the hash of the store's timers is %016x, expected %016x: %w", s.sum, v.sum, cold.ErrDamaged)
+	case s.summaries != 0 || s.recurring != 0:
+		return fmt.Errorf("the store's index does not match its timers: %w", cold.ErrDamaged)
+	case s.passed > 0:
+		return fmt.Errorf("the loader has passed %d timers: %w", s.passed, cold.ErrDamaged)
+	}
+	return nil
+}

@@ -1,0 +1,363 @@
+package raftfsm
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// A spill has three steps, and Apply goes on beside all of them.
+//
+//  1. Plan: choose the far timers in a shared view of the table, and hide each behind a tombstone.
+//  2. Write them to the store, and delete what older tombstones hide.
+//  3. Finish: drop the tombstones. A timer that is still as it was written leaves the table; the tombstone of one that
+//     has changed stays, so a timer that is cancelled beside a spill does not come back.
+//
+// The state is whole after each step, so a snapshot may be taken at any time. Its checkpoint is made a moment later, and
+// must not have a write that was planned after the snapshot: the spill waits for such a checkpoint.
+
+// moveStep is how many timers are hidden, taken out or brought in under the lock at a time.
+const moveStep = 256
+
+// Steps of a spill and of a load, as Progress.Step is told.
+const (
+	StepSpillPlanned = "spill-planned"
+	StepSpillWritten = "spill-written"
+	StepSpillDone    = "spill-done"
+	StepLoadRead     = "load-read"
+	StepLoadDone     = "load-done"
+)
+
+// Progress follows a spill or a load. It is called without the lock.
+type Progress interface {
+	// Rest is called after each fraction of a millisecond of work.
+	Rest()
+	// Step is called when a step is done.
+	Step(name string)
+}
+
+// SpillLimits bound a spill by the memory that it frees.
+type SpillLimits struct {
+	// A spill that would free less than Least is not worth its write. It moves timers of at most about Most.
+	Least, Most int64
+}
+
+// spill is one under way.
+type spill struct {
+	f        *FSM
+	s        *state
+	progress Progress
+	// view is the table as it was when the timers were chosen.
+	view   view
+	timers []spilled
+	// tombstones are all that the write is about, the planned ones too.
+	tombstones []tombstone
+}
+
+// spilled is a timer that was chosen, with its slot and its part of the state hash.
+type spilled struct {
+	coldRecord
+	slot uint32
+	sum  uint64
+}
+
+// Spill moves far timers to the store, and deletes from it what has come back. It returns how many timers have left
+// memory. After an error the state is as it was. Spill must not run beside itself.
+func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) (int, error) {
+	f.mu.Lock()
+	s := f.s
+	if f.poison != nil || s.level < coldLevel || f.o.Cold.Stores == nil {
+		f.mu.Unlock()
+		return 0, nil
+	}
+	p := &spill{f: f, s: s, progress: progress, view: s.table.share()}
+	beyond, part, estimate := f.readerNow(DefaultNamespace)+s.cold.horizon, f.part(), s.cold.farBytes
+	f.mu.Unlock()
+	defer f.locked(s.table.release)
+
+	var far int64
+	if s.cold.horizon > 0 {
+		far = p.choose(beyond, part, limits.Most)
+	}
+	if !p.isWorthwhile(far-estimate, limits.Least) {
+		return 0, nil
+	}
+	err := p.hide(ctx)
+	if err == nil {
+		progress.Step(StepSpillPlanned)
+		err = p.write()
+	}
+	if err != nil {
+		return 0, p.abandon(err)
+	}
+	progress.Step(StepSpillWritten)
+	moved := p.finish()
+	progress.Step(StepSpillDone)
+	return moved, nil
+}
+
+// locked runs a function under the lock.
+func (f *FSM) locked(do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	do()
+}
+
+// inSteps calls do for the numbers below n, moveStep of them under the lock at a time. It ends early if the state has
+// been replaced.
+func (p *spill) inSteps(n int, do func(i int)) {
+	for first := 0; first < n; first += moveStep {
+		p.f.mu.Lock()
+		if p.f.s != p.s {
+			p.f.mu.Unlock()
+			return
+		}
+		for i := first; i < min(n, first+moveStep); i++ {
+			do(i)
+		}
+		p.s.table.heap.died = 0 // else the next entry would pay for compacting what has left
+		p.f.push()
+		p.f.mu.Unlock()
+		p.progress.Rest()
+	}
+}
+
+// choose takes timers that wake beyond an instant, up to so much memory. It returns the memory of all such timers.
+func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
+	v := &p.view
+	var scratch []byte
+	for slot := range uint32(len(v.pages) * pageSize) {
+		if slot%pageSize == 0 {
+			p.progress.Rest()
+		}
+		r := v.at(slot)
+		if r.where == 0 || r.nextDue <= beyond || !v.maySpill(&r) || v.positionOf(&r).wake <= beyond || !part.contains(v, &r) {
+			continue
+		}
+		if far < most {
+			c := v.coldRecordOf(&r)
+			p.timers = append(p.timers, spilled{coldRecord: c, slot: slot, sum: c.sum(&scratch)})
+		}
+		far += v.memoryOf(&r)
+	}
+	return far
+}
+
+// isWorthwhile corrects the estimate of far timers by what was found, and says whether the spill is to go on. A store
+// that has no timers, and gets none, is discarded.
+func (p *spill) isWorthwhile(correction, least int64) bool {
+	p.f.mu.Lock()
+	defer p.f.mu.Unlock()
+	c := &p.s.cold
+	c.farBytes = max(0, c.farBytes+correction)
+	worthwhile := p.s.coldStats().Reclaimable() >= least && len(p.timers)+len(c.tombstones) > 0
+	if c.timers == 0 && c.pins == 0 && (!worthwhile || len(p.timers) == 0) {
+		c.closeStore()
+		c.tombstones, c.hidden, c.strays = nil, map[string]int32{}, false
+		return false
+	}
+	return worthwhile
+}
+
+// hide gives each chosen timer a tombstone, and waits until no snapshot is without its checkpoint.
+func (p *spill) hide(ctx context.Context) error {
+	c := &p.s.cold
+	p.inSteps(len(p.timers), func(i int) {
+		t := &p.timers[i]
+		c.hide(tombstone{name: t.name, at: t.at, recurs: t.recurs(), planned: true})
+	})
+	for {
+		p.f.mu.Lock()
+		p.tombstones = c.tombstones
+		pins, unpinned := c.pins, c.unpinned
+		p.f.mu.Unlock()
+		if pins == 0 {
+			return nil
+		}
+		select {
+		case <-unpinned:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+var errReplaced = errors.New("the state was replaced")
+
+// write writes to the store, which it makes if there is none.
+func (p *spill) write() error {
+	store, err := p.openStore()
+	if err != nil {
+		return err
+	}
+	var records, summaries, recurring []cold.Change
+	var buffer changeBuffer
+	for i := range p.timers {
+		t := &p.timers[i]
+		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
+		records = append(records, cold.Change{Key: key, Value: buffer.add(t.appendValue)})
+		summary := buffer.add(t.appendSummary)
+		summaries = append(summaries, cold.Change{Key: buffer.key(summaryPrefix, t.name), Value: summary})
+		if t.recurs() {
+			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name), Value: summary})
+		}
+		if i%moveStep == 0 {
+			p.progress.Rest()
+		}
+	}
+	for _, t := range p.tombstones {
+		if t.planned {
+			continue
+		}
+		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
+		records = append(records, cold.Change{Key: key})
+		summaries = append(summaries, cold.Change{Key: buffer.key(summaryPrefix, t.name)})
+		if t.recurs {
+			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name)})
+		}
+	}
+	return store.Write(p.sorted(records), p.sorted(summaries), p.sorted(recurring))
+}
+
+func (p *spill) openStore() (cold.Store, error) {
+	var store cold.Store
+	p.f.locked(func() { store = p.s.cold.store })
+	if store != nil {
+		return store, nil
+	}
+	store, err := p.f.o.Cold.Stores.Create()
+	if err != nil {
+		return nil, err
+	}
+	p.f.mu.Lock()
+	defer p.f.mu.Unlock()
+	if p.f.s != p.s || p.f.closed {
+		store.Close()
+		return nil, errReplaced
+	}
+	p.s.cold.store = store
+	return store, nil
+}
+
+// sorted sorts changes by their keys. Where a key is both set and deleted, it is set.
+func (p *spill) sorted(changes []cold.Change) []cold.Change {
+	compared := 0
+	slices.SortFunc(changes, func(a, b cold.Change) int {
+		compared++
+		if compared%sortStep == 0 {
+			p.progress.Rest()
+		}
+		return cmp.Or(bytes.Compare(a.Key, b.Key), len(b.Value)-len(a.Value))
+	})
+	return slices.CompactFunc(changes, func(a, b cold.Change) bool { return bytes.Equal(a.Key, b.Key) })
+}
+
+// changeBuffer holds the keys and values of a write in few allocations.
+type changeBuffer struct{ free []byte }
+
+const changeBufferBytes = 256 << 10
+
+func (c *changeBuffer) add(appendTo func([]byte) []byte) []byte {
+	if cap(c.free) < changeBufferBytes/64 {
+		c.free = make([]byte, 0, changeBufferBytes)
+	}
+	b := appendTo(c.free)
+	c.free = b[len(b):]
+	return slices.Clip(b)
+}
+
+func (c *changeBuffer) key(prefix, name string) []byte {
+	return c.add(func(b []byte) []byte { return append(append(b, prefix...), name...) })
+}
+
+// abandon takes the planned tombstones back after nothing was written, and returns the error of the spill.
+func (p *spill) abandon(cause error) error {
+	c := &p.s.cold
+	p.inSteps(len(p.tombstones), func(int) {
+		if t := c.dropFirstTombstone(); !t.planned {
+			c.hide(t)
+		}
+	})
+	p.f.mu.Lock()
+	defer p.f.mu.Unlock()
+	switch {
+	case p.f.s != p.s || p.f.closed:
+		return nil
+	case errors.Is(cause, cold.ErrDamaged):
+		return p.f.failCold(p.s, cause)
+	}
+	return fmt.Errorf("shard %d: spill far timers: %w", p.f.o.Shard, cause)
+}
+
+// finish takes the timers that were written out of the table, and returns their number.
+func (p *spill) finish() (moved int) {
+	f, c := p.f, &p.s.cold
+	f.locked(func() {
+		c.generation++
+		c.absent = recentNames{}
+	})
+	rest := p.timers // their tombstones come in the same order
+	p.inSteps(len(p.tombstones), func(int) {
+		dropped := c.dropFirstTombstone()
+		if !dropped.planned {
+			return
+		}
+		t := &rest[0]
+		rest = rest[1:]
+		unchanged := p.isUnchanged(t)
+		if unchanged { // if it must stay, it is no reason for another spill
+			c.farBytes = max(0, c.farBytes-p.view.memoryOf(&t.record))
+		}
+		if unchanged && f.mayLeave(t) {
+			f.takeOut(t.slot, &t.coldRecord, t.sum)
+			moved++
+			return
+		}
+		dropped.planned = false
+		c.hide(dropped)
+	})
+	p.compact()
+	return moved
+}
+
+// isUnchanged says that the table has a timer as it was written. Called with mu held.
+func (p *spill) isUnchanged(t *spilled) bool {
+	table := &p.s.table
+	r := table.at(t.slot)
+	return r.where != 0 && table.profiles[r.profile] == t.profile &&
+		bytes.Equal(table.inner(r.where), p.view.inner(t.record.where))
+}
+
+// mayLeave says that a timer is still far and this shard's, and that the leader remembers nothing about its slot. Called
+// with mu held.
+func (f *FSM) mayLeave(t *spilled) bool {
+	r := f.s.table.at(t.slot)
+	near := t.at.wake <= f.readerNow(t.profile.namespace)+f.s.cold.horizon/2
+	if near || !f.owns(&r) || f.lead.flags.at(t.slot) != 0 || f.lead.followers[t.slot] != nil {
+		return false
+	}
+	touch, ok := f.lead.touches[t.slot]
+	if !ok {
+		return true
+	}
+	written := t.body.more().GetTouched()
+	return touch.closed != r.revision && (written == nil || touch.at < written.AtMs)
+}
+
+// compact gives back the slabs that the spill has left nearly empty.
+func (p *spill) compact() {
+	for more := true; more; p.progress.Rest() {
+		p.f.locked(func() {
+			table := &p.s.table
+			before := table.heap.used
+			table.heap.died = maxSlab
+			table.compact()
+			more = table.heap.used < before
+		})
+	}
+}

@@ -1,0 +1,320 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// Most timers are due far in the future, and need not be in memory until then. Such a timer is spilled to the cold
+// store, and comes back when it is nearly due (load) or when a call names it (fault in). Where a timer lies is a
+// replica's own business, like its slot: no result, count or hash depends on it, and moving it needs no log entry.
+//
+// The state is the table, over tombstones, over the store. A tombstone hides whatever the store has under a timer's
+// name, so a timer comes back without a write. Only a spill writes to the store, and it also deletes what is hidden.
+//
+// Invariants:
+//
+//  1. If a timer is in the table, the store has nothing under its name, or a tombstone hides that.
+//  2. A write to the store changes hidden keys only. So the state is the same before and after the write.
+//  3. No visible record of the store lies before coldTier.next, and no timer of its queue is dispatched from there on.
+//  4. A read of the store that fails stops the replica. It is never taken for "not found".
+
+// coldLevel is the feature level from which a snapshot may have cold timers.
+const coldLevel = 4
+
+// ColdOptions let a replica keep timers outside its memory. With the zero value it keeps none there.
+type ColdOptions struct {
+	Stores cold.Stores
+	// Horizon is how far ahead a timer must be due to be spilled, in milliseconds.
+	Horizon int64
+	// Failed is told that the replica must stop because its store cannot be read. It is called under the table's lock.
+	// May be nil.
+	Failed func(error)
+}
+
+// ColdStats is about the timers that are on disk, or could be.
+type ColdStats struct {
+	// Timers are in the store; they count among the pending and the paused ones. DiskBytes is the size of the store.
+	Timers    int
+	DiskBytes int64
+	// FarBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
+	FarBytes   int64
+	Tombstones int
+	// NextWake is when the first cold timer must be in memory, Unix milliseconds; 0 if there is none.
+	NextWake int64
+}
+
+// What a timer takes of memory beside its blob (slot, indexes and wheel), and what a tombstone takes, about.
+const timerOverhead, tombstoneBytes = 48, 160
+
+// Reclaimable is about the memory that a spill would free.
+func (c ColdStats) Reclaimable() int64 { return c.FarBytes + int64(c.Tombstones)*tombstoneBytes }
+
+// coldTier is the part of the state that is about the store. Guarded by FSM.mu.
+type coldTier struct {
+	// horizon is that of ColdOptions; 0 if nothing is ever spilled.
+	horizon int64
+	// store is nil until the first spill.
+	store cold.Store
+	// generation counts the writes to the store. What was read without the lock is good while it stays the same.
+	generation uint64
+
+	// timers, paused and sum are about the visible records, and so are namespaces and queues.
+	timers, paused int
+	sum            uint64
+	namespaces     map[string]*int
+	queues         map[queueKey]*coldCounts
+	// strays says that some of them may belong to another shard since a split.
+	strays bool
+	// next is at or before the first of them.
+	next position
+
+	// tombstones are only appended to and cut at the front, so views share them. hidden counts them by name.
+	tombstones []tombstone
+	hidden     map[string]int32
+	// absent has names that the store is known not to have.
+	absent recentNames
+	// held are the slots that wait for the loader.
+	held positionHeap[uint32]
+
+	// farBytes estimates the memory of the timers that could be spilled; each spill corrects it.
+	farBytes int64
+	// recurringSpilled counts the recurring timers that were spilled.
+	recurringSpilled uint64
+	// pins counts the snapshots that wait for their checkpoint; unpinned is closed when the last has it.
+	pins     int
+	unpinned chan struct{}
+	// watchers are the snapshots that note which timers move between table and store.
+	watchers []*Snapshot
+}
+
+// coldCounts are about the cold timers of one queue.
+type coldCounts struct{ timers, paused, recurring, payloadBytes, attributeBytes int64 }
+
+// tombstone hides a name, and says which keys the store may have for it.
+type tombstone struct {
+	name   string
+	at     position
+	recurs bool
+	// planned says that the keys are those which the spill under way is about to write.
+	planned bool
+}
+
+func newColdTier(o Options) coldTier {
+	c := coldTier{
+		next:       lastPosition,
+		namespaces: map[string]*int{},
+		queues:     map[queueKey]*coldCounts{},
+		hidden:     map[string]int32{},
+	}
+	if o.Cold.Stores != nil && o.TestClock == nil {
+		c.horizon = o.Cold.Horizon
+	}
+	return c
+}
+
+func (c *coldTier) hide(t tombstone) {
+	c.tombstones = append(c.tombstones, t)
+	c.hidden[t.name]++
+}
+
+// dropFirstTombstone takes the oldest tombstone away.
+func (c *coldTier) dropFirstTombstone() tombstone {
+	t := c.tombstones[0]
+	c.tombstones = c.tombstones[1:]
+	if n := c.hidden[t.name]; n > 1 {
+		c.hidden[t.name] = n - 1
+	} else {
+		delete(c.hidden, t.name)
+	}
+	if len(c.tombstones) == 0 { // give the memory of a large spill back
+		c.tombstones, c.hidden = nil, map[string]int32{}
+	}
+	return t
+}
+
+// count counts a timer into the store or, with a sign of -1, out of it.
+func (c *coldTier) count(r *coldRecord, sum uint64, sign int64) {
+	counts := coldCounts{
+		timers:         sign,
+		payloadBytes:   sign * int64(len(r.body.payload)),
+		attributeBytes: sign * r.body.attributeBytes(),
+	}
+	if r.profile.parked {
+		counts.paused = sign
+	}
+	if r.recurs() {
+		counts.recurring = sign
+	}
+	c.add(r.queue(), counts)
+	c.sum += uint64(sign) * sum
+	for _, snapshot := range c.watchers {
+		snapshot.moved = append(snapshot.moved, strings.Clone(r.name))
+	}
+}
+
+// add adds to the counts of a queue.
+func (c *coldTier) add(key queueKey, more coldCounts) {
+	if c.queues[key] == nil {
+		key = queueKey{namespace: strings.Clone(key.namespace), queue: strings.Clone(key.queue)}
+		c.queues[key] = new(coldCounts)
+		if c.namespaces[key.namespace] == nil {
+			c.namespaces[key.namespace] = new(int)
+		}
+		*c.namespaces[key.namespace]++
+	}
+	counts := c.queues[key]
+	counts.timers += more.timers
+	counts.paused += more.paused
+	counts.recurring += more.recurring
+	counts.payloadBytes += more.payloadBytes
+	counts.attributeBytes += more.attributeBytes
+	c.timers += int(more.timers)
+	c.paused += int(more.paused)
+	if counts.timers != 0 {
+		return
+	}
+	delete(c.queues, key)
+	queues := c.namespaces[key.namespace]
+	*queues--
+	if *queues == 0 {
+		delete(c.namespaces, key.namespace)
+	}
+}
+
+// records counts those of table and store.
+func (s *state) records() int { return s.table.count() + s.cold.timers }
+
+// extraWindowField is the number of Extra.window_ms.
+const extraWindowField = 5
+
+// maySpill says that nothing needs a record in memory but its own due time. The others are counted in an index that has
+// no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for each other,
+// and timers with a window, which are placed by counting each other.
+func (v *view) maySpill(r *record) bool {
+	p := &v.profiles[r.profile]
+	if r.attempt > 0 || p.isDead() || p.isReceipt() {
+		return false
+	}
+	if !p.extra {
+		return true
+	}
+	h := v.reportingOf(r)
+	may := !h.failing(r) && !h.missed && h.succeedWithin == 0
+	eachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
+		may = may && field != extraWindowField && field != extraFollowsField
+	})
+	return may
+}
+
+// memoryOf is about what a record takes of memory.
+func (v *view) memoryOf(r *record) int64 { return int64(len(v.inner(r.where))) + timerOverhead }
+
+// countFar keeps the estimate of what could be spilled. It drifts upwards, since far timers come near uncounted.
+func (s *state) countFar(r *record, sign int64) {
+	if c := &s.cold; c.horizon > 0 && r.nextDue-s.clock > c.horizon && s.table.maySpill(r) {
+		c.farBytes = max(0, c.farBytes+sign*s.table.memoryOf(r))
+	}
+}
+
+// bringIn moves a visible timer from the store into the table, and returns its record there. The sums and the usage of
+// the state count both tiers, so they stay. Called with mu held.
+func (f *FSM) bringIn(c *coldRecord) record {
+	s := f.s
+	r := c.record
+	r.profile = s.table.intern(s.seed, &c.profile)
+	slot := s.table.alloc()
+	s.table.set(slot, &r, &c.body)
+	s.byKey.put(s.hash(c.profile.namespace, c.body.id), slot)
+	s.order.put(slot)
+	s.count(&r, 1)
+	s.cold.count(c, c.sum(&s.scratch), -1)
+	s.cold.hide(tombstone{name: strings.Clone(c.name), at: c.at, recurs: c.recurs()})
+	f.arm(slot, &r)
+	return r
+}
+
+// takeOut is the reverse of bringIn, for a timer that the store has. Called with mu held.
+func (f *FSM) takeOut(slot uint32, c *coldRecord, sum uint64) {
+	s := f.s
+	r := s.table.at(slot)
+	s.count(&r, -1)
+	s.order.remove(slot)
+	s.byKey.remove(s.hash(c.profile.namespace, c.body.id), slot)
+	s.table.free(slot)
+	s.table.kill(r.where)
+	s.table.forgo(r.profile)
+	s.cold.count(c, sum, 1)
+	if c.at.before(s.cold.next) {
+		s.cold.next = c.at
+	}
+	if c.recurs() {
+		s.cold.recurringSpilled++
+	}
+	delete(f.lead.touches, slot)
+	f.ops = append(f.ops, Op{Kind: Disarm, Slot: slot})
+}
+
+// failCold stops the replica after the store of a state has failed. Nothing depends on a store that was replaced
+// meanwhile. It returns the error for the caller. Called with mu held.
+func (f *FSM) failCold(s *state, err error) error {
+	err = fmt.Errorf("shard %d: read far timers: %w", f.o.Shard, err)
+	if f.s == s && f.poison == nil {
+		f.poison = err
+		if f.o.Cold.Failed != nil {
+			f.o.Cold.Failed(err)
+		}
+	}
+	return err
+}
+
+// Err is the error that has stopped the replica; nil while it runs. What Get, List and UsageOf have said is true only if
+// Err is nil afterwards.
+func (f *FSM) Err() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.poison
+}
+
+// ColdStats is that part of Stats.
+func (f *FSM) ColdStats() ColdStats {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.coldStats()
+}
+
+func (s *state) coldStats() ColdStats {
+	c := &s.cold
+	stats := ColdStats{Timers: c.timers, FarBytes: c.farBytes, Tombstones: len(c.tombstones)}
+	if c.store != nil {
+		stats.DiskBytes = c.store.DiskBytes()
+	}
+	if c.timers > 0 {
+		stats.NextWake = c.next.wake
+	}
+	return stats
+}
+
+var errClosed = errors.New("the replica is closed")
+
+// Close gives up the store. A replica that had one stops.
+func (f *FSM) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.s.cold.store != nil && f.poison == nil {
+		f.poison = fmt.Errorf("shard %d: %w", f.o.Shard, errClosed)
+	}
+	f.s.cold.closeStore()
+	f.closed = true
+}
+
+func (c *coldTier) closeStore() {
+	if c.store != nil {
+		c.store.Close()
+		c.store = nil
+		c.generation++
+	}
+}

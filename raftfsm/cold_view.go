@@ -1,0 +1,167 @@
+package raftfsm
+
+import (
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// coldView is the cold timers as they were at one instant, to be read without the lock beside a shared view of the
+// table. Its methods are for one goroutine at a time.
+type coldView struct {
+	f *FSM
+	s *state
+	// store is nil if there were no cold timers, or if they are not to be read.
+	store      cold.View
+	tombstones []tombstone
+	// hidden has the names of the tombstones, once it is needed.
+	hidden map[string]bool
+
+	timers int
+	sum    uint64
+	queues map[queueKey]coldCounts
+	next   position
+	// part is what the shard owned; strays is that of coldTier.
+	part   Part
+	strays bool
+}
+
+// describeCold is a view that knows the counts and the tombstones, but cannot read. Called with mu held.
+func (f *FSM) describeCold() *coldView {
+	c := &f.s.cold
+	v := &coldView{f: f, s: f.s, part: f.part()}
+	if c.timers == 0 {
+		return v
+	}
+	v.tombstones, v.timers, v.sum, v.next, v.strays = c.tombstones, c.timers, c.sum, c.next, c.strays
+	v.queues = make(map[queueKey]coldCounts, len(c.queues))
+	for key, counts := range c.queues {
+		v.queues[key] = *counts
+	}
+	return v
+}
+
+// viewCold returns a view that must be closed. Called with mu held, on a replica that has not stopped.
+func (f *FSM) viewCold() *coldView {
+	v := f.describeCold()
+	if v.timers > 0 {
+		v.store = f.s.cold.store.View()
+	}
+	return v
+}
+
+func (v *coldView) close() {
+	if v.store != nil {
+		v.store.Close()
+		v.store = nil
+	}
+}
+
+func (v *coldView) hides(name string) bool {
+	if v.hidden == nil {
+		v.hidden = make(map[string]bool, len(v.tombstones))
+		for _, t := range v.tombstones {
+			v.hidden[t.name] = true
+		}
+	}
+	return v.hidden[name]
+}
+
+// scan visits the timers with keys from one on and below another, until visit returns false. A timer is valid until
+// visit returns.
+func (v *coldView) scan(from, below []byte, visit func(*coldRecord) bool) error {
+	if v.timers == 0 {
+		return nil
+	}
+	return v.fail(scanCold(v.store, from, below, func(c *coldRecord) bool { return v.hides(c.name) || visit(c) }))
+}
+
+// each is scan for all keys with a prefix.
+func (v *coldView) each(prefix string, visit func(*coldRecord) bool) error {
+	return v.scan([]byte(prefix), prefixEnd(prefix), visit)
+}
+
+// get reads the timer of a name; nil if there is none.
+func (v *coldView) get(name string) (*coldRecord, error) {
+	if v.timers == 0 || v.hides(name) {
+		return nil, nil
+	}
+	c, err := getCold(v.store, name)
+	return c, v.fail(err)
+}
+
+// fail stops the replica if a read has failed.
+func (v *coldView) fail(err error) error {
+	if err != nil {
+		v.f.locked(func() { err = v.f.failCold(v.s, err) })
+	}
+	return err
+}
+
+// foundNoStrays notes that a scan of all timers has met none of another shard.
+func (v *coldView) foundNoStrays() {
+	v.f.locked(func() {
+		if v.f.s == v.s && v.f.part() == v.part {
+			v.s.cold.strays = false
+		}
+	})
+}
+
+// scanCold is cold.View.Scan for timers, the hidden ones too.
+func scanCold(store cold.View, from, below []byte, visit func(*coldRecord) bool) error {
+	var c coldRecord
+	var unreadable error
+	err := store.Scan(from, below, func(key, value []byte) bool {
+		unreadable = c.read(key, value)
+		return unreadable == nil && visit(&c)
+	})
+	if unreadable != nil {
+		return unreadable
+	}
+	return err
+}
+
+// has is Has for a cold timer.
+func (p Part) has(c *coldRecord) bool { return p.Has(c.profile.namespace, c.body.id) }
+
+// add copies a cold timer into a view that belongs to no table, and returns its record there.
+func (v *view) add(c *coldRecord) record {
+	if len(v.slabs) == 0 {
+		v.slabs = make([][]byte, 2) // there is no slab 0
+	}
+	if n := len(v.profiles); n == 0 || v.profiles[n-1] != c.profile {
+		p := c.profile
+		p.namespace, p.queue, p.contentType = strings.Clone(p.namespace), strings.Clone(p.queue), strings.Clone(p.contentType)
+		v.profiles = append(v.profiles, p)
+	}
+	r := c.record
+	r.profile, r.where = uint32(len(v.profiles)-1), placeOf(1, len(v.slabs[1]))
+	v.slabs[1] = c.body.appendBlob(v.slabs[1], &r)
+	return r
+}
+
+// readerOf returns a stand-in for the FSM whose table is a view of cold timers. The code that filters and shows timers
+// reads them through it as it reads the table, with noSlot for their slot: the leader remembers nothing of a cold timer.
+// It is called, and the stand-in is used, with mu held.
+func (f *FSM) readerOf(v *view) *FSM {
+	if f.reader == nil {
+		f.reader = &FSM{o: f.o, s: new(state)}
+	}
+	from, to := f.s, f.reader.s
+	to.table.view = *v
+	to.epoch, to.clock, to.level, to.owns, to.begun = from.epoch, from.clock, from.level, from.owns, from.begun
+	f.reader.lead.led, f.reader.lead.epoch = f.lead.led, f.lead.epoch
+	return f.reader
+}
+
+// coldDue is dueOf for a cold timer that is not paused. It is called without the lock.
+func (f *FSM) coldDue(c *coldRecord) int64 {
+	if !c.profile.extra || decodeHeader(c.body.extra).leeway() == 0 {
+		return c.record.nextDue
+	}
+	var v view
+	r := v.add(c)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.readerOf(&v).trueDue(noSlot, &r, v.header(&r))
+}

@@ -1,0 +1,186 @@
+package raftfsm
+
+import (
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// A list walks table and store together in the order of IDs, and leaves cold timers where they are. It reads a stretch of
+// summaries without the lock, and merges them with the table under it.
+
+// coldStretch is how many summaries are read at a time.
+const coldStretch = 512
+
+// stretch is some summaries in the order of their keys, the hidden ones too.
+type stretch struct {
+	view   view
+	timers []stretchTimer
+	// more says that the store has further keys in the range.
+	more bool
+	// store is what they were read from; nil if nothing was read.
+	store cold.View
+	s     *state
+}
+
+type stretchTimer struct {
+	name    string
+	at      position
+	record  record
+	omitted int
+}
+
+// readStretch reads summaries from a key on and below another. It is called with mu held and lets go of it while it
+// reads; when it returns, the summaries that no tombstone hides are the cold timers of that range. The stretch must be
+// closed.
+func (f *FSM) readStretch(from, below []byte, most int) *stretch {
+	for f.poison == nil && f.s.cold.timers > 0 {
+		st := &stretch{s: f.s, store: f.s.cold.store.View()}
+		generation := st.s.cold.generation
+		f.mu.Unlock()
+		err := scanCold(st.store, from, below, func(c *coldRecord) bool {
+			st.more = len(st.timers) == most
+			if !st.more {
+				timer := stretchTimer{name: strings.Clone(c.name), at: c.at, record: st.view.add(c), omitted: c.omitted}
+				st.timers = append(st.timers, timer)
+			}
+			return !st.more
+		})
+		f.mu.Lock()
+		if err != nil {
+			_ = f.failCold(st.s, err) // the caller asks for Err
+		} else if f.s == st.s && st.s.cold.generation == generation {
+			return st
+		}
+		st.close()
+	}
+	return &stretch{}
+}
+
+func (st *stretch) close() {
+	if st.store != nil {
+		st.store.Close()
+	}
+}
+
+// walk is a list's way through the timers of its range.
+type walk struct {
+	f                 *FSM
+	query             ListQuery
+	namespace, prefix string
+	// stretch has the cold timers that are being visited.
+	stretch *stretch
+	// unfilled are the records of cold timers that have been shown, and still lack payload and headers.
+	unfilled map[*Record]stretchTimer
+}
+
+// visited is a timer on a walk. in is the FSM to read it through; all of it is valid until visit returns, the ID longer.
+type visited struct {
+	in     *FSM
+	slot   uint32
+	record record
+	id     string
+	choose func(slot uint32, r *record) bool
+	// cold is nil for a timer in the table.
+	cold *stretchTimer
+}
+
+func (f *FSM) newWalk(q ListQuery) *walk {
+	w := &walk{f: f, query: q}
+	w.namespace, w.prefix = q.indexRange()
+	return w
+}
+
+// fits says that the query chooses the timer, and that it is this shard's.
+func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.owns(&t.record) }
+
+// size is about what the timer takes in an answer.
+func (t *visited) size() int {
+	size := t.in.s.table.size(&t.record)
+	if t.cold != nil {
+		size += t.cold.omitted
+	}
+	return size
+}
+
+// show is the status of a visited timer. It is complete when from has returned.
+func (w *walk) show(t *visited) Status {
+	status := t.in.pending(t.slot, &t.record)
+	if t.cold != nil {
+		if w.unfilled == nil {
+			w.unfilled = map[*Record]stretchTimer{}
+		}
+		w.unfilled[status.Record] = *t.cold
+	}
+	return status
+}
+
+// unshow says that a status is not needed after all.
+func (w *walk) unshow(status Status) { delete(w.unfilled, status.Record) }
+
+// from visits the timers from an ID on, under the lock, until visit returns false. It lets go of the lock after each
+// stretch of so many cold timers.
+func (w *walk) from(start string, stretch int, visit func(*visited) bool) {
+	for more := true; more; {
+		w.f.locked(func() { start, more = w.step(start, stretch, visit) })
+		w.fill()
+		w.stretch.close()
+	}
+}
+
+// step visits one stretch, and returns where the next begins. Called with mu held.
+func (w *walk) step(start string, most int, visit func(*visited) bool) (next string, more bool) {
+	f := w.f
+	w.stretch = &stretch{}
+	if f.s.cold.namespaces[w.namespace] != nil {
+		first := summaryPrefix + coldName(w.namespace, start)
+		w.stretch = f.readStretch([]byte(first), prefixEnd(summaryPrefix+coldName(w.namespace, w.prefix)), most)
+	}
+	rest, last := w.stretch.timers, ""
+	hot := visited{in: f, choose: f.choice(w.query)}
+	onDisk := visited{slot: noSlot}
+	if len(rest) > 0 {
+		_, last = splitColdName(rest[len(rest)-1].name)
+		onDisk.in = f.readerOf(&w.stretch.view)
+		onDisk.choose = onDisk.in.choice(w.query)
+	}
+	stopped := false
+	visitColdUpTo := func(id string) {
+		for ; len(rest) > 0 && !stopped && rest[0].name[len(w.namespace)+1:] <= id; rest = rest[1:] {
+			if t := &rest[0]; f.s.cold.hidden[t.name] == 0 {
+				onDisk.record, onDisk.id, onDisk.cold = t.record, t.name[len(w.namespace)+1:], t
+				stopped = !visit(&onDisk)
+			}
+		}
+	}
+	table := &f.s.table
+	f.s.order.from(w.namespace, start, func(slot uint32) bool {
+		hot.slot, hot.record = slot, table.at(slot)
+		hot.id = borrow(table.id(&hot.record))
+		inRange := table.namespace(&hot.record) == w.namespace && strings.HasPrefix(hot.id, w.prefix)
+		if !inRange || w.stretch.more && hot.id > last {
+			return false
+		}
+		visitColdUpTo(hot.id)
+		stopped = stopped || !visit(&hot)
+		return !stopped
+	})
+	visitColdUpTo(last)
+	return last + "\x00", w.stretch.more && !stopped
+}
+
+// fill reads what the summaries of the last stretch have left out. It is called without the lock.
+func (w *walk) fill() {
+	defer clear(w.unfilled)
+	for shown, t := range w.unfilled {
+		c, err := getColdAt(w.stretch.store, t.at, t.name)
+		if err != nil {
+			w.f.locked(func() { _ = w.f.failCold(w.stretch.s, err) }) // the caller asks for Err
+			return
+		}
+		shown.Headers = pairsOf(c.body.headers, nil)
+		if len(c.body.payload) > 0 {
+			shown.Payload = c.body.payload
+		}
+	}
+}

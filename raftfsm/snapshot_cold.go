@@ -1,0 +1,224 @@
+package raftfsm
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+)
+
+// A snapshot does not write cold timers again: a checkpoint of the store lies beside it. Its header then has a
+// ColdSummary, and these messages come next:
+//
+//	cold queues   one ColdQueue each, by namespace and queue
+//	tombstones    runs of: position, 1 byte that says whether the timer recurs, name behind its length
+//
+// The state hash in the trailer is that of both tiers. Two replicas write equal bytes only if they have spilled alike.
+
+// SnapshotToPersist is Snapshot for one that is to be restored. No spill writes to the store until Attach or Release has
+// been called. Its cold timers cannot be exported.
+func (f *FSM) SnapshotToPersist() (*Snapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	snap, err := f.snapshot(f.describeCold)
+	if c := &f.s.cold; err == nil && c.timers > 0 {
+		if c.pins == 0 {
+			c.unpinned = make(chan struct{})
+		}
+		c.pins++
+		snap.pinned = c.store
+	}
+	return snap, err
+}
+
+// Attach makes the checkpoint of a snapshot from SnapshotToPersist in a new directory, if it has cold timers.
+func (s *Snapshot) Attach(dir string) error {
+	if s.cold.timers == 0 {
+		return nil
+	}
+	var store cold.Store
+	s.f.locked(func() { store = s.pinned })
+	if store == nil {
+		return errors.New("the snapshot cannot be persisted any more")
+	}
+	defer s.f.locked(s.unpin)
+	err := store.Checkpoint(dir)
+	if errors.Is(err, cold.ErrDamaged) {
+		return s.cold.fail(err)
+	}
+	return err
+}
+
+// unpin is called with mu held.
+func (s *Snapshot) unpin() {
+	if s.pinned == nil {
+		return
+	}
+	s.pinned = nil
+	c := &s.cold.s.cold
+	c.pins--
+	if c.pins == 0 {
+		close(c.unpinned)
+	}
+}
+
+// summary is the part of a snapshot's header that is about the store; nil if there are no cold timers.
+func (v *coldView) summary() *logv1.ColdSummary {
+	if v.timers == 0 {
+		return nil
+	}
+	return &logv1.ColdSummary{
+		Timers:       uint64(v.timers),
+		Sum:          v.sum,
+		NextWakeMs:   v.next.wake,
+		NextAccepted: v.next.accepted,
+		Strays:       v.strays,
+		Tombstones:   uint64(len(v.tombstones)),
+	}
+}
+
+func (v *coldView) write(w *snapshotWriter) error {
+	for _, key := range slices.SortedFunc(maps.Keys(v.queues), queueKey.compare) {
+		counts := v.queues[key]
+		err := w.message(kindColdQueue, &logv1.ColdQueue{
+			Namespace:      key.namespace,
+			Queue:          key.queue,
+			Timers:         counts.timers,
+			Paused:         counts.paused,
+			Recurring:      counts.recurring,
+			PayloadBytes:   counts.payloadBytes,
+			AttributeBytes: counts.attributeBytes,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	tombstones := run{w: w, kind: kindTombstones}
+	for _, t := range v.tombstones {
+		if err := tombstones.begin(positionBytes + 3 + len(t.name)); err != nil {
+			return err
+		}
+		recurs := byte(0)
+		if t.recurs {
+			recurs = 1
+		}
+		tombstones.b = appendText(append(t.at.append(tombstones.b), recurs), t.name)
+	}
+	return tombstones.flush()
+}
+
+func (k queueKey) compare(other queueKey) int {
+	return cmp.Or(cmp.Compare(k.namespace, other.namespace), cmp.Compare(k.queue, other.queue))
+}
+
+// eachTombstone reads a run of tombstones.
+func eachTombstone(b []byte, take func(tombstone)) error {
+	return readable(kindTombstones, func() error {
+		for len(b) > 0 {
+			t := tombstone{at: positionFrom(b), recurs: b[positionBytes] != 0}
+			t.name, b = cutText(b[positionBytes+1:])
+			t.name = strings.Clone(t.name)
+			take(t)
+		}
+		return nil
+	})
+}
+
+// coldQueue takes over the counts of a queue.
+func (d *restoring) coldQueue(m *logv1.ColdQueue) error {
+	if m.Timers <= 0 || m.Namespace == "" {
+		return fmt.Errorf("queue %q of namespace %q has %d cold timers: %w", m.Queue, m.Namespace, m.Timers, ErrCorrupt)
+	}
+	s := d.s
+	s.cold.add(queueKey{namespace: m.Namespace, queue: m.Queue}, coldCounts{
+		timers:         m.Timers,
+		paused:         m.Paused,
+		recurring:      m.Recurring,
+		payloadBytes:   m.PayloadBytes,
+		attributeBytes: m.AttributeBytes,
+	})
+	s.payloads += m.PayloadBytes
+	usage := s.usages.entry(m.Namespace)
+	usage.timers += m.Timers
+	usage.payloadBytes += m.PayloadBytes
+	usage.attributeBytes += m.AttributeBytes
+	return nil
+}
+
+// closeCold takes over the summary, once the messages that it counts have been read.
+func (d *restoring) closeCold() error {
+	c, m := &d.s.cold, d.header.Cold
+	if uint64(c.timers) != m.GetTimers() || uint64(len(c.tombstones)) != m.GetTombstones() {
+		return fmt.Errorf("%d cold timers and %d tombstones are not what the header counts: %w",
+			c.timers, len(c.tombstones), ErrCorrupt)
+	}
+	if m != nil {
+		c.sum, c.strays, c.next = m.Sum, m.Strays, position{wake: m.NextWakeMs, accepted: m.NextAccepted}
+		d.s.sum += m.Sum
+	}
+	return nil
+}
+
+// openCheckpoint gives a state that was read from a snapshot its store. The reader knows where the checkpoint is.
+func (s *state) openCheckpoint(from io.Reader, stores cold.Stores) (err error) {
+	if s.cold.timers == 0 {
+		return nil
+	}
+	if stores == nil {
+		return fmt.Errorf("the snapshot has %d timers on disk, and this replica has no store for them: %w",
+			s.cold.timers, ErrUnsupported)
+	}
+	attached, ok := from.(interface{ AttachedDir() string })
+	if !ok {
+		return fmt.Errorf("the files with %d timers of the snapshot are missing: %w", s.cold.timers, ErrCorrupt)
+	}
+	s.cold.store, err = stores.Open(attached.AttachedDir())
+	if errors.Is(err, cold.ErrDamaged) {
+		return fmt.Errorf("%w: %w", err, ErrCorrupt)
+	}
+	return err
+}
+
+// InspectCold gives the cold timers of a snapshot as records, in the order in which they wake. The store is one that was
+// opened from the snapshot's checkpoint.
+func InspectCold(snapshot io.Reader, store cold.Store, visit func(proto.Message) error) error {
+	d := &restoring{in: bufio.NewReaderSize(snapshot, 64<<10)}
+	err := d.magic()
+	hidden := map[string]bool{}
+	for kind := kindHeader; err == nil && rank(kind) <= rank(kindTombstones); {
+		var body []byte
+		kind, body, err = d.next()
+		if err == nil && kind == kindTombstones {
+			err = eachTombstone(body, func(t tombstone) { hidden[t.name] = true })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	v := store.View()
+	defer v.Close()
+	var refused error
+	err = scanCold(v, []byte(recordPrefix), prefixEnd(recordPrefix), func(c *coldRecord) bool {
+		if !hidden[c.name] {
+			refused = visit(c.message())
+		}
+		return refused == nil
+	})
+	return errors.Join(err, refused)
+}
+
+// message is the timer as a message that shares no memory with it.
+func (c *coldRecord) message() *logv1.Record {
+	var v view
+	r := v.add(c)
+	return new(recordMessage).of(&v, &r)
+}
