@@ -159,7 +159,10 @@ var mayImport = map[string][]string{
 		"raftfsm",
 		"proto/carillonlog/v1",
 	},
-	"shard":                    {"shard/group", "shard/executor", "shard/recur", "raftfsm", "proto/carillonlog/v1"},
+	"shard": {
+		"shard/group", "shard/executor", "shard/recur", "shard/tier", "raftfsm", "raftfsm/cold", "proto/carillonlog/v1",
+	},
+	"shard/tier":               {"raftfsm"},
 	"shard/group":              {"shard/executor"}, // its histograms
 	"shard/coldstore":          {"raftfsm/cold"},
 	"shard/segment":            {},

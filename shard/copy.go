@@ -8,8 +8,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// Snapshot is the state of this replica as it is. The caller releases it.
-func (s *Shard) Snapshot() (*raftfsm.Snapshot, error) { return s.fsm.Snapshot() }
+// Snapshot is the state of this replica as it is, for a split. The caller releases it.
+func (s *Shard) Snapshot() (*raftfsm.Snapshot, error) { return s.fsm.SnapshotToCopy() }
 
 // Hold takes a snapshot at the leader and stops it from applying entries, so that it answers no write, until resume is
 // called or the limit has passed. Timers still fire. resume returns nil if the snapshot has everything that was
@@ -21,7 +21,7 @@ func (s *Shard) Hold(limit time.Duration) (_ *raftfsm.Snapshot, resume func(cont
 	}
 	s.applying.Lock()
 	over := time.AfterFunc(limit, s.applying.Unlock)
-	snapshot, err := s.Snapshot()
+	snapshot, err := s.fsm.Snapshot()
 	return snapshot, func(ctx context.Context) error {
 		if !over.Stop() {
 			return fmt.Errorf("%w: shard %d resumed writes after %v", ErrUnavailable, s.c.ID, limit)

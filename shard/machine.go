@@ -192,12 +192,15 @@ func (s *Shard) count() raftfsm.Stats {
 }
 
 // Snapshot implements group.State.
-func (m machine) Snapshot() (group.Snapshot, error) { return m.s.fsm.Snapshot() }
+func (m machine) Snapshot() (group.Snapshot, error) { return m.s.fsm.SnapshotToPersist() }
 
 // Restore implements group.State.
 func (m machine) Restore(from io.Reader) (index uint64, err error) {
 	if err := m.s.restore(from); err != nil {
-		return 0, err
+		return 0, m.s.asDamage(err)
+	}
+	if m.s.member != nil {
+		m.s.member.Restored()
 	}
 	m.s.forgetParent()
 	index = m.s.count().AppliedIndex

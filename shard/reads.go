@@ -34,6 +34,9 @@ func (s *Shard) Get(ctx context.Context, namespace, id string) (raftfsm.Status, 
 		return raftfsm.Status{}, err
 	}
 	status, found := s.fsm.Get(namespace, id)
+	if err := s.checkRead(); err != nil {
+		return raftfsm.Status{}, err
+	}
 	if o := s.fsm.Ownership(); !(raftfsm.Part{Shard: s.c.ID, Modulus: o.Modulus}).Has(namespace, id) {
 		return raftfsm.Status{}, &MovedError{int(o.Shards)}
 	}
@@ -49,7 +52,11 @@ func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage
 	if err := s.read(ctx); err != nil {
 		return raftfsm.ListPage{}, err
 	}
-	return s.fsm.List(q), s.known(q.Shards)
+	page := s.fsm.List(q)
+	if err := s.checkRead(); err != nil {
+		return raftfsm.ListPage{}, err
+	}
+	return page, s.known(q.Shards)
 }
 
 // Forecast is a linearizable read: what falls due when, by queue. It ends with ctx. Only the leader answers
@@ -63,7 +70,7 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 		return nil, &InvalidError{Field: bad.Field, Value: fmt.Sprint(bad.Value), Limit: bad.Allowed}
 	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %v", ErrUnavailable, err)
 	}
 	return rows, s.known(q.Shards)
 }

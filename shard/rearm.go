@@ -40,20 +40,19 @@ func (r rules) Anchor(repeat *logv1.Repeat, notAfter int64) int64 {
 	return s.Anchor(-1) // a start of 0 means none
 }
 
-// Rearm looks through the table once and re-arms what is outdated. It returns how many timers that were, and whether
+// Rearm looks through the timers once and re-arms what is outdated. It returns how many timers that were, and whether
 // none is left over. Only the leader does it (*NotLeaderError).
 func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err error) {
-	epoch := s.Epoch()
+	epoch, spilled := s.Epoch(), s.fsm.RecurringSpilled()
 	complete = true
 	var cmds []*raftfsm.Command
-	for page := (raftfsm.OutdatedPage{More: true}); page.More; runtime.Gosched() {
+	for page := range s.outdatedPages {
 		if epoch == 0 || s.Epoch() != epoch {
 			return rearmed, false, s.NotLeader()
 		}
 		if err := ctx.Err(); err != nil {
 			return rearmed, false, err
 		}
-		page = s.fsm.Outdated(page.Next, s.d.Now().UnixMilli())
 		complete = complete && !page.Postponed
 		cmds = append(cmds, page.Commands...)
 		if len(cmds) == 0 || page.More && len(cmds) < raftfsm.MaxBatchItems/2 {
@@ -72,7 +71,23 @@ func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err erro
 		}
 		cmds = nil
 	}
-	return rearmed, complete, nil
+	return rearmed, complete && s.fsm.RecurringSpilled() == spilled, nil
+}
+
+// outdatedPages gives the pages of one pass: those of the timers on disk, then those of the timers in memory.
+func (s *Shard) outdatedPages(yield func(raftfsm.OutdatedPage) bool) {
+	for page := (raftfsm.OutdatedPage{More: true}); page.More; runtime.Gosched() {
+		page = s.fsm.OutdatedCold(page.NextCold, s.d.Now().UnixMilli())
+		if !yield(page) {
+			return
+		}
+	}
+	for page := (raftfsm.OutdatedPage{More: true}); page.More; runtime.Gosched() {
+		page = s.fsm.Outdated(page.Next, s.d.Now().UnixMilli())
+		if !yield(page) {
+			return
+		}
+	}
 }
 
 // ClockWentBack is that of raftfsm.FSM.

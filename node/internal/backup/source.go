@@ -60,6 +60,11 @@ func (s *Service) serveStep(ctx context.Context, _ peerrpc.Caller, request *logv
 		return &logv1.BackupFrame{}, loop.Each(len(src.resumes), func(i int) error { return src.resumes[i](ctx) })
 	}
 	part, more := src.next()
+	for _, snapshot := range src.snapshots {
+		if err := snapshot.Err(); err != nil {
+			return nil, err
+		}
+	}
 	return &logv1.BackupFrame{Records: part.GetRecords(), End: !more}, nil
 }
 

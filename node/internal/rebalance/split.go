@@ -144,7 +144,7 @@ func (s *split) copyChanges(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return snapshot.Err()
 }
 
 func (s *split) setCopied(snapshot *raftfsm.Snapshot) {
@@ -165,7 +165,7 @@ func (s *split) deleteHalf(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return snapshot.Err()
 }
 
 func (s *split) fence(step uint32) *raftfsm.Command {

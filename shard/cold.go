@@ -1,0 +1,48 @@
+package shard
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/shard/group"
+)
+
+// This file joins a replica to its node's tier, which moves far timers between memory and disk.
+
+func (s *Shard) coldOptions() raftfsm.ColdOptions {
+	if s.d.Tier == nil {
+		return raftfsm.ColdOptions{}
+	}
+	return raftfsm.ColdOptions{Stores: s.d.ColdStores, Horizon: s.d.Tier.Horizon().Milliseconds(), Failed: s.failCold}
+}
+
+// failCold stops a replica that cannot read its far timers. Its snapshots share the files of the store, so after damage
+// it needs the snapshot of another replica.
+func (s *Shard) failCold(err error) { s.Fail(s.asDamage(err)) }
+
+// asDamage turns an error about a damaged store into the group's; any other stays as it is.
+func (s *Shard) asDamage(err error) error {
+	if !errors.Is(err, cold.ErrDamaged) {
+		return err
+	}
+	s.d.Tier.CountDamage()
+	return &group.DamagedError{Path: s.c.Dir, Cause: err, Snapshots: true}
+}
+
+// leaveTier ends the moving of timers, and gives up the store.
+func (s *Shard) leaveTier() {
+	if s.member != nil {
+		s.member.Leave()
+		s.fsm.Close()
+	}
+}
+
+// checkRead is called after a read of the table. One that has failed on the disk has not seen all timers.
+func (s *Shard) checkRead() error {
+	if err := s.fsm.Err(); err != nil {
+		return fmt.Errorf("%w: %v", ErrUnavailable, err)
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package tier
+
+import (
+	"context"
+	"time"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+const (
+	// maxSpillBytes bounds the timers of one spill, which are in memory twice while they are written.
+	maxSpillBytes = 16 << 20
+	// Once a node has timers on disk, a replica that is calm spills all but 1/calmShare of the budget: what stays in
+	// memory is written with every snapshot and read at every start. It is calm if that has grown by less than
+	// 1/calmGrowth within calmTime.
+	calmShare  = 256
+	calmGrowth = 16
+	calmTime   = 5 * time.Second
+	// idleRetry and failureRetry put off a replica whose spill had nothing to do, or has failed.
+	idleRetry    = time.Second
+	failureRetry = 10 * time.Second
+	// snapshotEvery bounds the snapshots that spills ask for.
+	snapshotEvery = 10 * time.Second
+)
+
+// spillSchedule is what decides about the next spill of a replica.
+type spillSchedule struct {
+	notBefore time.Time
+	// calmSince is when the reclaimable memory was calmBytes.
+	calmSince time.Time
+	calmBytes int64
+	// snapshotOwed says that the last snapshot has timers that have been spilled since.
+	snapshotOwed bool
+	snapshotAt   time.Time
+}
+
+// isCalm notes how much is reclaimable now.
+func (s *spillSchedule) isCalm(now time.Time, bytes int64) bool {
+	if bytes < s.calmBytes || bytes > s.calmBytes+s.calmBytes/calmGrowth {
+		s.calmSince, s.calmBytes = now, bytes
+	}
+	return now.Sub(s.calmSince) >= calmTime
+}
+
+// candidate is a replica with what a spill of it would free.
+type candidate struct {
+	member *Member
+	bytes  int64
+}
+
+// spillOnce spills the replica that needs it most, if any does.
+func (t *Tier) spillOnce(ctx context.Context) (more bool) {
+	now := t.d.Monotonic()
+	budget := t.c.Budget
+	if budget == Off {
+		budget = DefaultConfig().Budget // for tombstones
+	}
+	var largest, calm, unused candidate
+	var total int64
+	onDisk := false
+	for _, m := range t.all() {
+		stats := m.table.ColdStats()
+		if t.c.Budget == Off {
+			stats.FarBytes = 0
+		}
+		c := candidate{member: m, bytes: stats.Reclaimable()}
+		total += c.bytes
+		onDisk = onDisk || stats.Timers > 0
+		m.requestOwedSnapshot(now)
+		isCalm := m.spills.isCalm(now, c.bytes)
+		if now.Before(m.spills.notBefore) {
+			continue
+		}
+		if c.bytes > largest.bytes {
+			largest = c
+		}
+		if isCalm && c.bytes > max(calm.bytes, budget/calmShare) {
+			calm = c
+		}
+		if stats.Timers == 0 && (stats.DiskBytes > 0 || stats.Tombstones > 0) {
+			unused = candidate{member: m, bytes: 2 * budget} // the store is discarded, unless there is much to spill
+		}
+	}
+	switch {
+	case largest.member != nil && total > budget:
+		t.spill(ctx, largest, now)
+	case calm.member != nil && onDisk:
+		t.spill(ctx, calm, now)
+	case unused.member != nil:
+		t.spill(ctx, unused, now)
+	default:
+		return false
+	}
+	return true
+}
+
+// spill spills a replica, unless its estimate turns out to be more than twice the truth.
+func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
+	m := c.member
+	limits := raftfsm.SpillLimits{Least: c.bytes / 2, Most: maxSpillBytes}
+	if t.c.Budget == Off {
+		limits.Most = 0
+	}
+	m.spills.notBefore = now.Add(tick)
+	m.use(ctx, func(ctx context.Context) {
+		before := m.table.ColdStats()
+		moved, err := m.table.Spill(ctx, limits, progress{log: m.log})
+		t.spilled.Add(uint64(moved))
+		switch {
+		case ctx.Err() != nil:
+		case err != nil:
+			t.failures.Add(1)
+			m.spills.notBefore = now.Add(failureRetry)
+			m.log.Warn("failed to move far timers to disk; they stay in memory", "error", err)
+		case moved > 0 || m.table.ColdStats().Tombstones < before.Tombstones:
+			m.spills.snapshotOwed = true
+		default:
+			m.spills.notBefore = now.Add(idleRetry)
+		}
+	})
+}
+
+// requestOwedSnapshot asks for a snapshot after a spill. It is small then, and spares the next start the log with the
+// timers that were spilled.
+func (m *Member) requestOwedSnapshot(now time.Time) {
+	if s := &m.spills; s.snapshotOwed && now.Sub(s.snapshotAt) >= snapshotEvery {
+		s.snapshotOwed, s.snapshotAt = false, now
+		m.requestSnapshot()
+	}
+}

@@ -1,0 +1,236 @@
+// Package tier decides when the far timers of a node move between memory and disk. raftfsm does the moving.
+//
+// All replicas of a node share one budget of memory for far timers. While they are within it nothing is spilled and no
+// store is opened. Beyond it the replica that has most is spilled, one at a time, which bounds the memory and the
+// processor time that spills take.
+//
+// Goroutines: Run starts three and waits for them. They spill, load and scrub; the loader has its own, so that it never
+// waits for the others. Any goroutine may call any method.
+package tier
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+)
+
+// Off is the Budget with which nothing is spilled, and what is on disk comes back.
+const Off = -1
+
+// Limits of a Config.
+const (
+	MinHorizon    = 2 * time.Second
+	MaxHorizon    = 366 * 24 * time.Hour
+	MinScrubEvery = time.Second
+)
+
+// Config shapes a Tier.
+type Config struct {
+	// Budget is how many bytes of far timers the node keeps in memory, or Off. Default 128 MiB.
+	Budget int64
+	// Horizon says which timers are far: those that are due later than this. They are loaded at half of it. Default 1 h.
+	Horizon time.Duration
+	// ScrubEvery is the time between two scrubs of a replica. Default 24 h.
+	ScrubEvery time.Duration
+}
+
+// DefaultConfig returns the defaults.
+func DefaultConfig() Config {
+	return Config{Budget: 128 << 20, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
+}
+
+// Validate names the first field that is out of its limits.
+func (c Config) Validate() error {
+	switch {
+	case c.Budget < Off:
+		return fmt.Errorf("invalid far-timer-memory %d: expected a number of bytes, or off", c.Budget)
+	case c.Horizon < MinHorizon || c.Horizon > MaxHorizon:
+		return fmt.Errorf("invalid far-horizon %v: expected %v to 366 days", c.Horizon, MinHorizon)
+	case c.ScrubEvery < MinScrubEvery:
+		return fmt.Errorf("invalid scrub-every %v: expected at least %v", c.ScrubEvery, MinScrubEvery)
+	}
+	return nil
+}
+
+// Deps are what a Tier needs of its node.
+type Deps struct {
+	// Now is the clock by which timers fire. Monotonic times the tier's own work; it is Now if nil.
+	Now, Monotonic func() time.Time
+	// Logger is the default logger if nil.
+	Logger *slog.Logger
+	// MayLoad is false while memory is nearly gone: timers then fire late, which is better than a node that dies. May be
+	// nil.
+	MayLoad func() bool
+}
+
+// Table is the state of one replica: *raftfsm.FSM.
+type Table interface {
+	ColdStats() raftfsm.ColdStats
+	Spill(context.Context, raftfsm.SpillLimits, raftfsm.Progress) (int, error)
+	Load(until int64, progress raftfsm.Progress) (loaded int, more bool, err error)
+	Scrub(pace func(bytes int) bool) error
+}
+
+// Stats count from the start of the process.
+type Stats struct {
+	// Spilled and Loaded count timers, Scrubs those that found a store whole.
+	Spilled, Loaded, Scrubs uint64
+	// Failures counts the spills that failed, Damaged the stores that were found damaged.
+	Failures, Damaged uint64
+	// LoadStalled says that timers are to be loaded, and there is no memory for them.
+	LoadStalled bool
+}
+
+// Tier moves the far timers of a node's replicas.
+type Tier struct {
+	// c and d are set before sharing.
+	c Config
+	d Deps
+
+	spilled, loaded, scrubs, failures, damaged atomic.Uint64
+	loadStalled                                atomic.Bool
+
+	mu sync.Mutex
+	// members is replaced, never written. Guarded by mu.
+	members []*Member
+}
+
+// New returns a Tier without replicas. Call Run to start it.
+func New(c Config, d Deps) *Tier {
+	if d.Logger == nil {
+		d.Logger = slog.Default()
+	}
+	if d.Monotonic == nil {
+		d.Monotonic = d.Now
+	}
+	if d.MayLoad == nil {
+		d.MayLoad = func() bool { return true }
+	}
+	return &Tier{c: c, d: d}
+}
+
+// Horizon is that of the Config.
+func (t *Tier) Horizon() time.Duration { return t.c.Horizon }
+
+// Stats reads the counters.
+func (t *Tier) Stats() Stats {
+	return Stats{
+		Spilled:     t.spilled.Load(),
+		Loaded:      t.loaded.Load(),
+		Scrubs:      t.scrubs.Load(),
+		Failures:    t.failures.Load(),
+		Damaged:     t.damaged.Load(),
+		LoadStalled: t.loadStalled.Load(),
+	}
+}
+
+// CountDamage counts a store that was found damaged, by whatever read.
+func (t *Tier) CountDamage() { t.damaged.Add(1) }
+
+// tick is how often the replicas are asked whether there is work. It is well below half of MinHorizon.
+const tick = 250 * time.Millisecond
+
+// Run moves timers until the context ends.
+func (t *Tier) Run(ctx context.Context) {
+	var loops sync.WaitGroup
+	loops.Go(func() { repeat(ctx, tick, t.spillOnce) })
+	loops.Go(func() { repeat(ctx, tick, t.loadOnce) })
+	loops.Go(func() { repeat(ctx, MinScrubEvery, t.scrubOnce) })
+	loops.Wait()
+}
+
+// repeat calls work at an interval, and at once again while it says that there is more.
+func repeat(ctx context.Context, interval time.Duration, work func(context.Context) (more bool)) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		for more := true; more && ctx.Err() == nil; {
+			more = work(ctx)
+		}
+	}
+}
+
+// Member is one replica in a Tier.
+type Member struct {
+	// These are set before sharing.
+	tier            *Tier
+	table           Table
+	requestSnapshot func()
+	log             *slog.Logger
+	// present ends when the replica leaves; using counts the work on it that is under way.
+	present context.Context
+	leave   context.CancelFunc
+	using   sync.WaitGroup
+
+	// restored says that the replica has a store from a snapshot, which no scrub has read.
+	restored atomic.Bool
+	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
+	spills  spillSchedule
+	scrubAt time.Time
+}
+
+// Add has the timers of a replica moved until Leave. requestSnapshot must not wait.
+func (t *Tier) Add(shard uint32, table Table, requestSnapshot func()) *Member {
+	m := &Member{tier: t, table: table, requestSnapshot: requestSnapshot, log: t.d.Logger.With("shard", shard)}
+	m.present, m.leave = context.WithCancel(context.Background())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.members = append(slices.Clone(t.members), m)
+	return m
+}
+
+func (t *Tier) all() []*Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.members
+}
+
+// Restored says that the replica's state was replaced by that of a snapshot.
+func (m *Member) Restored() { m.restored.Store(true) }
+
+// Leave takes the replica out, and waits for the work on it. It may be called again.
+func (m *Member) Leave() {
+	t := m.tier
+	t.mu.Lock()
+	t.members = slices.DeleteFunc(slices.Clone(t.members), func(other *Member) bool { return other == m })
+	m.leave()
+	t.mu.Unlock()
+	m.using.Wait()
+}
+
+// use does work on the replica, unless it has left. The work's context also ends when it leaves.
+func (m *Member) use(ctx context.Context, work func(context.Context)) {
+	m.tier.mu.Lock()
+	present := m.present.Err() == nil
+	if present {
+		m.using.Add(1)
+	}
+	m.tier.mu.Unlock()
+	if !present {
+		return
+	}
+	defer m.using.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(m.present, cancel)()
+	work(ctx)
+}
+
+// progress implements raftfsm.Progress.
+type progress struct{ log *slog.Logger }
+
+func (progress) Rest() { runtime.Gosched() }
+
+func (p progress) Step(name string) { p.log.Debug("cold tier step", "step", name) }
