@@ -11,8 +11,11 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
-// retryPause follows a failure of background work. Pebble would try again at once, and spin on a full disk.
-const retryPause = 10 * time.Second
+// A pause follows each failure of background work. Pebble would try again at once, and spin on a full disk.
+const (
+	firstPause   = 10 * time.Second
+	longestPause = 5 * time.Minute
+)
 
 // compactor decides when the compactions of one store run: one at a time in the whole node, not soon after a failure,
 // and never after damage. It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
@@ -68,6 +71,7 @@ func (c *compactor) isStopped() bool {
 
 // compactAll grants compactions until Pebble declines one. Only then will Pebble call TrySchedule again.
 func (c *compactor) compactAll(db pebble.DBForCompaction) {
+	pause := firstPause
 	for !c.isStopped() && c.health.damage() == nil {
 		select {
 		case c.turn <- struct{}{}:
@@ -82,15 +86,18 @@ func (c *compactor) compactAll(db pebble.DBForCompaction) {
 		if !accepted {
 			return
 		}
-		if c.failure.Load() != nil {
-			c.pause()
+		if c.failure.Load() == nil {
+			pause = firstPause
+			continue
 		}
+		c.sleep(pause)
+		pause = min(2*pause, longestPause)
 	}
 }
 
-func (c *compactor) pause() {
+func (c *compactor) sleep(duration time.Duration) {
 	select {
-	case <-time.After(retryPause):
+	case <-time.After(duration):
 	case <-c.stopped:
 	}
 }
@@ -123,13 +130,13 @@ func (c *compactor) backgroundError(err error) {
 		return
 	}
 	if !errors.Is(c.health.classify(err), cold.ErrDamaged) {
-		c.health.logger.Warn("cold store compaction failed; will retry", "err", err)
+		c.health.logger.Warn("cold store maintenance failed; will retry", "err", err)
 	}
 	// A compaction holds Pebble's main mutex here, and pauses in compactAll. The other job holds no lock, and this is
 	// the only place where it can be slowed.
 	failure := c.failure.Load()
 	if failure == nil || !errors.Is(err, *failure) {
-		c.pause()
+		c.sleep(firstPause)
 	}
 }
 

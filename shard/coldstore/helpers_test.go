@@ -2,10 +2,16 @@ package coldstore
 
 import (
 	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -79,4 +85,78 @@ func wantContent(t testing.TB, view cold.View, want []cold.Change) {
 	if !sameContent(got, want) {
 		t.Fatalf("the content differs: got %d keys, want %d", len(got), len(want))
 	}
+}
+
+// timers returns the two runs that add count timers, from number first on. They are due in the order of their numbers,
+// and their IDs are in no order. The records do not compress.
+func timers(first, count, recordBytes int) (due, ids []cold.Change) {
+	for n := first; n < first+count; n++ {
+		record := make([]byte, 0, recordBytes+8)
+		for random := rand.NewPCG(uint64(n), 0); len(record) < recordBytes; {
+			record = binary.BigEndian.AppendUint64(record, random.Uint64())
+		}
+		key := binary.BigEndian.AppendUint64([]byte("d"), uint64(n))
+		due = append(due, cold.Change{Key: key, Value: record})
+		ids = append(ids, cold.Change{Key: idKey(n), Value: key})
+	}
+	return due, sorted(ids)
+}
+
+func idKey(n int) []byte {
+	random := rand.NewPCG(uint64(n), 1)
+	return fmt.Appendf(nil, "idefault/%016x%016x", random.Uint64(), random.Uint64())
+}
+
+func sorted(runs ...[]cold.Change) []cold.Change {
+	changes := slices.Concat(runs...)
+	slices.SortFunc(changes, func(a, b cold.Change) int { return bytes.Compare(a.Key, b.Key) })
+	return changes
+}
+
+func deletesOf(run []cold.Change) (deletes []cold.Change) {
+	for _, change := range run {
+		deletes = append(deletes, cold.Change{Key: change.Key})
+	}
+	return deletes
+}
+
+func storeContent(store cold.Store) ([]cold.Change, error) {
+	view := store.View()
+	defer view.Close()
+	return content(view)
+}
+
+func wantStoreContent(t testing.TB, store cold.Store, want []cold.Change) {
+	t.Helper()
+	view := store.View()
+	defer view.Close()
+	wantContent(t, view, want)
+}
+
+// tablesOf returns the paths of a store's tables, oldest first.
+func tablesOf(of cold.Store) []string {
+	return must(filepath.Glob(filepath.Join(of.(*store).files.dir, "*"+tableSuffix)))
+}
+
+// pass lets time pass in a bubble, and waits until the background work that it has caused is done.
+func pass(duration time.Duration) {
+	<-time.After(duration)
+	synctest.Wait()
+}
+
+// overlapsForCompaction is how many writes to the same keys make a compaction due. The first goes to the last level.
+const overlapsForCompaction = 9
+
+// writeUntilCompaction writes the same timers until a compaction is due, and returns them.
+func writeUntilCompaction(t testing.TB, store cold.Store) []cold.Change {
+	due, ids := timers(0, 50, 100)
+	for range overlapsForCompaction {
+		check(t, store.Write(due, ids))
+	}
+	return slices.Concat(due, ids)
+}
+
+// isCompactionOutput tells whether an operation creates a table for a compaction. Those of Write have other names.
+func isCompactionOutput(op errorfs.Op) bool {
+	return op.Kind == errorfs.OpCreate && isTable(op.Path) && !strings.HasPrefix(filepath.Base(op.Path), "new-")
 }
