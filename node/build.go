@@ -13,6 +13,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/delivery"
 	"github.com/carillon-timers/carillon/node/internal/diagnostics"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/health"
@@ -52,6 +53,7 @@ type components struct {
 	zones     *recur.Zones    // nil stands for the embedded ones
 	tracer    *tracing.Tracer // nil without traces
 	resources *resources.Guard
+	farTimers *fartimers.Manager
 
 	// The cluster.
 	mux        *peer.Mux
@@ -109,6 +111,7 @@ func (n *Node) open() error {
 		}
 	}
 	n.buildResources()
+	n.buildFarTimers()
 
 	n.buildPeerPort()
 	n.buildLiveness()
@@ -153,6 +156,9 @@ func (n *Node) closeOpened() error {
 	}
 	if n.gossip != nil {
 		errs = append(errs, n.gossip.Close(0))
+	}
+	if n.farTimers != nil {
+		n.farTimers.Close()
 	}
 	if n.dataDir != nil {
 		errs = append(errs, n.dataDir.CloseLog(), n.dataDir.Close())

@@ -86,6 +86,7 @@ func (n *Node) checkup(started time.Time) *carillonv1.NodeCheckup {
 		c.SinceScrape = durationpb.New(n.mono().Sub(*scrapedAt))
 	}
 	n.checkResources(c)
+	n.checkFarTimers(c)
 	return c
 }
 
@@ -110,4 +111,15 @@ func (n *Node) checkResources(c *carillonv1.NodeCheckup) {
 	c.OpenFiles = int64(fdlimit.InUse())
 	c.OpenFilesLimit = int64(fdlimit.Limit())
 	c.OpenFilesLow = n.ports.DescriptorProblem() != ""
+}
+
+func (n *Node) checkFarTimers(c *carillonv1.NodeCheckup) {
+	status := n.farTimers.Status()
+	c.FarMemoryBytes = status.FarBytes
+	c.FarBudgetBytes = status.Budget
+	c.FarDiskBytes = status.DiskBytes
+	c.LoadLag = durationpb.New(status.LoadLag)
+	c.LoadStalled = status.LoadStalled
+	c.SpillsFailing = status.Failing
+	c.FarDamageFound = int64(status.Damaged)
 }

@@ -149,7 +149,9 @@ func (n *Node) buildLiveness() {
 	})
 }
 
-func (n *Node) paceCollector(ctx context.Context) error { return gcpacer.Run(ctx, n.mono) }
+func (n *Node) paceCollector(ctx context.Context) error {
+	return gcpacer.Run(ctx, n.mono, n.farTimers.CacheInHeap)
+}
 
 func (n *Node) buildClockSync() {
 	n.clockSync = clocksync.New(clocksync.Config{ElectionTimeout: n.config.ElectionTimeout}, clocksync.Deps{

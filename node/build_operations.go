@@ -19,7 +19,7 @@ func (n *Node) buildResources() {
 		Shards: func() map[int]resources.Shard {
 			shards := map[int]resources.Shard{}
 			for id, open := range n.replicas.OpenShards() {
-				shards[id] = open
+				shards[id] = sizedShard{open}
 			}
 			return shards
 		},
@@ -28,9 +28,10 @@ func (n *Node) buildResources() {
 				log.Reclaim()
 			}
 		},
-		DiskSpace:   n.deps.DiskSpace,
-		MemoryInUse: n.deps.MemoryInUse,
-		Logger:      n.log,
+		DiskSpace:            n.deps.DiskSpace,
+		MemoryInUse:          n.deps.MemoryInUse,
+		MemoryOutsideRuntime: func() int64 { return n.farTimers.CacheOutsideHeap() }, // that is built later
+		Logger:               n.log,
 	})
 }
 

@@ -8,9 +8,13 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/fartimers"
+	"github.com/carillon-timers/carillon/node/internal/fdlimit"
+	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 // openDataDir locks the data directory, checks it against the config, and opens the store of the Raft logs.
@@ -40,6 +44,21 @@ func (n *Node) openDataDir() error {
 		return n.checkShards(stored.Shards)
 	}
 	return nil
+}
+
+func (n *Node) buildFarTimers() {
+	n.farTimers = fartimers.New(fartimers.Config{
+		Tier:        tier.Config{Budget: n.config.FarTimerMemory, Horizon: n.config.FarHorizon, ScrubEvery: n.config.ScrubEvery},
+		MemoryLimit: n.resources.Memory().Limit.Bytes,
+		OpenFiles:   fdlimit.ForColdStores(fdlimit.Limit()),
+	}, fartimers.Deps{
+		Shards: n.shardStatuses,
+		// Timers that stay on disk are late, so only the last stage before the kernel kills the process stops the loader.
+		MayLoad:   func() bool { return n.resources.Memory().Level < memory.Critical },
+		Now:       n.now,
+		Monotonic: n.mono,
+		Logger:    n.log,
+	})
 }
 
 func (n *Node) buildReplicas() {
@@ -98,7 +117,7 @@ func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 	if n.config.MaxPending != 0 {
 		config.MaxPending = n.config.MaxPending
 	}
-	return replica.ShardSetup{
+	setup := replica.ShardSetup{
 		Config: config,
 		Deps: shard.Deps{
 			Loop:            n.loops[id%len(n.loops)],
@@ -117,7 +136,10 @@ func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 			Resources:       n.resources.ForShard(id),
 		},
 		Closed: func() { n.dispatcher.Forget(uint32(id)) },
-	}, nil
+	}
+	var err error
+	setup.Release, err = n.farTimers.Connect(config, &setup.Deps)
+	return setup, err
 }
 
 // checkClusterID refuses a data directory that belongs to another cluster than the pinned one.

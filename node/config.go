@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 // Limits of a node's configuration and of a cluster.
@@ -129,17 +130,28 @@ type Config struct {
 	// AppendEntries bounds the log entries, of up to 256 KiB each, in one message to a follower. 1 to 64; 0 means 16.
 	AppendEntries int
 	// MinFreeMiB is how much of the disk is kept for accepted timers. Below it the node's shards refuse new timers. With 0,
-	// the default, it is 1 GiB, or a third of a smaller disk, but at least 1.5 times a snapshot of the largest shard.
+	// the default, it is 1 GiB, or a third of a smaller disk. But it is at least 1.5 times the timers that the largest
+	// shard has in memory, plus those that it has on disk.
 	MinFreeMiB int
 	// MemoryLimit is how many bytes of memory the process may use, at least MinMemoryLimit. From 70 % of it the node's
 	// shards refuse new timers. While the node runs, the Go runtime's memory limit is set a little below it. With 0, the
 	// default, it is the least of the cgroup's limit, GOMEMLIMIT and the machine's memory.
 	MemoryLimit int64
 	// MaxPending bounds the pending, paused and dead timers of each shard that this node leads. 1 to 2,000,000,000; 0,
-	// the default, means 20,000,000.
+	// the default, means 100,000,000.
 	MaxPending int
-	Webhooks   WebhookConfig
-	Backups    BackupConfig
+	// FarTimerMemory is how many bytes of far timers the node keeps in memory. Beyond it they move to disk, from feature
+	// level 4; with 0 all of them do. Default FarTimerMemoryAuto; FarTimerMemoryOff keeps all timers in memory.
+	FarTimerMemory int64
+	// FarHorizon is how far ahead a timer must be due to count as far. It comes back from disk when half of that is left.
+	// 2 s to 365 days; default 1 h.
+	FarHorizon time.Duration
+	// ScrubEvery is how often a replica reads all its timers on disk, to find damage before they are due. 1 s to 365 days;
+	// default 24 h.
+	ScrubEvery time.Duration
+
+	Webhooks WebhookConfig
+	Backups  BackupConfig
 	// ZoneInfo has time-zone rules that are newer than those of this version: a directory of compiled files, such as
 	// /usr/share/zoneinfo, or a zip archive of one. It is read once. All nodes should have the same release. Default: the
 	// embedded rules.
@@ -194,6 +206,9 @@ func DefaultConfig() Config {
 		RejoinEvery:      15 * time.Second,
 		BootstrapWait:    500 * time.Millisecond,
 		SnapshotEntries:  int(shard.DefaultConfig().SnapshotEntries),
+		FarTimerMemory:   FarTimerMemoryAuto,
+		FarHorizon:       tier.DefaultConfig().Horizon,
+		ScrubEvery:       tier.DefaultConfig().ScrubEvery,
 		Webhooks:         defaultWebhookConfig(),
 		Version:          "dev",
 	}

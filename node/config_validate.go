@@ -57,6 +57,7 @@ func (c Config) Validate() error {
 		c.TLS.validate(),
 		c.Auth.validate(),
 		c.validateTraces(),
+		c.validateFarTimers(),
 		validClusterID(c.ClusterID),
 		validHeldLevel(c.HoldFeatureLevel),
 		within("BootstrapWait", c.BootstrapWait, 0, time.Minute, "0 to 1m"),

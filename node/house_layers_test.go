@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"directory"},
 	{"datadir", "gossip", "router", "nodereport"},
 	{"liveness", "clocksync", "listen", "inspect", "scan"},
-	{"replica", "resources", "limits"},
+	{"replica", "resources", "fartimers", "limits"},
 	{"membership", "backup", "testclock", "recurring", "deadlines", "tenant", "delivery", "fence"},
 	{"rebalance", "jobs", "health", "diagnostics"},
 	{"metrics", "httpserver", "clusterapi"},

@@ -43,6 +43,7 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 		Disk:               n.resources.Disk(),
 		Memory:             n.resources.Memory(),
 		ShortageRefused:    n.resources.Refused(),
+		FarTimers:          n.farTimers.Status(),
 		Forwarded:          n.router.Forwarded(),
 		Retried:            n.router.Retried(),
 		ProposalLatency:    n.router.ProposalLatency(),

@@ -14,6 +14,7 @@ type tasks struct {
 	clientPort, webhooks *task
 	background           []*task
 	timerLoops           []*task
+	farTimers            *task
 	shards, metadata     *task
 	segmentLog           *task // nil with the bolt log store
 	seeds                *task
@@ -30,6 +31,7 @@ func (n *Node) startTasks() tasks {
 		},
 		clientPort: n.start("client port", func(ctx context.Context) error { return n.server.Run(ctx, n.ports.Client) }),
 		webhooks:   n.start("webhooks", n.webhooks.Run),
+		farTimers:  n.start("far timers", n.farTimers.Run),
 		shards:     n.start("shards", n.runShards),
 		metadata:   n.start("metadata group", n.replicas.RunMetadata),
 		seeds:      n.start("gossip seeds", n.gossip.Run),

@@ -51,7 +51,10 @@ func (n *Node) stop(t tasks) error {
 	failed = errors.Join(failed, n.replicas.SaveInFlight(), n.unsentHandover.HandOver(ctx))
 
 	stop(t.timerLoops...)
-	stop(t.shards)
+	stop(t.farTimers, t.shards)
+	if failed == nil { // a shard that has not stopped may still read through the cache
+		n.farTimers.Close()
+	}
 	stop(t.metadata)
 	// A Raft group that has not stopped may still use the segment log. The log then stays open, and the data directory
 	// locked, until the process ends.

@@ -21,7 +21,8 @@ const (
 	// The headroom is at least minHeadroom, and at least a tenth of the live heap, which the scavenger leaves free anyway.
 	minHeadroom        = 32 << 20
 	minHeadroomDivisor = 10
-	// The headroom is at most maxHeadroom or the size of the live heap, which is Go's default, whichever is more.
+	// The headroom is at most maxHeadroom or the size of the live heap, which is Go's default, whichever is more. Neither
+	// bound counts caches: they are full by design, and headroom for them would double their cost.
 	maxHeadroom = 128 << 20
 	// defaultPercent is Go's default for GOGC.
 	defaultPercent = 100
@@ -48,6 +49,8 @@ type pacer struct {
 	mu sync.Mutex
 	// What follows is guarded by mu.
 	nodes int
+	// cached is how many bytes of the heap the caches of all nodes hold.
+	cached int64
 	// disabled says that somebody else has chosen GOGC.
 	disabled bool
 	percent  int
@@ -69,15 +72,20 @@ var process = &pacer{
 	},
 }
 
-// Run paces the collector until the context ends.
-func Run(ctx context.Context, monotonic func() time.Time) error {
+// Run paces the collector until the context ends. cacheBytes is how much of the heap the node's caches hold.
+func Run(ctx context.Context, monotonic func() time.Time, cacheBytes func() int64) error {
 	process.acquire(monotonic())
 	defer process.release()
+	var counted int64
+	defer func() { process.addCached(-counted) }()
 	for {
 		loop.Sleep(ctx, adjustEvery)
 		if ctx.Err() != nil {
 			return nil
 		}
+		held := cacheBytes()
+		process.addCached(held - counted)
+		counted = held
 		becameQuiet := process.adjust(monotonic())
 		if becameQuiet {
 			process.releaseMemory()
@@ -109,6 +117,12 @@ func (p *pacer) release() {
 	}
 }
 
+func (p *pacer) addCached(bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cached += bytes
+}
+
 // adjust sets GOGC anew. Doing so stops the world for a moment, so changes of a tenth or less are skipped.
 func (p *pacer) adjust(now time.Time) (becameQuiet bool) {
 	p.mu.Lock()
@@ -129,7 +143,7 @@ func (p *pacer) adjust(now time.Time) (becameQuiet bool) {
 	if current.live == 0 {
 		return false
 	}
-	percent := nextPercent(p.percent, current.live, p.share)
+	percent := nextPercent(p.percent, current.live, p.cached, p.share)
 	if math.Abs(float64(percent-p.percent))*10 > float64(p.percent) {
 		p.set(percent)
 		p.percent = percent
@@ -154,12 +168,13 @@ func (p *pacer) releaseMemory() {
 }
 
 // nextPercent scales the headroom by how far the collector's share is from its target, by a factor of two at most.
-func nextPercent(percent int, liveBytes uint64, share float64) int {
+func nextPercent(percent int, liveBytes uint64, cachedBytes int64, share float64) int {
 	live := float64(liveBytes)
+	uncached := live - float64(cachedBytes)
 	factor := min(max(share/targetShare, 0.5), 2)
 	headroom := float64(percent) / 100 * live * factor
-	headroom = max(headroom, minHeadroom, live/minHeadroomDivisor)
-	headroom = min(headroom, max(maxHeadroom, live))
+	headroom = max(headroom, minHeadroom, uncached/minHeadroomDivisor)
+	headroom = min(headroom, max(maxHeadroom, uncached))
 	return max(1, int(math.Round(headroom/live*100)))
 }
 

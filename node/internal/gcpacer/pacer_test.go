@@ -93,6 +93,20 @@ func TestCollectorIsPaced(t *testing.T) {
 	}
 }
 
+// Under load the headroom grows to the size of the live heap, which would make a cache cost twice its size.
+func TestCacheGetsNoHeadroom(t *testing.T) {
+	t.Parallel()
+	const MiB = 1 << 20
+	g := &fakeGC{sample: sample{live: 500 * MiB}, cost: 0.06, rate: 5000 * MiB}
+	p := g.pacer(false)
+	p.acquire(g.now)
+	p.addCached(300 * MiB)
+	g.run(p, 60)
+	if headroom := g.headroom() / MiB; headroom < 180 || headroom > 220 {
+		t.Errorf("the headroom is %.0f MiB, want the 200 MiB that are no cache", headroom)
+	}
+}
+
 // Who has set GOGC, by the environment or in the program, has chosen. Two nodes of one process adjust once a second
 // together, and the first that stops leaves the other its headroom.
 func TestCollectorIsLeftAlone(t *testing.T) {

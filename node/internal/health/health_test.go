@@ -218,18 +218,19 @@ func startReporter(level *slog.LevelVar) *peerrpc.Peers {
 	node := &fakeNode{clock: "clock", totals: replica.Totals{Fired: 4}}
 	peers := newPeers()
 	NewReporter(ReporterConfig{Node: "n1"}, ReporterDeps{
-		Peers:        peers,
-		State:        func() *directory.State { return directorytest.State(1, "n1") },
-		Record:       func() *datadir.Record { return &datadir.Record{MapVersion: 2, RulesVersion: 5} },
-		Replicas:     node,
-		Resources:    node,
-		Clock:        node,
-		CertProblem:  func() string { return "certificate" },
-		AddDeadNodes: func(*logv1.NodeReport) {},
-		Problems:     func() []string { return []string{"", "few descriptors"} },
-		CheckReady:   node.NotJoined,
-		LogLevel:     level,
-		Logger:       quiet,
+		Peers:           peers,
+		State:           func() *directory.State { return directorytest.State(1, "n1") },
+		Record:          func() *datadir.Record { return &datadir.Record{MapVersion: 2, RulesVersion: 5} },
+		Replicas:        node,
+		Resources:       node,
+		Clock:           node,
+		CertProblem:     func() string { return "certificate" },
+		FarTimerProblem: func() string { return "far timers" },
+		AddDeadNodes:    func(*logv1.NodeReport) {},
+		Problems:        func() []string { return []string{"", "few descriptors"} },
+		CheckReady:      node.NotJoined,
+		LogLevel:        level,
+		Logger:          quiet,
 	})
 	return peers
 }
@@ -246,6 +247,7 @@ func TestTheReporterAnswersItsPeers(t *testing.T) {
 		Disk:             "disk",
 		Memory:           "memory",
 		Certificate:      "certificate",
+		FarTimers:        "far timers",
 		DirectoryApplied: 9,
 		Seen:             map[uint32]uint64{0: 7},
 	}

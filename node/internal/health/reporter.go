@@ -62,6 +62,8 @@ type ReporterDeps struct {
 	Resources   Resources
 	Clock       MeasuredClock
 	CertProblem func() string
+	// FarTimerProblem says why timers do not move between memory and disk in time.
+	FarTimerProblem func() string
 	// AddDeadNodes adds to a report what this node does about dead members.
 	AddDeadNodes func(report *logv1.NodeReport)
 	// Problems returns the problems for which the report has no field. Empty texts are dropped.
@@ -102,6 +104,7 @@ func (r *Reporter) Report() *logv1.NodeReport {
 		Disk:        r.deps.Resources.DiskProblem(),
 		Memory:      r.deps.Resources.MemoryProblem(),
 		Certificate: r.deps.CertProblem(),
+		FarTimers:   r.deps.FarTimerProblem(),
 		Auth:        r.config.AuthRequired,
 		Issuer:      r.config.JWTIssuer,
 		Tls:         r.config.TLSStep,

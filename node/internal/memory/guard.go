@@ -52,6 +52,8 @@ type Config struct {
 	Limit int64
 	// Changed is called by Run when the level has changed.
 	Changed func(Status)
+	// OutsideRuntime is how many bytes the process has taken without the Go runtime. It may be nil.
+	OutsideRuntime func() int64
 	// Root is where /proc and /sys are, Usage measures the process, Collect collects its garbage. Default: the real ones.
 	Root    fs.FS
 	Usage   func() Usage
@@ -115,12 +117,12 @@ func (g *Guard) Run(ctx context.Context) error {
 
 // check finds the level, and returns when to look again.
 func (g *Guard) check(limit Limit) time.Duration {
-	before, usage := g.Status().Level, g.config.Usage()
+	before, usage := g.Status().Level, g.usage()
 	if g.inDoubt(before, limit, usage) {
 		began := time.Now()
 		g.config.Collect()
 		g.collectAt = time.Now().Add(max(maxInterval, collectParts*time.Since(began)))
-		usage = g.config.Usage()
+		usage = g.usage()
 	}
 	status := Status{Limit: limit, Used: limit.used(usage)}
 	status.Level = limit.levelOf(status.Used, before)
@@ -131,6 +133,14 @@ func (g *Guard) check(limit Limit) time.Duration {
 	headroom := limit.start(min(status.Level+1, Critical)) - status.Used - usage.Recent
 	seconds := min(float64(headroom)/fastestGrowth, maxInterval.Seconds())
 	return max(time.Duration(seconds*float64(time.Second)), minInterval)
+}
+
+func (g *Guard) usage() Usage {
+	usage := g.config.Usage()
+	if g.config.OutsideRuntime != nil {
+		usage.Live += g.config.OutsideRuntime()
+	}
+	return usage
 }
 
 // inDoubt says whether the level may have changed, which only a collection can tell. The runtime's own come too seldom:

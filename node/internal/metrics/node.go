@@ -17,6 +17,7 @@ func nodeTable(s *Snapshot) table {
 		statusTable(&s.Cluster),
 		timerTable(s),
 		resourceTable(s),
+		farTimerTable(&s.FarTimers),
 		backupTable(s),
 		logTable(s),
 		clientTable(&s.Clients),

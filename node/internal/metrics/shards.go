@@ -52,7 +52,7 @@ func openShardTable(s *shard.Status, now time.Time) table {
 	t.add("shard_state_index", s.StateIndex, "Log index of the last entry that the state has taken in.")
 	t.add("shard_state_hash", s.Hash&exactInFloat,
 		"The low 48 bits of the hash of the state at carillon_shard_state_index. Replicas at one index have the same.")
-	t.add("shard_pending_timers", s.Pending, "Pending timers.")
+	t.add("shard_pending_timers", s.Pending, "Pending timers, in memory and on disk.")
 	t.add("shard_payload_bytes", s.State.PayloadBytes, "Total payload size of the pending timers.")
 	t.add("shard_finished_timers", s.State.Finished, "Finished timers that are still retained.")
 	t.add("shard_remembered_requests", s.State.Requests, "Request IDs retained for deduplication.")

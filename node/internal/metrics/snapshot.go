@@ -5,6 +5,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/limits"
 	"github.com/carillon-timers/carillon/node/internal/memory"
@@ -44,6 +45,7 @@ type Snapshot struct {
 	ShortageRefused   int64
 	OpenFilesLow      bool
 	MaxPendingReached bool
+	FarTimers         fartimers.Status
 
 	Forwarded       int64
 	Retried         int64

@@ -20,7 +20,7 @@ const (
 // Disk is the state of the data directory's file system.
 type Disk struct {
 	FreeBytes int64
-	// ReserveBytes is what is kept for the acks and snapshots of accepted timers.
+	// ReserveBytes is what is kept for the acks, snapshots and compactions of accepted timers.
 	ReserveBytes int64
 }
 
@@ -55,8 +55,7 @@ func (g *Guard) measureDisk() {
 	}
 	reserve := g.config.MinFreeBytes
 	if reserve == 0 {
-		forSnapshot := g.largestSnapshotBytes.Load() * 3 / 2
-		reserve = max(min(defaultReserveBytes, size/reserveParts), forSnapshot)
+		reserve = max(min(defaultReserveBytes, size/reserveParts), g.rewriteBytes.Load())
 	}
 	wasLow := g.Disk().Low()
 	g.freeBytes.Store(free)
@@ -74,16 +73,18 @@ func (g *Guard) measureDisk() {
 func (g *Guard) compactWhenShort() {
 	disk := g.Disk()
 	shortHere := disk.FreeBytes < disk.ReserveBytes*3/2
-	var largest int64
+	var rewrite int64
 	for id, replica := range g.deps.Shards() {
 		size := replica.SnapshotBytes()
-		largest = max(largest, size)
+		// A compaction writes the files of far timers again while a snapshot keeps the old ones. So does a replica that
+		// receives a snapshot.
+		rewrite = max(rewrite, size*3/2+replica.ColdBytes())
 		shortAnywhere := slices.ContainsFunc(g.shortagesOf(id), func(s shortage) bool { return s.disk })
 		if shortHere || shortAnywhere {
 			replica.Compact(group.Shortage{Local: shortHere, FreeBytes: disk.FreeBytes, StateBytes: size})
 		}
 	}
-	g.largestSnapshotBytes.Store(largest)
+	g.rewriteBytes.Store(rewrite)
 	if shortHere {
 		g.deps.ReclaimLog()
 	}

@@ -43,6 +43,8 @@ type Gossip interface {
 // Shard is a replica on this node.
 type Shard interface {
 	SnapshotBytes() int64
+	// ColdBytes is the size of the files of its timers on disk.
+	ColdBytes() int64
 	Compact(group.Shortage)
 }
 
@@ -57,7 +59,9 @@ type Deps struct {
 	// DiskSpace and MemoryInUse measure, in bytes. If they are nil, the system is asked.
 	DiskSpace   func(dir string) (free, size int64, err error)
 	MemoryInUse func() int64
-	Logger      *slog.Logger
+	// MemoryOutsideRuntime is how many bytes count against the limit beside those. It may be nil.
+	MemoryOutsideRuntime func() int64
+	Logger               *slog.Logger
 }
 
 // Guard watches this node's memory and disk, and knows the shortages of the cluster.
@@ -69,7 +73,8 @@ type Guard struct {
 	changed loop.Signal // the memory's level, or gossip, has changed
 
 	freeBytes, reserveBytes atomic.Int64 // of the disk
-	largestSnapshotBytes    atomic.Int64
+	// rewriteBytes is the most space that one replica needs to write its state again.
+	rewriteBytes atomic.Int64
 	// shortages has this node's first, then those of the others by node ID. It is nil if there are none.
 	shortages atomic.Pointer[[]shortage]
 	refused   atomic.Int64
@@ -81,7 +86,7 @@ func New(config Config, deps Deps) *Guard {
 		deps.DiskSpace = diskSpace
 	}
 	g := &Guard{config: config, deps: deps, changed: loop.NewSignal()}
-	watched := memory.Config{Limit: config.MemoryLimit, Changed: g.onMemoryLevel}
+	watched := memory.Config{Limit: config.MemoryLimit, Changed: g.onMemoryLevel, OutsideRuntime: deps.MemoryOutsideRuntime}
 	if deps.MemoryInUse != nil {
 		watched.Usage = func() memory.Usage { return memory.Usage{Live: deps.MemoryInUse()} }
 		watched.Collect = func() {}

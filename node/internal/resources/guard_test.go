@@ -26,9 +26,9 @@ const (
 // machine is node n1 with its disk, its memory, its gossip and one replica. Shard 0 is on n1 and n2, shard 1 on n1 and n3.
 type machine struct {
 	*Guard
-	free, used, snapshot atomic.Int64
-	reclaimed            atomic.Bool
-	compacted            atomic.Pointer[group.Shortage]
+	free, used, cached, snapshot, cold atomic.Int64
+	reclaimed                          atomic.Bool
+	compacted                          atomic.Pointer[group.Shortage]
 
 	mu    sync.Mutex
 	peers map[string]gossip.Peer
@@ -39,13 +39,14 @@ func start(t *testing.T) *machine {
 	m.free.Store(10_000 * mib)
 	state := &directory.State{Placement: [][]string{{"n1", "n2"}, {"n1", "n3"}}}
 	m.Guard = New(Config{Node: "n1", MemoryLimit: memoryLimit}, Deps{
-		Gossip:      m,
-		State:       func() *directory.State { return state },
-		Shards:      func() map[int]Shard { return map[int]Shard{0: m} },
-		ReclaimLog:  func() { m.reclaimed.Store(true) },
-		DiskSpace:   func(string) (int64, int64, error) { return m.free.Load(), 20_000 * mib, nil },
-		MemoryInUse: m.used.Load,
-		Logger:      slog.New(slog.DiscardHandler),
+		Gossip:               m,
+		State:                func() *directory.State { return state },
+		Shards:               func() map[int]Shard { return map[int]Shard{0: m} },
+		ReclaimLog:           func() { m.reclaimed.Store(true) },
+		DiskSpace:            func(string) (int64, int64, error) { return m.free.Load(), 20_000 * mib, nil },
+		MemoryInUse:          m.used.Load,
+		MemoryOutsideRuntime: m.cached.Load,
+		Logger:               slog.New(slog.DiscardHandler),
 	})
 	go func() { _ = m.Run(t.Context()) }()
 	return m
@@ -53,6 +54,7 @@ func start(t *testing.T) *machine {
 
 func (m *machine) OnChange(loop.Signal)     {}
 func (m *machine) SnapshotBytes() int64     { return m.snapshot.Load() }
+func (m *machine) ColdBytes() int64         { return m.cold.Load() }
 func (m *machine) Compact(s group.Shortage) { m.compacted.Store(&s) }
 
 func (m *machine) Peers() map[string]gossip.Peer {
@@ -111,6 +113,10 @@ func TestTheDiskIsCompactedBeforeTimersAreRefused(t *testing.T) {
 		}
 		m.free.Store(1500 * mib)
 		m.expect(t, 1, raftfsm.NewTimers, "")
+		m.cold.Store(2000 * mib) // and with the timers on disk
+		m.expect(t, 1, raftfsm.NewTimers, "the disk of node n1")
+		m.free.Store(3500 * mib)
+		m.expect(t, 1, raftfsm.NewTimers, "")
 	})
 }
 
@@ -127,5 +133,7 @@ func TestMemoryRefusesNewTimersFirst(t *testing.T) {
 		}
 		m.used.Store(0)
 		m.expect(t, 0, raftfsm.NewTimers, "")
+		m.cached.Store(memoryLimit / 100 * 72)
+		m.expect(t, 0, raftfsm.NewTimers, "the memory of node n1")
 	})
 }

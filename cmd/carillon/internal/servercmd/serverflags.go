@@ -25,6 +25,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	section("Addresses", addressFlags)
 	section("Security", securityFlags)
 	section("Resource limits", limitFlags)
+	section("Far timers", farTimerFlags)
 	section("Webhooks", func(f *pflag.FlagSet, c *node.Config) { webhookFlags(f, &c.Webhooks) })
 	section("Scheduled backups", func(f *pflag.FlagSet, c *node.Config) { backupFlags(f, &c.Backups) })
 	section(tuningSection, tuningFlags)
@@ -121,7 +122,41 @@ func limitFlags(f *pflag.FlagSet, c *node.Config) {
 	cliflag.IntVar(f, &c.MinFreeMiB, "min-free", 1, 1<<30,
 		"refuse new timers while the disk has less than this many `MiB` free (default 1024, or a third of a small disk)")
 	cliflag.IntVar(f, &c.MaxPending, "max-pending", 1, 2_000_000_000,
-		"refuse new timers for a shard that holds this `number` of pending, paused and dead timers (default 20,000,000)")
+		"refuse new timers for a shard that holds this `number` of pending, paused and dead timers (default 100,000,000)")
+}
+
+func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
+	budget := cliflag.FuncValue{
+		Kind: "size",
+		Show: func() string {
+			switch c.FarTimerMemory {
+			case node.FarTimerMemoryAuto:
+				return ""
+			case node.FarTimerMemoryOff:
+				return "off"
+			}
+			return fmt.Sprint(c.FarTimerMemory)
+		},
+		Parse: func(text string) error {
+			switch strings.ToLower(strings.TrimSpace(text)) {
+			case "off", "false": // Helm turns an unquoted off into false
+				c.FarTimerMemory = node.FarTimerMemoryOff
+				return nil
+			}
+			size, err := input.Amount(text)
+			if err != nil {
+				return exit.Expected("a size such as 128MiB, 0 to move every far timer to disk, or off to move none")
+			}
+			c.FarTimerMemory = size
+			return nil
+		},
+	}
+	f.Var(budget, "far-timer-memory", "move far timers to disk when they take more memory than this `size`; "+
+		"off keeps all timers in memory (default 128MiB, but at most an eighth of the memory limit)")
+	cliflag.DurationVar(f, &c.FarHorizon, "far-horizon",
+		"count a timer as far if it is due later than this `duration`; it comes back from disk when half of that is left")
+	cliflag.DurationVar(f, &c.ScrubEvery, "scrub-every",
+		"the `duration` between two checks of all timers on disk for damage")
 }
 
 func backupFlags(f *pflag.FlagSet, c *node.BackupConfig) {
@@ -236,6 +271,8 @@ var flagOfField = map[string]string{
 	"Backups.Every":        "backup-every",
 	"Backups.Keep":         "backup-keep",
 	"Backups.EncryptTo":    "backup-encrypt-to",
+	"FarHorizon":           "far-horizon",
+	"ScrubEvery":           "scrub-every",
 	"StopTimeout":          "stop-timeout",
 	"ClockGuard":           "clock-guard",
 	"Timeouts":             "timeouts",

@@ -1,0 +1,106 @@
+package fartimers
+
+import (
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/tier"
+)
+
+const mib = 1 << 20
+
+var now = time.Unix(1_800_000_000, 0)
+
+func newManager(t *testing.T, replicas ...raftfsm.ColdStats) *Manager {
+	statuses := map[int]shard.Status{}
+	for id, stats := range replicas {
+		statuses[id] = shard.Status{State: raftfsm.Stats{Cold: stats}}
+	}
+	m := New(Config{Tier: tier.DefaultConfig(), OpenFiles: 64}, Deps{
+		Shards:    maps.All(statuses),
+		Now:       func() time.Time { return now },
+		Monotonic: func() time.Time { return now },
+		Logger:    slog.New(slog.DiscardHandler),
+	})
+	t.Cleanup(m.Close)
+	return m
+}
+
+// With a budget of 128 MiB, a node of 128 MiB would refuse new timers before it had spilled one.
+func TestBudgetAndCacheFollowTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ option, limit, budget, cache int64 }{
+		{option: AutoBudget, limit: 64 * mib, budget: 8 * mib, cache: 16 * mib},
+		{option: AutoBudget, limit: 512 * mib, budget: 64 * mib, cache: 32 * mib},
+		{option: AutoBudget, limit: 65536 * mib, budget: 128 * mib, cache: 256 * mib},
+		{option: AutoBudget, limit: 0, budget: 128 * mib, cache: 256 * mib},
+		{option: 300 * mib, limit: 512 * mib, budget: 300 * mib, cache: 32 * mib},
+		{option: 0, limit: 512 * mib, budget: 0, cache: 32 * mib},
+		{option: tier.Off, limit: 512 * mib, budget: tier.Off, cache: 32 * mib},
+	} {
+		config := Config{Tier: tier.Config{Budget: c.option}, MemoryLimit: c.limit}
+		if config.budget() != c.budget || config.cacheBytes() != c.cache {
+			t.Errorf("%+v: got a budget of %d and a cache of %d", c, config.budget(), config.cacheBytes())
+		}
+	}
+}
+
+func TestStatusAddsUpTheReplicas(t *testing.T) {
+	t.Parallel()
+	early := raftfsm.ColdStats{Timers: 5, DiskBytes: 1000, FarBytes: 30, NextWake: now.Add(time.Hour).UnixMilli()}
+	late := raftfsm.ColdStats{Timers: 2, DiskBytes: 500, Tombstones: 1, NextWake: now.Add(-time.Minute).UnixMilli()}
+	if got := newManager(t, early, raftfsm.ColdStats{}).Status(); got.LoadLag != 0 || got.Problem() != "" {
+		t.Errorf("nothing is due, but the lag is %v and the problem %q", got.LoadLag, got.Problem())
+	}
+	got := newManager(t, early, late, raftfsm.ColdStats{}).Status()
+	want := Status{Timers: 7, Tombstones: 1, DiskBytes: 1500, FarBytes: 30, Budget: 128 * mib, LoadLag: time.Minute}
+	if got != want || got.Problem() != "has timers on disk that were due 1m0s ago" {
+		t.Errorf("got %+v with the problem %q, want %+v", got, got.Problem(), want)
+	}
+}
+
+func TestAFailureIsAProblemForAWhile(t *testing.T) {
+	t.Parallel()
+	var failures recentEvents
+	for _, look := range []struct {
+		after time.Duration
+		count uint64
+		want  bool
+	}{
+		{0, 0, false},
+		{time.Hour, 1, true},
+		{time.Hour + failureLasts/2, 1, true},
+		{time.Hour + failureLasts, 1, false},
+		{2 * time.Hour, 3, true},
+	} {
+		if got := failures.observe(look.count, now.Add(look.after)); got != look.want {
+			t.Errorf("%+v: got %v", look, got)
+		}
+	}
+}
+
+// A node that is killed leaves its live stores behind, and their files would take disk space for ever.
+func TestStoresOfAnEarlierRunAreRemoved(t *testing.T) {
+	t.Parallel()
+	config := shard.DefaultConfig()
+	config.Dir = t.TempDir()
+	left := filepath.Join(config.Dir, storesDir, "1")
+	if err := os.MkdirAll(left, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	var deps shard.Deps
+	release, err := newManager(t).Connect(config, &deps)
+	if err != nil {
+		t.Fatal(err)
+	}
+	release()
+	if _, err := os.Stat(left); !os.IsNotExist(err) || deps.Tier == nil || deps.ColdStores == nil {
+		t.Errorf("the old store: %v; the shard has the tier %v and the stores %v", err, deps.Tier, deps.ColdStores)
+	}
+}

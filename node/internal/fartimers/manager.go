@@ -1,0 +1,136 @@
+package fartimers
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/coldstore"
+	"github.com/carillon-timers/carillon/shard/tier"
+)
+
+// AutoBudget is the Config.Tier.Budget that follows the memory limit.
+const AutoBudget = tier.Off - 1
+
+const (
+	// By default far timers may take one part in budgetParts of the memory limit, up to the tier's own default.
+	budgetParts = 8
+	// The cache takes one part in cacheParts of the memory limit, within these bounds.
+	cacheParts    = 16
+	minCacheBytes = 16 << 20
+	maxCacheBytes = coldstore.DefaultCacheBytes
+	// storesDir is where a replica's directory has its stores.
+	storesDir = "cold"
+)
+
+// Config says what far timers may use.
+type Config struct {
+	// Tier may have AutoBudget.
+	Tier tier.Config
+	// MemoryLimit is the node's, in bytes; 0 if it is not known.
+	MemoryLimit int64
+	// OpenFiles is how many files the stores of all replicas may keep open.
+	OpenFiles int
+}
+
+// budget is how many bytes of far timers stay in memory.
+func (c Config) budget() int64 {
+	switch most := tier.DefaultConfig().Budget; {
+	case c.Tier.Budget != AutoBudget:
+		return c.Tier.Budget
+	case c.MemoryLimit == 0:
+		return most
+	default:
+		return min(most, c.MemoryLimit/budgetParts)
+	}
+}
+
+// cacheBytes is the most that the stores' cache holds.
+func (c Config) cacheBytes() int64 {
+	if c.MemoryLimit == 0 {
+		return maxCacheBytes
+	}
+	return min(max(c.MemoryLimit/cacheParts, minCacheBytes), maxCacheBytes)
+}
+
+// Deps are what a Manager needs from the rest of the node.
+type Deps struct {
+	// Shards yields the open replicas.
+	Shards iter.Seq2[int, shard.Status]
+	// MayLoad is false while memory is nearly gone.
+	MayLoad   func() bool
+	Now       func() time.Time
+	Monotonic func() time.Time
+	Logger    *slog.Logger
+}
+
+// Manager has the tier and the cache of a node.
+type Manager struct {
+	// These are set before sharing.
+	deps   Deps
+	budget int64
+	tier   *tier.Tier
+	cache  *coldstore.Cache
+
+	mu sync.Mutex
+	// failures is guarded by mu.
+	failures recentEvents
+}
+
+// New returns a Manager. It touches no disk, and takes no memory to speak of until timers spill.
+func New(config Config, deps Deps) *Manager {
+	config.Tier.Budget = config.budget()
+	return &Manager{
+		deps:   deps,
+		budget: config.Tier.Budget,
+		tier: tier.New(config.Tier, tier.Deps{
+			Now:       deps.Now,
+			Monotonic: deps.Monotonic,
+			Logger:    deps.Logger,
+			MayLoad:   deps.MayLoad,
+		}),
+		// The rest of the files is for a compaction and for the reads in progress.
+		cache: coldstore.NewCache(config.cacheBytes(), config.OpenFiles*3/4),
+	}
+}
+
+// Run moves timers until the context ends.
+func (m *Manager) Run(ctx context.Context) error {
+	m.tier.Run(ctx)
+	return nil
+}
+
+// Connect gives a shard that is being opened the tier and its stores. release waits until the stores are gone.
+func (m *Manager) Connect(config shard.Config, deps *shard.Deps) (release func(), err error) {
+	stores := coldstore.New(filepath.Join(config.Dir, storesDir), m.cache, m.deps.Logger.With("shard", config.ID))
+	if err := stores.RemoveStale(); err != nil {
+		return nil, fmt.Errorf("remove the cold stores of an earlier run: %w", err)
+	}
+	deps.Tier = m.tier
+	deps.ColdStores = stores
+	return stores.Close, nil
+}
+
+// CacheInHeap is how much of the Go heap the stores' cache holds.
+func (m *Manager) CacheInHeap() int64 {
+	if !coldstore.CacheInHeap {
+		return 0
+	}
+	return m.cache.Stats().Bytes
+}
+
+// CacheOutsideHeap is how much memory the cache holds of which the Go runtime does not know.
+func (m *Manager) CacheOutsideHeap() int64 {
+	if coldstore.CacheInHeap {
+		return 0
+	}
+	return m.cache.Stats().Bytes
+}
+
+// Close frees the cache. All shards must have been released.
+func (m *Manager) Close() { m.cache.Close() }
