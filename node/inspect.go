@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"io"
 
 	"github.com/carillon-timers/carillon/node/internal/inspect"
@@ -17,5 +18,11 @@ type Look struct {
 // Inspect prints a log segment (log/*.seg), a raft-boltdb log (directory/raft.db) or a snapshot
 // (snapshots/*/state.bin) as a line of JSON for each record or message. It only reads, so the node may be running.
 func Inspect(w io.Writer, path string, look Look) error {
-	return inspect.File(w, path, inspect.Filter{Shard: look.Shard, TimerID: look.ID})
+	return InspectContext(context.Background(), w, path, look)
+}
+
+// InspectContext is Inspect that stops when the context ends. A snapshot may have many millions of timers on disk. Their
+// files are linked into a temporary directory meanwhile, or copied there if that is on another file system.
+func InspectContext(ctx context.Context, w io.Writer, path string, look Look) error {
+	return inspect.File(ctx, w, path, inspect.Filter{Shard: look.Shard, TimerID: look.ID})
 }

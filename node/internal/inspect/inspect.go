@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"os"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -35,8 +35,8 @@ type Filter struct {
 	TimerID string
 }
 
-// File prints a line of JSON for each record or message of a file.
-func File(w io.Writer, path string, filter Filter) (err error) {
+// File prints a line of JSON for each record or message of a file, until the context ends.
+func File(ctx context.Context, w io.Writer, path string, filter Filter) (err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -50,12 +50,12 @@ func File(w io.Writer, path string, filter Filter) (err error) {
 		return err
 	}
 	out := bufio.NewWriter(w)
-	p := &printer{out: out, filter: filter}
+	p := &printer{out: out, filter: filter, stopped: ctx.Err}
 	switch magic := string(header[:magicBytes]); {
 	case magic == segmentMagic:
 		err = segment.Inspect(path, p.printRecord)
 	case magic == snapshotMagic:
-		err = raftfsm.InspectSnapshot(f, p.printMessage)
+		err = p.printSnapshot(f)
 	case directory.IsEnvelope(header):
 		err = p.printMetadataSnapshot(f)
 	case binary.NativeEndian.Uint32(header[boltMagicOffset:]) == boltMagic:

@@ -18,7 +18,7 @@ import (
 func inspect(t *testing.T, path string, filter Filter) string {
 	t.Helper()
 	var out bytes.Buffer
-	if err := File(&out, path, filter); err != nil {
+	if err := File(t.Context(), &out, path, filter); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()
@@ -99,7 +99,7 @@ func TestSnapshot(t *testing.T) {
 	if err := os.WriteFile(path, []byte("{\n  \"format\": 1}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := File(&bytes.Buffer{}, path, Filter{}); err == nil || !strings.Contains(err.Error(), "neither a log (log") {
+	if err := File(t.Context(), &bytes.Buffer{}, path, Filter{}); err == nil || !strings.Contains(err.Error(), "neither a log (log") {
 		t.Errorf("another file: %v", err)
 	}
 }

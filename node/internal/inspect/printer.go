@@ -23,6 +23,7 @@ type line struct {
 	Batch   uint64          `json:"batch,omitempty"`
 	Group   string          `json:"group,omitempty"`
 	Kind    string          `json:"kind,omitempty"`
+	OnDisk  bool            `json:"on_disk,omitempty"`
 	Index   uint64          `json:"index,omitempty"`
 	Term    uint64          `json:"term,omitempty"`
 	Type    string          `json:"type,omitempty"`
@@ -37,6 +38,8 @@ type line struct {
 type printer struct {
 	out    io.Writer
 	filter Filter
+	// stopped returns an error once nothing more is to be read.
+	stopped func() error
 }
 
 func (p *printer) printRecord(record *segment.Record) error {
@@ -99,11 +102,16 @@ func (p *printer) printMetadataSnapshot(r io.Reader) error {
 }
 
 func (p *printer) printMessage(message proto.Message) error {
-	return p.print(line{Kind: string(message.ProtoReflect().Descriptor().Name())}, message)
+	return p.print(line{Kind: kindOf(message)}, message)
 }
+
+func kindOf(message proto.Message) string { return string(message.ProtoReflect().Descriptor().Name()) }
 
 // print writes a line with its content, which may be nil, unless the filter wants a timer that it does not name.
 func (p *printer) print(l line, content proto.Message) error {
+	if err := p.stopped(); err != nil {
+		return err
+	}
 	if id := p.filter.TimerID; id != "" && (content == nil || !namesID(content.ProtoReflect(), id)) {
 		return nil
 	}

@@ -1,6 +1,11 @@
 package servercmd
 
 import (
+	"errors"
+	"os"
+	"os/signal"
+	"syscall"
+
 	"github.com/spf13/cobra"
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
@@ -17,12 +22,25 @@ func NewInspectCommand() *cobra.Command {
 log segment such as log/0000000001.seg, directory/raft.db, or the state.bin of a snapshot. Payloads
 are shown in base64.
 
+The first line of a snapshot counts its timers: "records" those in state.bin, and "cold" the far
+timers on disk. These come last, with "on_disk". To read them, the command links their files into
+$TMPDIR, or copies them there if that is on another file system.
+
 The command only reads, so the node may be running. See docs/reference/file-formats.md.`,
 		Example: `  carillon inspect /var/lib/carillon/log/0000000001.seg --id order-42/expire
-  carillon inspect /var/lib/carillon/log/0000000001.seg --shard 3 | jq -c '[.index, .content.commands]'`,
+  carillon inspect /var/lib/carillon/log/0000000001.seg --shard 3 | jq -c '[.index, .content.commands]'
+  carillon inspect /var/lib/carillon/shards/3/snapshots/2-65536-1767225600000/state.bin | head -1`,
 		Args: cliflag.Args("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return node.Inspect(cmd.OutOrStdout(), args[0], look)
+			// A reader such as head must not kill the process, which has temporary files to remove.
+			brokenPipe := make(chan os.Signal, 1)
+			signal.Notify(brokenPipe, syscall.SIGPIPE)
+			defer signal.Stop(brokenPipe)
+			err := node.InspectContext(cmd.Context(), cmd.OutOrStdout(), args[0], look)
+			if errors.Is(err, syscall.EPIPE) {
+				return nil
+			}
+			return err
 		},
 	}
 	cmd.Flags().IntVar(&look.Shard, "shard", -1,
