@@ -1,0 +1,258 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+const farShards = 2
+
+// farConfig is that of a single node on which every timer that is due after more than two seconds moves to disk.
+func (c *testCluster) farConfig() Config {
+	config := c.config("n1", 1)
+	config.FarTimerMemory = 0
+	config.FarHorizon = 2 * time.Second
+	config.SnapshotEntries = 100
+	return config
+}
+
+// run starts the only node, for the first time or again, and returns its client.
+func (c *testCluster) run(config Config, deps Deps) *client.Client {
+	c.t.Helper()
+	c.stopAll()
+	c.startWith(config, deps)
+	c.waitReady()
+	return c.client()
+}
+
+func farID(i int) string { return fmt.Sprintf("far/%04d", i) }
+
+func farPayload(i int) []byte { return fmt.Appendf(nil, "the payload of timer %d", i) }
+
+// scheduleFar schedules timers a day ahead. Each is a log entry, so that enough of them cause snapshots.
+func (c *testCluster) scheduleFar(cl *client.Client, from, to int) {
+	c.t.Helper()
+	for i := from; i < to; i++ {
+		timer := client.Timer{
+			ID:      farID(i),
+			After:   24 * time.Hour,
+			Queue:   "q",
+			Payload: farPayload(i),
+			Labels:  map[string]string{"parity": fmt.Sprint(i % 2)},
+		}
+		must(cl.Schedule(c.t.Context(), timer))
+	}
+}
+
+// awaitStorage waits until the status counts so many timers in each tier.
+func (c *testCluster) awaitStorage(cl *client.Client, inMemory, onDisk int64) {
+	c.t.Helper()
+	eventually(c.t, func() error {
+		status, err := cl.Status(c.t.Context())
+		if err != nil {
+			return err
+		}
+		got := status.Storage
+		if got.InMemory != inMemory || got.OnDisk != onDisk || onDisk > 0 && got.DiskBytes == 0 {
+			return fmt.Errorf("got %+v, want %d timers in memory and %d on disk", got, inMemory, onDisk)
+		}
+		return nil
+	})
+}
+
+// awaitCheckpoints writes until each shard has a snapshot with timers on disk, and returns those snapshots' state files.
+func (c *testCluster) awaitCheckpoints(cl *client.Client) (states []string) {
+	c.t.Helper()
+	for shard := range c.shards {
+		id := idOf(shard, c.shards)
+		eventually(c.t, func() error {
+			for range 25 {
+				must(cl.Schedule(c.t.Context(), client.Timer{ID: id, After: time.Hour, Queue: "filler"}))
+				must(cl.Cancel(c.t.Context(), id))
+			}
+			snapshots := filepath.Join(c.dir, "n1", "shards", fmt.Sprint(shard), "snapshots")
+			for _, files := range must(filepath.Glob(filepath.Join(snapshots, "*[0-9]", "attached"))) {
+				states = append(states, filepath.Join(filepath.Dir(files), "state.bin"))
+			}
+			if len(states) == 0 || !strings.HasPrefix(states[len(states)-1], snapshots) {
+				return fmt.Errorf("shard %d has no snapshot with a checkpoint", shard)
+			}
+			return nil
+		})
+	}
+	return states
+}
+
+// expectFar fails unless a list, a count and a get show exactly the timers from one number up to another.
+func expectFar(t *testing.T, cl *client.Client, from, to int) {
+	t.Helper()
+	var want, got []string
+	for i := from; i < to; i++ {
+		want = append(want, farID(i))
+	}
+	for status, err := range cl.List(t.Context(), client.ListQuery{Prefix: "far/", Limit: 64}) {
+		got = append(got, must(status, err).ID)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("listed %q, want %s to %s", got, farID(from), farID(to-1))
+	}
+	odd := client.CountQuery{Filter: client.Filter{Labels: map[string]string{"parity": "1"}}}
+	if count := must(cl.Count(t.Context(), odd)); int(count) != to/2-from/2 {
+		t.Errorf("counted %d timers by a label, want %d", count, to/2-from/2)
+	}
+	if last := must(cl.Get(t.Context(), farID(to-1))); !bytes.Equal(last.Payload, farPayload(to-1)) {
+		t.Errorf("%s has the payload %q", last.ID, last.Payload)
+	}
+}
+
+// No client can tell that a timer is on disk: it is read, cancelled, backed up and restored as any other, and outlives
+// a restart.
+func TestFarTimersOnDisk(t *testing.T) {
+	t.Parallel()
+	const timers, cancelled = 200, 10
+	c, ctx := newTestCluster(t, farShards), t.Context()
+	config := c.farConfig()
+	cl := c.run(config, Deps{})
+	c.scheduleFar(cl, 0, timers)
+	c.awaitStorage(cl, 0, timers)
+	expectFar(t, cl, 0, timers)
+	if _, metrics := c.httpGet("n1", "/metrics"); !strings.Contains(metrics, "\ncarillon_cold_disk_bytes ") {
+		t.Errorf("the metrics lack the timers on disk:\n%s", metrics)
+	}
+	if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled == 0 {
+		t.Error("no spill was counted")
+	}
+
+	c.awaitCheckpoints(cl)
+	for i := range cancelled { // the checkpoints still have these
+		if !must(cl.Cancel(ctx, farID(i))) {
+			t.Errorf("%s was not cancelled", farID(i))
+		}
+	}
+	cl = c.run(config, Deps{})
+	expectFar(t, cl, cancelled, timers)
+	c.awaitStorage(cl, 0, timers-cancelled)
+
+	var backup bytes.Buffer
+	eventually(t, func() error {
+		backup.Reset()
+		return cl.Backup(ctx, &backup, nil)
+	})
+	c.stopAll()
+	if left := must(filepath.Glob(filepath.Join(config.Dir, "shards", "*", "cold", "*"))); len(left) > 0 {
+		t.Errorf("the node has stopped, and left %q", left)
+	}
+
+	other := newTestCluster(t, farShards+1)
+	cl = other.run(other.farConfig(), Deps{})
+	other.awaitInSync(0)
+	must(cl.Restore(ctx, &backup, client.RestoreOptions{}))
+	other.awaitStorage(cl, 0, timers-cancelled)
+	expectFar(t, cl, cancelled, timers)
+}
+
+// Timers come back from disk before they are due, and fire in their order and not early. While memory is nearly gone
+// they stay there, and the node says so.
+func TestFarTimersComeBackToFire(t *testing.T) {
+	t.Parallel()
+	const timers, limit = 20, 1 << 40
+	c, ctx := newTestCluster(t, 1), t.Context()
+	config := c.farConfig()
+	config.FarHorizon = time.Hour
+	config.MemoryLimit = limit
+	var ahead, used atomic.Int64
+	deps := Deps{
+		Now:         func() time.Time { return time.Now().Round(0).Add(time.Duration(ahead.Load())) },
+		MemoryInUse: used.Load,
+	}
+	cl := c.run(config, deps)
+	due := time.Now().Add(24 * time.Hour).Truncate(time.Millisecond)
+	for i := range 2 * timers {
+		at := due.Add(time.Duration(i%timers)*time.Millisecond + time.Duration(i/timers)*24*time.Hour)
+		must(cl.Schedule(ctx, client.Timer{ID: farID(i), Due: at, Queue: "q", Payload: farPayload(i)}))
+	}
+	c.awaitStorage(cl, 0, 2*timers)
+
+	ahead.Store(int64(time.Until(due) - 20*time.Minute))
+	c.awaitStorage(cl, timers, timers)
+	worker := work(t, cl, "q")
+	ahead.Store(int64(time.Until(due) - 100*time.Millisecond))
+	for _, d := range worker.wait(t, "far/", timers) {
+		if d.HandedOut.Before(d.Due) || d.ID >= farID(timers) {
+			t.Errorf("%s is due at %v, and was delivered at %v", d.ID, d.Due, d.HandedOut)
+		}
+	}
+
+	used.Store(limit / 100 * 80)
+	saysEventually(t, c.nodes["n1"].status, "memory is nearly full")
+	ahead.Add(int64(25 * time.Hour))
+	saysEventually(t, c.nodes["n1"].status, "loads no far timers from disk", "has timers on disk that were due")
+	if checkup := must(cl.Checkup(ctx)).Nodes[0]; !checkup.LoadStalled || checkup.LoadLag < time.Hour {
+		t.Errorf("the checkup says stalled %v, with a lag of %v", checkup.LoadStalled, checkup.LoadLag)
+	}
+	used.Store(0)
+	worker.wait(t, "far/", 2*timers)
+	c.awaitStorage(cl, 0, 0)
+}
+
+// A data directory that has never had a timer on disk moves over by itself, and back again when the tier is turned off.
+func TestDataDirectoryMovesToDiskAndBack(t *testing.T) {
+	t.Parallel()
+	const timers = 150
+	c := newTestCluster(t, 1)
+	on, off := c.farConfig(), c.farConfig()
+	off.FarTimerMemory = FarTimerMemoryOff
+	cl := c.run(off, Deps{})
+	c.scheduleFar(cl, 0, timers)
+	c.awaitStorage(cl, timers, 0)
+	c.stopWithSnapshots("n1")
+	if _, err := os.Stat(filepath.Join(off.Dir, "shards", "0", "cold")); !os.IsNotExist(err) {
+		t.Errorf("with the tier off, the directory of the stores: %v", err)
+	}
+
+	cl = c.run(on, Deps{})
+	c.awaitStorage(cl, 0, timers)
+	states := c.awaitCheckpoints(cl)
+	c.stopAll()
+	inspectFindsTimerOnDisk(t, states[len(states)-1])
+
+	cl = c.run(off, Deps{})
+	c.awaitStorage(cl, timers, 0)
+	expectFar(t, cl, 0, timers)
+}
+
+func inspectFindsTimerOnDisk(t *testing.T, state string) {
+	t.Helper()
+	shardDir := filepath.Join(state, "..", "..", "..")
+	before := filesOf(shardDir)
+	var out strings.Builder
+	if err := Inspect(&out, state, Look{Shard: -1, ID: farID(7)}); err != nil {
+		t.Fatal(err)
+	}
+	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `"on_disk":true`) {
+		t.Errorf("inspect shows %q, want one line with a timer on disk", got)
+	}
+	if after := filesOf(shardDir); !slices.Equal(before, after) {
+		t.Errorf("inspect has changed the files from %q to %q", before, after)
+	}
+}
+
+// filesOf lists what is in a directory, with sizes and times.
+func filesOf(dir string) (files []string) {
+	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil {
+			files = append(files, fmt.Sprint(path, " ", info.Size(), " ", info.ModTime()))
+		}
+		return err
+	})
+	return must(files, err)
+}
