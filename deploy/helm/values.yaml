@@ -70,7 +70,8 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # If you set only one of requests.memory and limits.memory, the other is the same. If you set neither, both are 2Gi.
-# A node refuses new timers from 70 % of the limit on.
+# A node refuses new timers from 70 % of the limit on. Far timers move to its volume beyond an eighth of the limit, or
+# 128 MiB; the option far-timer-memory changes that.
 # There is no limit of CPU, because a node that is throttled fires late.
 resources:
   requests: {cpu: 500m}
