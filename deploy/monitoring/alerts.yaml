@@ -278,6 +278,39 @@ groups:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}. carillon cert renews it."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/security.md#renew-certificates
 
+  - name: carillon-far-timers
+    interval: 15s
+    rules:
+      - alert: CarillonFarTimersLate
+        expr: carillon_cold_load_lag_seconds > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} still has timers on disk that were due {{ $value | humanizeDuration }} ago."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-are-not-loaded-in-time
+      - alert: CarillonFarTimersStalled
+        expr: carillon_cold_load_stalled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loads no timers from disk for lack of memory. They will be late."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-are-not-loaded-in-time
+      # One failure ends before this alert fires.
+      - alert: CarillonSpillsFailing
+        expr: increase(carillon_cold_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to move far timers to disk, so they fill its memory."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-do-not-move-to-disk
+      # Damage may be found before the first scrape, so that no increase would show it.
+      - alert: CarillonFarTimersDamaged
+        expr: carillon_cold_damaged_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in the files of its far timers. Check its disk."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-on-disk-are-damaged
+
   - name: carillon-deliveries
     interval: 15s
     rules:

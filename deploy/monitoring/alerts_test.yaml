@@ -103,3 +103,23 @@ tests:
       - expr: ALERTS{alertname="CarillonDeadLetters"}
         eval_time: 17m
         exp_samples: []
+
+  - name: far timers alert when they stay behind, and not for a catch-up after a start or for one failure
+    interval: 1m
+    input_series:
+      - {series: 'carillon_cold_load_lag_seconds{job="well"}', values: '0x4 3600 0x25'}
+      - {series: 'carillon_cold_load_lag_seconds{job="ill"}', values: '0x25 0+60x5'}
+      - {series: 'carillon_cold_load_stalled{job="well"}', values: '0x4 1 0x25'}
+      - {series: 'carillon_cold_load_stalled{job="ill"}', values: '0x25 1x5'}
+      - {series: 'carillon_cold_failures_total{job="well"}', values: '0x4 1x25'}
+      - {series: 'carillon_cold_failures_total{job="ill"}', values: '0+1x30'}
+      - {series: 'carillon_cold_damaged_total{job="well"}', values: '0x30'}
+      - {series: 'carillon_cold_damaged_total{job="ill"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job, alertname) (last_over_time(ALERTS{alertstate="firing", job=~".+"}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{job="ill", alertname="CarillonFarTimersLate"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonFarTimersStalled"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonSpillsFailing"}', value: 1}
+          - {labels: '{job="ill", alertname="CarillonFarTimersDamaged"}', value: 1}

@@ -33,7 +33,7 @@ type scenario struct {
 var ofTheMachine = []string{"DiskSlow", "DiskFills", "LeadersChangeOften", "FiringLate"}
 
 func scenarios() []scenario {
-	return slices.Concat(outages, damage, operations, shortages, deliveries, outboxes)
+	return slices.Concat(outages, damage, operations, shortages, farTimers, deliveries, outboxes)
 }
 
 func TestScenarios(t *testing.T) {
