@@ -2,7 +2,10 @@ package raftfsm
 
 import (
 	"math"
+	"math/bits"
 	"slices"
+
+	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -289,8 +292,11 @@ func (p RetryPolicy) backoff(attempt uint32, salt uint64) int64 {
 	return min(int64(math.Ceil(wait*spread)), p.MaxBackoff)
 }
 
-// hashOf spreads timers and their attempts; it is the leader's alone.
-func (t *target) hashOf(revision uint64) uint64 { return (t.hash ^ revision) * 0x9E3779B97F4A7C15 }
+// hashOf spreads timers and their attempts; it is the leader's alone. It does not use the hash of the indexes, whose
+// seed is random, so that a test with a seed does the same each time.
+func (t *target) hashOf(revision uint64) uint64 {
+	return (xxhash.Sum64String(t.id) ^ bits.RotateLeft64(xxhash.Sum64String(t.namespace), 32) ^ revision) * 0x9E3779B97F4A7C15
+}
 
 // lockDelivery locks a timer's delivery for a command that is proposed under the epoch. It returns 0 if the epoch is
 // over, since the command will change nothing.

@@ -31,7 +31,7 @@ func (f *FSM) prepareSettings(c *logv1.Schedule) *Result {
 		}
 	}
 	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-f.lead.now <= MaxAheadMillis+1 {
-		t := target{hash: f.s.hash(space(c.Namespace), c.Id)}
+		t := target{namespace: space(c.Namespace), id: c.Id}
 		c.DueMs = f.s.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(f.s.index))
 	}
 	return nil
