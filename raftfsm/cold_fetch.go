@@ -53,7 +53,6 @@ func (f *FSM) faultIn(t *target) {
 	if f.poison != nil || !s.cold.mayHave(t.namespace, t.id) {
 		return
 	}
-	f.lockedReads++
 	name := coldName(t.namespace, t.id)
 	store := s.cold.store.View()
 	defer store.Close()

@@ -32,9 +32,15 @@ type flying struct {
 	done  func(Result)
 }
 
+// flightHorizon is that of the flights with odd seeds, in which both replicas spill.
+const flightHorizon = 50
+
 func newFlight(t *testing.T, seed uint64) *flight {
 	w := &flight{Rand: rand.New(rand.NewPCG(seed, 19)), now: 1e12}
 	o := Options{Repeats: lawful{shift: &w.shift}}
+	if seed%2 == 1 {
+		o = withStore(o, flightHorizon)
+	}
 	w.replica, w.follower = newReplica(t, o), newReplica(t, o)
 	w.failOver()
 	return w
@@ -91,6 +97,10 @@ func (w *flight) do(c *Command) (r Result) {
 
 // stir lets something happen to the log.
 func (w *flight) stir() {
+	for _, r := range []*replica{w.replica, w.follower} {
+		r.load(w.now+flightHorizon/2, nil)
+		r.spill(nil)
+	}
 	switch n := w.IntN(60); {
 	case n == 0:
 		w.failOver()

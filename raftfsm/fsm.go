@@ -95,9 +95,8 @@ type FSM struct {
 	poison error
 	// closed says that Close was called. Guarded by mu.
 	closed bool
-	// reader is the stand-in of readerOf. lockedReads counts the reads of the store under the lock. Guarded by mu.
-	reader      *FSM
-	lockedReads uint64
+	// reader is the stand-in of readerOf. Guarded by mu.
+	reader *FSM
 	// ops collects what one call pushes. Guarded by mu.
 	ops []Op
 	// buried counts the dead letters of the entry that is being applied, looked those that were looked at. Guarded by
