@@ -21,6 +21,7 @@ type Cluster struct {
 
 	binary, dir string
 	extra       []string
+	far         []FarTimers
 }
 
 // Node is one `carillon server`.
@@ -28,6 +29,8 @@ type Node struct {
 	Process
 	Client, Peer, Gossip, HTTP string // its addresses
 	Dir                        string // its data directory
+
+	far []string // the flags for far timers; nil leaves them to the server
 }
 
 // NewCluster plans a cluster of n nodes under dir, on ports that are free now; extra are further arguments of each.
@@ -63,6 +66,7 @@ func (c *Cluster) plan(ports []int) *Node {
 	node.Name, node.Path = fmt.Sprintf("n%d", len(c.All())+1), c.binary
 	node.Dir = filepath.Join(c.dir, node.Name)
 	node.Log = node.Dir + ".log"
+	node.far = c.farFlags(len(c.All()))
 	node.Args = []string{
 		"server",
 		"--id", node.Name,
