@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -33,7 +34,8 @@ type cluster struct {
 }
 
 // startCluster returns the cluster with an error, too: the caller has to close it.
-func startCluster(ctx context.Context, binary, dir string, shards int) (*cluster, error) {
+func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
+	binary, dir := r.Binary, filepath.Join(r.Dir, r.newName("cluster"))
 	c := &cluster{Cluster: &local.Cluster{}, binary: binary, shards: shards, conns: map[*local.Node]*grpc.ClientConn{}}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return c, err
@@ -44,6 +46,7 @@ func startCluster(ctx context.Context, binary, dir string, shards int) (*cluster
 		return c, err
 	}
 	c.Cluster = planned
+	c.SetFarTimers(tiersFor(r.Seed)...)
 	redial := grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: retryPause, Multiplier: 1, MaxDelay: retryPause},
 		MinConnectTimeout: 5 * time.Second,

@@ -45,6 +45,9 @@ func (r *run) drawID(kind string) (id, key string) {
 
 // drawDelay is mostly so short that the timer falls due within the next steps, and else so long that it never does.
 func (r *run) drawDelay() millis {
+	if r.drawsFar(0.2) {
+		return pick[millis](r, 2500, 3*second, 4*second)
+	}
 	if r.chance(0.7) {
 		return pick[millis](r, 0, 0, 50, 300, 900)
 	}
@@ -99,6 +102,10 @@ func (r *run) drawRule() rule {
 		every:        pick(r, 2*second, hour),
 		asCron:       r.chance(0.4),
 		skipHolidays: r.uses("calendars", 0.6),
+	}
+	if r.drawsFar(0.3) {
+		drawn.start = now() + 3*second
+		drawn.every = pick(r, 4*second, hour)
 	}
 	if drawn.asCron {
 		drawn.start += second - drawn.start%second

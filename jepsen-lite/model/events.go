@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,6 +34,9 @@ func event(name string, take func(ctx context.Context, r *run, t *tenant) error)
 			return err
 		}
 		r.note("all nodes are ready")
+		if err := r.compareReplicas(ctx); err != nil {
+			return err
+		}
 		if err := receive(ctx, r, t); err != nil { // so that deliveries are in flight
 			return err
 		}
@@ -86,12 +87,7 @@ func snapshot(ctx context.Context, r *run, _ *tenant) error {
 	if err != nil {
 		return err
 	}
-	filler := &carillonv1.ScheduleBatchRequest{}
-	for i := range 8 * r.cluster.shards {
-		timer := newTenant("filler").protoTimer(fmt.Sprint(i), settings{queue: "filler"})
-		timer.When = &carillonv1.Timer_Delay{Delay: protoDuration(day)}
-		filler.Items = append(filler.Items, &carillonv1.ScheduleRequest{Timer: timer, IfExists: carillonv1.IfExists_IF_EXISTS_REPLACE})
-	}
+	filler := r.fillerBatch("filler", day)
 	err = eventually(ctx, func() error {
 		for range snapshotEntries / 4 {
 			if _, _, err := ask(ctx, r, carillonv1.TimersClient.ScheduleBatch, filler); err != nil {
@@ -112,22 +108,24 @@ func snapshot(ctx context.Context, r *run, _ *tenant) error {
 	return r.cluster.startAll(ctx)
 }
 
-// snapshotCounts returns the lines of a node's metrics that count the snapshots of its shards.
+// fillerBatch writes to all shards, in a namespace that the model does not know.
+func (r *run) fillerBatch(namespace string, delay millis) *carillonv1.ScheduleBatchRequest {
+	batch := &carillonv1.ScheduleBatchRequest{}
+	for i := range 8 * r.cluster.shards {
+		timer := newTenant(namespace).protoTimer(fmt.Sprint(i), settings{queue: "filler"})
+		timer.When = &carillonv1.Timer_Delay{Delay: protoDuration(delay)}
+		batch.Items = append(batch.Items, &carillonv1.ScheduleRequest{Timer: timer, IfExists: carillonv1.IfExists_IF_EXISTS_REPLACE})
+	}
+	return batch
+}
+
+// snapshotCounts returns a line for each shard with the number of snapshots that a node has taken of it.
 func snapshotCounts(ctx context.Context, node *local.Node) ([]string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node.HTTP+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	metrics, err := io.ReadAll(response.Body)
+	metrics, err := node.Metrics(ctx)
 	var counts []string
-	for line := range strings.Lines(string(metrics)) {
-		if strings.HasPrefix(line, "carillon_shard_snapshots_total{") && !strings.Contains(line, "directory") {
-			counts = append(counts, line)
+	for shard, count := range metrics["carillon_shard_snapshots_total"] {
+		if !strings.Contains(shard, "directory") {
+			counts = append(counts, fmt.Sprint(shard, count))
 		}
 	}
 	return counts, err
@@ -174,7 +172,7 @@ func (r *run) moveToNewCluster(ctx context.Context) (backup string, err error) {
 	for _, t := range r.tenants {
 		t.forgetFinished()
 	}
-	r.cluster, err = startCluster(ctx, r.Binary, filepath.Join(r.Dir, r.newName("cluster")), pick(r, 1, 2, 4))
+	r.cluster, err = r.startCluster(ctx, pick(r, 1, 2, 4))
 	r.note("a new cluster has %d shards", r.cluster.shards)
 	return backup, err
 }

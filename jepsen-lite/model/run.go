@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // Features are what a run can mix: settings of timers and queues, calls, and the events from "stop" on.
@@ -95,6 +96,9 @@ type run struct {
 	random  *rand.Rand
 	cluster *cluster
 	tenants []*tenant
+	// tiered says that the binary can keep far timers on disk, tierUse whether it has done so.
+	tiered  bool
+	tierUse local.TierUse
 	// upcoming are the events that have not had their turn in this round.
 	upcoming []step
 	// requests can be repeated.
@@ -107,12 +111,12 @@ type run struct {
 
 // Run starts a cluster and takes the steps. Its error is a *Difference unless the run could not begin.
 func Run(ctx context.Context, c Config) error {
-	r := &run{Config: c, random: rand.New(rand.NewPCG(c.Seed, 0))}
+	r := &run{Config: c, random: rand.New(rand.NewPCG(c.Seed, 0)), tiered: local.KnowsFarTimers(c.Binary)}
 	if err := r.chooseFeatures(); err != nil {
 		return err
 	}
 	var err error
-	r.cluster, err = startCluster(ctx, c.Binary, filepath.Join(c.Dir, r.newName("cluster")), pick(r, 2, 4))
+	r.cluster, err = r.startCluster(ctx, pick(r, 2, 4))
 	defer func() { r.cluster.close() }() // a restore replaces it
 	if err != nil {
 		return fmt.Errorf("start the cluster: %w", err)
@@ -169,7 +173,10 @@ func (r *run) takeSteps(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if err := r.compareReplicas(ctx); err != nil {
+		return fmt.Errorf("after the last step: %w", err)
+	}
+	return r.useTiers(ctx)
 }
 
 func (r *run) take(ctx context.Context, number int, s step, t *tenant) error {
