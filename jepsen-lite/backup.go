@@ -118,6 +118,7 @@ func (o *operator) elsewhere(d drill) {
 		return
 	}
 	defer other.cluster.Stop()
+	other.cluster.SetFarTimers(o.farTimers()...)
 	o.do(other.cluster.Start)
 	o.do(func() error { return other.cluster.WaitReady(o.ctx) })
 	o.aside(other.cluster, func(cl *client.Client) error {

@@ -188,6 +188,7 @@ func (s *story) judge(r *Report) {
 	s.judgeDelay(fail)
 	s.judgeTimes(fail)
 	s.judgeCancel(fail)
+	s.judgeGets(fail)
 	s.judgeFence(fail)
 }
 
@@ -257,6 +258,25 @@ func (s *story) judgeCancel(fail failFunc) {
 	for _, d := range s.deliveries {
 		if s.cancel.Answer != "cancelled" && d.HandedOut > s.cancel.End/int64(time.Millisecond) {
 			fail("P4 cancel is final", "dispatched after %s was answered", strings.ToUpper(s.cancel.Answer))
+		}
+	}
+}
+
+// judgeGets: a pending timer is found wherever it lies, and a cancelled one is not pending again.
+func (s *story) judgeGets(fail failFunc) {
+	for _, get := range s.all {
+		if get.Kind != Get || get.Outcome != OK {
+			continue
+		}
+		accepted := s.schedule.Outcome == OK && get.Start > s.schedule.End
+		mayHaveEnded := slices.ContainsFunc(s.all, func(e Event) bool {
+			return (e.Kind == Cancel || e.Kind == Deliver) && e.Start < get.End
+		})
+		if get.Answer == "not found" && accepted && !mayHaveEnded {
+			fail("P1 durable", "was accepted, then not found by a get")
+		}
+		if get.Answer == "pending" && s.cancel.Answer == "cancelled" && get.Start > s.cancel.End {
+			fail("P4 cancel is final", "is pending after CANCELLED was answered")
 		}
 	}
 }

@@ -39,30 +39,32 @@ func setting(off time.Duration) func(*Nemesis, context.Context, *local.Node) err
 	return func(_ *Nemesis, _ context.Context, p *local.Node) error { return setClock(p, off) }
 }
 
-// setClock makes the wall clock of a node wrong by so much. The file is renamed, so that it is never read half written.
-func setClock(p *local.Node, off time.Duration) error {
-	path := filepath.Join(filepath.Dir(p.Log), p.Name+".clock")
-	if err := os.WriteFile(path+".new", []byte(off.String()), 0o644); err != nil {
-		return fmt.Errorf("set the clock of %s: %w", p.Name, err)
+// setClock makes the wall clock of a node wrong by so much.
+func setClock(p *local.Node, off time.Duration) error { return tell(p, "clock", off.String()) }
+
+// tell writes one of the files that jepsen-lite/clocked reads. The file is renamed, so that it is never read half written.
+func tell(p *local.Node, extension, text string) error {
+	path := p.Dir + "." + extension
+	if err := os.WriteFile(path+".new", []byte(text), 0o644); err != nil {
+		return fmt.Errorf("write the %s file of %s: %w", extension, p.Name, err)
 	}
 	return os.Rename(path+".new", path)
 }
 
-// clocked builds the server whose clock can be set, from the sources here, unless a program is given that is one.
-func (r *run) clocked() (err error) {
+// clocked builds jepsen-lite/clocked from the sources here, unless a program is given that is one.
+func (r *run) clocked() (binary string, err error) {
 	if r.Out, err = filepath.Abs(r.Out); err != nil { // each node works in it
-		return err
+		return "", err
 	}
 	if r.Clocked != "" {
-		r.Binary = r.Clocked
-		return nil
+		return r.Clocked, nil
 	}
-	r.Binary = filepath.Join(r.Out, "clocked")
-	out, err := exec.Command("go", "build", "-o", r.Binary, "github.com/carillon-timers/carillon/jepsen-lite/clocked").CombinedOutput()
+	binary = filepath.Join(r.Out, "clocked")
+	out, err := exec.Command("go", "build", "-o", binary, "github.com/carillon-timers/carillon/jepsen-lite/clocked").CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("build the server whose clock can be set: %w: %s", err, out)
+		return "", fmt.Errorf("build jepsen-lite/clocked: %w: %s", err, out)
 	}
-	return nil
+	return binary, nil
 }
 
 // clockBound is how far the clock of a leader may be off: the default clock guard of a node.

@@ -17,6 +17,7 @@ const (
 	Schedule   Kind = "schedule"
 	Reschedule Kind = "reschedule"
 	Cancel     Kind = "cancel"
+	Get        Kind = "get"
 	Deliver    Kind = "deliver"
 	// Letter is a dead letter that was found at the end, Redrive the call that made it a timer again.
 	Letter  Kind = "letter"
@@ -64,7 +65,7 @@ type Event struct {
 	Start   int64   `json:"start"`
 	End     int64   `json:"end"`
 	Outcome Outcome `json:"outcome,omitempty"`
-	// Answer is the answer of a cancel: cancelled, firing, fired, not found; or what a fault did.
+	// Answer is the answer of a cancel: cancelled, firing, fired, not found; that of a get; or what a fault did.
 	Answer string `json:"answer,omitempty"`
 	Error  string `json:"error,omitempty"`
 	// Due is Unix milliseconds: what a schedule or reschedule was told, or what a delivery says.

@@ -24,6 +24,12 @@ var drills = map[string]drill{
 	"refound": refound, "deleted": deleteDirectories, "pair": cutAPair,
 	"domain": loseDomain, "autoreplace": replaceByItself,
 	"upgrade": upgrade, "total-loss": totalLoss,
+
+	"far-crashes":   withStock(crashInStore),
+	"far-transfers": withStock(crashInTransfer),
+	"far-damage":    withStock(damageStore),
+	"far-moves":     withStock(moveFar),
+	"far-outage":    withStock(outlastHorizon),
 }
 
 // operator is one round of a drill. After its first error it does nothing.

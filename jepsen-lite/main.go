@@ -3,7 +3,8 @@
 // docs/internals/fault-testing.md describes the scenarios and the checks.
 //
 // The load is in workload.go, special.go and mix.go. The faults are in nemesis.go, the drills in life.go and the traps in
-// traps.go. history.go records what the clients saw, and checker.go and sorts.go judge it. Package local runs the servers.
+// traps.go. The files far*.go aim at timers on disk.
+// history.go records what the clients saw, and checker.go and sorts.go judge it. Package local runs the servers.
 //
 // Each call of the load has a goroutine, at most 4,096 at once.
 package main
@@ -22,7 +23,7 @@ import (
 func main() {
 	var o Options
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
-	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for the scenario clock; built if empty")
+	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for clock, far-crashes and far-transfers; built if empty")
 	flag.StringVar(&o.Older, "older", "bin/carillon-first", "the `carillon` of an earlier feature level, for the scenario old-binary")
 	flag.StringVar(&o.Previous, "previous", "bin/carillon-previous", "the `carillon` of the last release, for the scenario upgrade")
 	flag.BoolVar(&o.Mix, "mix", true, "touches, keys, applies, calendars and bulk jobs beside the workload")

@@ -61,6 +61,7 @@ type run struct {
 	wall     local.Wall // between the clients and the nodes
 	mixed    []Violation
 	losses   []loss // of all disks
+	stock    stock  // of the drills far-*
 }
 
 func (r *run) log(format string, args ...any) {
@@ -115,39 +116,47 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	return r.judge(), r.history.Save(filepath.Join(r.Out, "history.jsonl"))
 }
 
-// setUp starts the cluster and connects two clients: one that knows all nodes, and one that has to find them.
-func (r *run) setUp(ctx context.Context) (err error) {
-	if r.Scenario == "clock" {
-		if err := r.clocked(); err != nil {
-			return err
-		}
+// servers says what the nodes run. It also gives the scenarios that need it their own number of shards.
+func (r *run) servers() (binary string, flags []string, err error) {
+	if _, ok := traps[r.Scenario]; ok {
+		binary, flags = r.setTrap()
+		return binary, flags, nil
 	}
-	if r.Scenario == "split" {
-		r.Shards = max(1, r.Shards>>(r.Rounds-1)) // it ends with twice as many as other runs have
-	}
-	var extra []string
+	binary = r.Binary
 	if r.Scenario == "rot" || drills[r.Scenario] != nil {
-		extra = []string{"--snapshot-entries", "100"} // so that there are some
+		flags = []string{"--snapshot-entries", "100"} // so that there are some
 	}
-	if r.Scenario == "autoreplace" {
-		extra = append(extra, "--replace-dead-after", deadAfter.String())
+	if r.isFarDrill() {
+		r.Shards = 1 // so that a node is the leader or a follower, the sender or the receiver
+		flags = append(flags, "--log-level", "debug")
 	}
-	if r.Scenario == "memory" {
-		extra = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
-	}
-	if r.Scenario == "total-loss" {
-		extra = append(extra, r.backupFlags()...)
-	}
-	binary := r.Binary
-	if r.Scenario == "upgrade" {
+	switch r.Scenario {
+	case "clock", "far-crashes", "far-transfers":
+		binary, err = r.clocked()
+	case "split":
+		r.Shards = max(1, r.Shards>>(r.Rounds-1)) // it ends with twice as many as other runs have
+	case "autoreplace":
+		flags = append(flags, "--replace-dead-after", deadAfter.String())
+	case "memory":
+		flags = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
+	case "total-loss":
+		flags = append(flags, r.backupFlags()...)
+	case "upgrade":
 		binary = r.Previous
 	}
-	if _, ok := traps[r.Scenario]; ok {
-		binary, extra = r.setTrap()
-	}
-	if r.cluster, err = local.NewCluster(binary, r.Out, 3, r.Shards, extra...); err != nil {
+	return binary, flags, err
+}
+
+// setUp starts the cluster and connects two clients: one that knows all nodes, and one that has to find them.
+func (r *run) setUp(ctx context.Context) error {
+	binary, flags, err := r.servers()
+	if err != nil {
 		return err
 	}
+	if r.cluster, err = local.NewCluster(binary, r.Out, 3, r.Shards, flags...); err != nil {
+		return err
+	}
+	r.cluster.SetFarTimers(r.farTimers()...)
 	if r.Scenario == "cuts" || r.Scenario == "pair" {
 		if err := r.cluster.AddProxies(); err != nil {
 			return err
@@ -193,6 +202,7 @@ func (r *run) setUpWorkload(clients []*client.Client) {
 	if _, again := leaderFaults[r.Scenario]; again || drills[r.Scenario] != nil || traps[r.Scenario] != nil {
 		r.workload.Rate, r.workload.Spread, r.workload.Delays = r.Rate, 4*time.Second, r.Scenario == "clock"
 		r.workload.Cancels, r.workload.Moves, r.workload.Nacks, r.workload.Silent = 10, 10, 5, 2
+		r.workload.Far = 30
 		r.workload.Special = &Special{
 			Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 3)), Rate: max(1, r.Rate/25),
 		}
@@ -213,6 +223,8 @@ func (r *run) load(ctx context.Context) error {
 	go func() { special <- r.workload.Special.loadAny(loading) }() // received below
 	watched := make(chan error, 1)
 	go func() { watched <- pulse(working, r.Out, r.history) }() // received below
+	tiered, binary, nodes := make(chan error, 1), r.Binary, r.cluster.All()
+	go func() { tiered <- awaitTierUse(working, binary, nodes) }() // received below
 
 	err := r.attackMixed(ctx)
 	if r.workload.Most == 0 || err != nil {
@@ -226,7 +238,7 @@ func (r *run) load(ctx context.Context) error {
 	}
 	close(r.workload.Over)
 	stopWorking()
-	return errors.Join(err, <-worked, <-watched)
+	return errors.Join(err, <-worked, <-watched, <-tiered)
 }
 
 // attackMixed is attack with the mix beside it, where the clocks are right, all servers know of it, and no timer is lost.
@@ -294,6 +306,7 @@ func (r *run) judge() bool {
 	report := Judge(r.history.Events())
 	report.Violations = withoutExcused(report.Violations, r.losses)
 	r.judgeLateness(&report)
+	r.judgeReplicas(&report)
 	report.Violations = append(report.Violations, r.mixed...)
 	fmt.Println(report.Table())
 	r.writePage(report)

@@ -9,13 +9,18 @@ import (
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
-// splitShards doubles the shards. The faults wait for the moment in which timers are copied: after the round without faults
-// the leader of the shard that is split dies, with that of the directory or alone, or it freezes and wakes when the new
-// shard fires.
+// splitShards doubles the shards of a cluster with many timers.
 func splitShards(o *operator) {
 	if o.round == 0 {
 		o.takeBallast()
 	}
+	o.doubleShards()
+	o.has("ballast/", ballast)
+}
+
+// doubleShards has faults that wait for the moment in which timers are copied: after the round without faults the leader of
+// the shard that is split dies, with that of the directory or alone, or it freezes and wakes when the new shard fires.
+func (o *operator) doubleShards() {
 	want := 2 * o.until("it is ready", func(s client.ClusterStatus) bool { return s.Ready }).Shards
 	o.carillon("cluster", "split", "--no-wait")
 	for attempt := 0; o.round%3 > 0 && o.err == nil; attempt++ {
@@ -35,7 +40,6 @@ func splitShards(o *operator) {
 		return s.Shards == want && len(s.Moves) == 0 && s.CopiesWhole == s.Copies
 	})
 	o.log("there are %d shards", want)
-	o.has("ballast/", ballast)
 }
 
 func (o *operator) hitSplit(attempt int, parent, directory *local.Node) {

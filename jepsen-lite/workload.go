@@ -26,6 +26,9 @@ type Workload struct {
 	From   time.Time
 	// Of a hundred timers, so many are cancelled, moved, and, at their first delivery, nacked or not answered at all.
 	Cancels, Moves, Nacks, Silent int
+	// Far is how many of a hundred timers are due well beyond the horizon. They are read, cancelled and moved while they
+	// are on disk.
+	Far int
 	// Delays has every other timer scheduled by a delay.
 	Delays bool
 	// Most is how many timers are scheduled in all; 0 means until the context ends.
@@ -47,6 +50,7 @@ type plan struct {
 	cancelAt     time.Time // zero: not
 	moveAt       time.Time // zero: not
 	movedDue     time.Time
+	getAt        time.Time // zero: not
 	callDeadline time.Duration
 }
 
@@ -89,9 +93,35 @@ func (w *Workload) plan(i int) plan {
 		due:          from.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))).Truncate(time.Millisecond),
 		callDeadline: 30 * time.Second,
 	}
+	if w.Random.IntN(100) < w.Far {
+		w.planFar(&p, from)
+	} else {
+		w.planNear(&p)
+	}
 	if w.Delays && i%2 == 0 {
 		p.delay = time.Until(p.due).Truncate(time.Millisecond)
 	}
+	return p
+}
+
+// planFar has the calls come at any time between the schedule and the load, so that some meet a spill and some the load.
+func (w *Workload) planFar(p *plan, from time.Time) {
+	between := func(first, last time.Time) time.Time {
+		return first.Add(time.Duration(w.Random.Int64N(int64(last.Sub(first))))).Truncate(time.Millisecond)
+	}
+	p.due = between(from.Add(2*horizon), from.Add(4*horizon))
+	callAt := between(from, p.due.Add(-horizon/4))
+	p.getAt = between(callAt, p.due)
+	switch w.Random.IntN(4) {
+	case 0:
+		p.cancelAt = callAt
+	case 1:
+		p.moveAt = callAt
+		p.movedDue = between(callAt, callAt.Add(2*horizon))
+	}
+}
+
+func (w *Workload) planNear(p *plan) {
 	switch roll := w.Random.IntN(100); {
 	case roll < w.Cancels:
 		// Around the due time: that is where a cancel and a dispatch meet.
@@ -100,7 +130,6 @@ func (w *Workload) plan(i int) plan {
 		p.moveAt = p.due.Add(-time.Duration(w.Random.Int64N(int64(200 * time.Millisecond))))
 		p.movedDue = p.due.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))).Truncate(time.Millisecond)
 	}
-	return p
 }
 
 func (w *Workload) drive(p plan) {
@@ -118,6 +147,9 @@ func (w *Workload) drive(p plan) {
 		if local.Pause(ctx, time.Until(p.moveAt)) == nil {
 			w.move(ctx, p)
 		}
+	}
+	if !p.getAt.IsZero() && local.Pause(ctx, time.Until(p.getAt)) == nil {
+		w.get(ctx, p)
 	}
 }
 
@@ -163,6 +195,20 @@ func (w *Workload) move(ctx context.Context, p plan) {
 	_, err := p.client.Reschedule(ctx, p.id, client.Move{Due: p.movedDue})
 	e.End = time.Now().UnixNano()
 	e.Outcome, e.Error = outcomeOf(err)
+	w.History.Add(e)
+}
+
+func (w *Workload) get(ctx context.Context, p plan) {
+	e := Event{Kind: Get, ID: p.id, Start: time.Now().UnixNano()}
+	status, err := p.client.Get(ctx, p.id)
+	e.End = time.Now().UnixNano()
+	e.Outcome, e.Error = outcomeOf(err)
+	switch {
+	case err == nil:
+		e.Answer = status.State.String()
+	case errors.Is(err, client.ErrNotFound):
+		e.Outcome, e.Answer, e.Error = OK, "not found", ""
+	}
 	w.History.Add(e)
 }
 

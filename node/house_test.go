@@ -186,7 +186,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/outbox":       {},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
-	"jepsen-lite/clocked":      {"node"},
+	"jepsen-lite/clocked":      {"node", "proto/input"},
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},
 	"deploy":                   {"client"},
