@@ -80,15 +80,16 @@ func (n *Node) buildReplicas() {
 		TransferTimeout: n.config.StopTimeout / transferParts,
 	}
 	n.replicas = replica.New(config, replica.Deps{
-		DataDir:    n.dataDir,
-		Directory:  n.directory,
-		Peers:      n.peers,
-		Reports:    n.reports,
-		Network:    n.mux,
-		Liveness:   n.liveness,
-		Gossip:     n.gossip,
-		SetUpShard: n.setUpShard,
-		MayLead:    func() bool { return !n.stopping.Load() && n.clock.Healthy() },
+		DataDir:      n.dataDir,
+		Directory:    n.directory,
+		Peers:        n.peers,
+		Reports:      n.reports,
+		Network:      n.mux,
+		Liveness:     n.liveness,
+		Gossip:       n.gossip,
+		SetUpShard:   n.setUpShard,
+		ReleaseShard: n.releaseShard,
+		MayLead:      func() bool { return !n.stopping.Load() && n.clock.Healthy() },
 		BeforePlacing: func(state *directory.State) error {
 			if err := n.checkShards(state.Shards); err != nil {
 				return err
@@ -137,9 +138,14 @@ func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 		},
 		Closed: func() { n.dispatcher.Forget(uint32(id)) },
 	}
-	var err error
-	setup.Release, err = n.farTimers.Connect(config, &setup.Deps)
+	err := n.farTimers.Connect(config, &setup.Deps)
 	return setup, err
+}
+
+// releaseShard frees the files of a shard that has moved away, or whose node stops. Neither may wait for a backup.
+func (n *Node) releaseShard(id int) {
+	n.backups.ReleaseShard(id)
+	n.farTimers.Release(id)
 }
 
 // checkClusterID refuses a data directory that belongs to another cluster than the pinned one.

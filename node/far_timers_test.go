@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/node/internal/peerrpc"
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
 const farShards = 2
@@ -158,6 +160,25 @@ func TestFarTimersOnDisk(t *testing.T) {
 	must(cl.Restore(ctx, &backup, client.RestoreOptions{}))
 	other.awaitStorage(cl, 0, timers-cancelled)
 	expectFar(t, cl, cancelled, timers)
+}
+
+// A backup that another node has begun holds a view of the store for a minute after its last step. A stop must not wait
+// for that.
+func TestStopEndsABackupOfTimersOnDisk(t *testing.T) {
+	t.Parallel()
+	const holdStep = 1
+	c := newTestCluster(t, 1)
+	cl := c.run(c.farConfig(), Deps{})
+	c.scheduleFar(cl, 0, 3)
+	c.awaitStorage(cl, 0, 3)
+	tries := 0
+	eventually(t, func() error {
+		tries++
+		hold := &logv1.BackupStep{Id: fmt.Sprint("abandoned-", tries), Step: holdStep, Shards: []uint32{0}}
+		_, err := peerrpc.Backup.Call(t.Context(), c.nodes["n1"].peers, "n1", hold)
+		return err
+	})
+	c.stop("n1") // fails if the shards do not stop in time
 }
 
 // Timers come back from disk before they are due, and fire in their order and not early. While memory is nearly gone

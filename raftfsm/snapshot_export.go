@@ -22,6 +22,9 @@ func (s *Snapshot) Timers() uint64 {
 	return s.header.Records + s.header.Cold.GetTimers() - s.receipts
 }
 
+// ReadsStore says that the snapshot keeps a view of the cold store open until Release.
+func (s *Snapshot) ReadsStore() bool { return s.header.Cold != nil }
+
 // Err says why Records, Changes or Leftovers has ended before it gave everything: cold timers could not be read. Whoever
 // uses one of them asks afterwards.
 func (s *Snapshot) Err() error { return s.err }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,10 +35,12 @@ const (
 type source struct {
 	mu        sync.Mutex // guards all fields; held for a whole step, so that the snapshots are not released under it
 	snapshots []*raftfsm.Snapshot
-	resumes   []func(context.Context) error
-	next      func() (*logv1.Import, bool)
-	stop      func()
-	idle      *time.Timer
+	// onDisk lists the shards whose snapshots read timers from disk.
+	onDisk  []int
+	resumes []func(context.Context) error
+	next    func() (*logv1.Import, bool)
+	stop    func()
+	idle    *time.Timer
 }
 
 func (s *Service) serveStep(ctx context.Context, _ peerrpc.Caller, request *logv1.BackupStep) (*logv1.BackupFrame, error) {
@@ -51,7 +55,7 @@ func (s *Service) serveStep(ctx context.Context, _ peerrpc.Caller, request *logv
 	src := s.sources[request.Id]
 	s.mu.Unlock()
 	if src == nil {
-		return nil, fmt.Errorf("the backup was not read for %v, or the node was restarted", idleTimeout)
+		return nil, fmt.Errorf("the backup was not read for %v, a shard has moved, or the node was restarted", idleTimeout)
 	}
 	src.mu.Lock()
 	defer src.mu.Unlock()
@@ -91,6 +95,9 @@ func (s *Service) hold(request *logv1.BackupStep) (*logv1.BackupFrame, error) {
 		}
 		src.snapshots = append(src.snapshots, snapshot)
 		src.resumes = append(src.resumes, resume)
+		if snapshot.ReadsStore() {
+			src.onDisk = append(src.onDisk, int(id))
+		}
 		addToHeader(header, &logv1.BackupHeader{Timers: snapshot.Timers(), Epoch: snapshot.Epoch(), Revision: snapshot.Revision()})
 	}
 	return &logv1.BackupFrame{Header: header}, nil
@@ -112,6 +119,21 @@ func (src *source) records(yield func(*logv1.Import) bool) {
 			if !yield(part) {
 				return
 			}
+		}
+	}
+}
+
+// ReleaseShard ends the backups that read the files of a shard which has ended on this node. They fail.
+func (s *Service) ReleaseShard(shard int) {
+	s.mu.Lock()
+	sources := maps.Clone(s.sources)
+	s.mu.Unlock()
+	for id, src := range sources {
+		src.mu.Lock()
+		reads := slices.Contains(src.onDisk, shard)
+		src.mu.Unlock()
+		if reads {
+			s.release(id)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/raftfsm/cold"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/tier"
 )
@@ -95,12 +96,40 @@ func TestStoresOfAnEarlierRunAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	var deps shard.Deps
-	release, err := newManager(t).Connect(config, &deps)
-	if err != nil {
+	m := newManager(t)
+	if err := m.Connect(config, &deps); err != nil {
 		t.Fatal(err)
 	}
-	release()
+	m.Release(int(config.ID))
 	if _, err := os.Stat(left); !os.IsNotExist(err) || deps.Tier == nil || deps.ColdStores == nil {
 		t.Errorf("the old store: %v; the shard has the tier %v and the stores %v", err, deps.Tier, deps.ColdStores)
+	}
+}
+
+// A backup may read the store of a replica that has stopped. Opening the replica again must leave that store alone.
+func TestAReopenedShardKeepsTheStoreThatIsStillRead(t *testing.T) {
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	m, config := newManager(t), shard.DefaultConfig()
+	config.Dir = t.TempDir()
+	defer m.Release(int(config.ID))
+	var first, second shard.Deps
+	must(m.Connect(config, &first))
+	store, err := first.ColdStores.Create()
+	must(err)
+	must(store.Write([]cold.Change{{Key: []byte("key"), Value: []byte("value")}}))
+	backup := store.View()
+	defer backup.Close()
+	store.Close()
+
+	must(m.Connect(config, &second))
+	value, err := backup.Get([]byte("key"))
+	if string(value) != "value" || second.ColdStores != first.ColdStores {
+		t.Errorf("the backup reads %q, %v; the stores were %p and are %p", value, err, first.ColdStores, second.ColdStores)
 	}
 }

@@ -78,7 +78,8 @@ type Manager struct {
 	cache  *coldstore.Cache
 
 	mu sync.Mutex
-	// failures is guarded by mu.
+	// These are guarded by mu. stores has those of each shard, from Connect to Release.
+	stores   map[uint32]*coldstore.Stores
 	failures recentEvents
 }
 
@@ -88,6 +89,7 @@ func New(config Config, deps Deps) *Manager {
 	return &Manager{
 		deps:   deps,
 		budget: config.Tier.Budget,
+		stores: map[uint32]*coldstore.Stores{},
 		tier: tier.New(config.Tier, tier.Deps{
 			Now:       deps.Now,
 			Monotonic: deps.Monotonic,
@@ -105,15 +107,37 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// Connect gives a shard that is being opened the tier and its stores. release waits until the stores are gone.
-func (m *Manager) Connect(config shard.Config, deps *shard.Deps) (release func(), err error) {
-	stores := coldstore.New(filepath.Join(config.Dir, storesDir), m.cache, m.deps.Logger.With("shard", config.ID))
+// Connect gives a shard that is being opened the tier and its stores. A shard that is opened again gets the same stores,
+// so it need not wait for a backup that still reads the store of its last run.
+func (m *Manager) Connect(config shard.Config, deps *shard.Deps) error {
+	stores := m.storesOf(config)
 	if err := stores.RemoveStale(); err != nil {
-		return nil, fmt.Errorf("remove the cold stores of an earlier run: %w", err)
+		return fmt.Errorf("remove the cold stores of an earlier process: %w", err)
 	}
 	deps.Tier = m.tier
 	deps.ColdStores = stores
-	return stores.Close, nil
+	return nil
+}
+
+func (m *Manager) storesOf(config shard.Config) *coldstore.Stores {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stores[config.ID] == nil {
+		log := m.deps.Logger.With("shard", config.ID)
+		m.stores[config.ID] = coldstore.New(filepath.Join(config.Dir, storesDir), m.cache, log)
+	}
+	return m.stores[config.ID]
+}
+
+// Release waits until the stores of a shard that has ended are gone. Its directory can then be deleted.
+func (m *Manager) Release(id int) {
+	m.mu.Lock()
+	stores := m.stores[uint32(id)]
+	delete(m.stores, uint32(id))
+	m.mu.Unlock()
+	if stores != nil {
+		stores.Close()
+	}
 }
 
 // CacheInHeap is how much of the Go heap the stores' cache holds.

@@ -55,14 +55,6 @@ type testNode struct {
 	stop func()
 }
 
-// holdFiles fails the test if a shard is set up beside an earlier run of itself, and returns ShardSetup.Release.
-func (n *testNode) holdFiles(t *testing.T, id uint32) (release func()) {
-	if _, twice := n.held.LoadOrStore(id, nil); twice {
-		t.Errorf("shard %d is opened before its last run was released", id)
-	}
-	return func() { n.held.Delete(id) }
-}
-
 // newCluster creates a cluster in which every node has every shard, and returns when its first state is committed.
 func newCluster(t *testing.T, shards int, ids ...string) *cluster {
 	c := &cluster{
@@ -119,11 +111,13 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 		Liveness:  surroundings{},
 		Gossip:    surroundings{},
 		SetUpShard: func(common group.Config) (ShardSetup, error) {
+			n.held.Store(int(common.ID), nil)
 			config := shard.DefaultConfig()
 			config.Config = common
 			deps := shard.Deps{Loop: timerLoop, Deliverer: surroundings{}}
-			return ShardSetup{Config: config, Deps: deps, Closed: func() {}, Release: n.holdFiles(c.t, common.ID)}, nil
+			return ShardSetup{Config: config, Deps: deps, Closed: func() {}}, nil
 		},
+		ReleaseShard:  func(id int) { n.held.Delete(id) },
 		MayLead:       func() bool { return true },
 		BeforePlacing: func(*directory.State) error { return nil },
 		AfterPlacing:  func(*directory.State) {},

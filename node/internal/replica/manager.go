@@ -69,9 +69,6 @@ type ShardSetup struct {
 	Deps   shard.Deps
 	// Closed is called when the shard has run and takes no more calls.
 	Closed func()
-	// Release waits until the shard's files are no longer in use. It is called before the shard is opened again or its
-	// directory is deleted, also if it never ran. It may be nil.
-	Release func()
 }
 
 // Directory is the cluster's metadata, a *directory.Store. The Manager opens its replica, and follows its placement.
@@ -95,6 +92,8 @@ type Deps struct {
 
 	// SetUpShard is called each time a shard is opened. It has to build its Config on the given one.
 	SetUpShard func(common group.Config) (ShardSetup, error)
+	// ReleaseShard is called when a shard will not be opened again, and waits until its files are no longer in use.
+	ReleaseShard func(id int)
 	// MayLead reports whether this node should take over from a leader that is gone.
 	MayLead func() bool
 	// BeforePlacing is given each state of the metadata that is valid for this disk, before replicas are opened or

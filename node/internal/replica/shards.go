@@ -31,8 +31,6 @@ type Replica struct {
 	shard      atomic.Pointer[shard.Shard] // nil while it is not open
 	catchUp    catchUp
 	divergence atomicText // written by Compare alone
-	// release is the ShardSetup.Release of the last run, until it has been called. Touched by the supervisor alone.
-	release func()
 
 	mu sync.Mutex
 	// past has the totals of the runs that have ended. Guarded by mu; its histograms are replaced, never modified.
@@ -117,7 +115,7 @@ func (m *Manager) RunShards(ctx context.Context) error {
 				defer stopWatching()
 				r.err = r.supervise(r.placed, r.runOnce)
 				if !errors.Is(r.err, group.ErrSlowStop) { // a shard that has not stopped keeps its files
-					r.releaseFiles()
+					m.deps.ReleaseShard(r.id)
 				}
 			})
 		case <-ctx.Done():
@@ -131,16 +129,7 @@ func (m *Manager) RunShards(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// releaseFiles waits until nothing uses the files of the last run. A backup may still be reading them.
-func (r *Replica) releaseFiles() {
-	if r.release != nil {
-		r.release()
-		r.release = nil
-	}
-}
-
 func (r *Replica) runOnce(ctx context.Context) error {
-	r.releaseFiles()
 	var setup ShardSetup
 	var open *shard.Shard
 	return r.run(ctx, opening{
@@ -152,7 +141,6 @@ func (r *Replica) runOnce(ctx context.Context) error {
 			if err != nil {
 				return nil, err
 			}
-			r.release = setup.Release
 			setup.Deps.Deps = deps
 			setup.Deps.SendInFlight = r.sendInFlight
 			open, err = shard.Open(setup.Config, setup.Deps)
