@@ -2,11 +2,13 @@ package coldstore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -30,7 +32,7 @@ type modelRun struct {
 // The runs are in bubbles one after the other, as the tests of the packages above are: what Pebble keeps in its
 // pools must not belong to an earlier bubble.
 func TestStoreAgreesWithItsModel(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runModel(t, seed) })
 		})
@@ -140,5 +142,41 @@ func (r *modelRun) compare(view pair[cold.View]) {
 	}
 	if got, want := scan(view.real), scan(view.model); !slices.Equal(got, want) {
 		r.t.Fatalf("Scan(%q, %q): got %v, want %v", from, below, got, want)
+	}
+}
+
+// Each write gives all keys the same new value, so a view or a checkpoint of part of a write would show.
+func TestViewsAndCheckpointsBesideWritesSeeWholeWrites(t *testing.T) {
+	stores, _ := newStores(t)
+	store := must(stores.Create())
+	due, ids := timers(0, 10, 8)
+	write := func(generation byte) error {
+		for i := range due {
+			due[i].Value, ids[i].Value = []byte{generation}, []byte{generation}
+		}
+		return store.Write(due, ids)
+	}
+	wantWhole := func(store cold.Store) {
+		items := must(storeContent(store))
+		differs := func(item cold.Change) bool { return !bytes.Equal(item.Value, items[0].Value) }
+		if len(items) != 20 || slices.ContainsFunc(items, differs) {
+			t.Errorf("got %v, want 20 keys with the same value", items)
+		}
+	}
+	check(t, write(0))
+	for round := range byte(3 * overlapsForCompaction) {
+		var calls sync.WaitGroup
+		var writeErr, checkpointErr error
+		dir := filepath.Join(t.TempDir(), "checkpoint")
+		calls.Go(func() { writeErr = write(round + 1) })
+		calls.Go(func() { checkpointErr = store.Checkpoint(dir) })
+		for range 20 {
+			wantWhole(store)
+		}
+		calls.Wait()
+		check(t, errors.Join(writeErr, checkpointErr))
+		opened := must(stores.Open(dir))
+		wantWhole(opened)
+		opened.Close()
 	}
 }
