@@ -12,7 +12,7 @@ func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
 		t := f.s.find(space(k.Namespace), k.ID)
 		ref := Ref{}
 		if t.pending && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
-			ref = Ref{Slot: t.slot, Revision: k.Revision}
+			ref = Ref{Slot: t.slot, Revision: k.Revision, Accepted: t.record.accepted}
 		}
 		out = append(out, ref)
 	}

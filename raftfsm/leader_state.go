@@ -263,12 +263,11 @@ func (f *FSM) Describe(slots []uint32, out []DueInfo) []DueInfo {
 		}
 		n, p := f.lead.flags.at(slot), &f.s.table.profiles[r.profile]
 		out = append(out, DueInfo{
-			Ref:        Ref{Slot: slot, Revision: r.revision},
+			Ref:        Ref{Slot: slot, Revision: r.revision, Accepted: r.accepted},
 			OK:         !p.parked && !f.s.owns.Closed && f.owns(&r),
 			Namespace:  p.namespace,
 			Queue:      p.queue,
 			NextDue:    r.nextDue,
-			Accepted:   r.accepted,
 			Attempt:    r.attempt,
 			Lease:      p.retry.Lease,
 			Dispatched: n&slotInFlight != 0,
@@ -313,7 +312,8 @@ func (f *FSM) Dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []De
 	for _, ref := range refs {
 		r := f.s.table.at(ref.Slot)
 		n := f.lead.flags.at(ref.Slot)
-		if !leads || r.where == 0 || f.s.table.tokenRevision(&r) != ref.Revision || n&(slotInFlight|slotLockCount) != 0 {
+		same := r.where != 0 && f.s.table.tokenRevision(&r) == ref.Revision && r.accepted == ref.Accepted
+		if !leads || !same || n&(slotInFlight|slotLockCount) != 0 {
 			out = append(out, Decision{})
 			continue
 		}

@@ -135,10 +135,12 @@ const (
 // Feed takes the ops. PushN never waits for the consumer. The slice is the caller's again when it returns.
 type Feed interface{ PushN(ops []Op) }
 
-// Ref names a delivery-to-be: a slot and the revision that it had when it was looked at.
+// Ref names a delivery-to-be: a slot, and the timer that it had when it was looked at. The revision alone does not tell:
+// timers share it that a restore has brought together, or that one entry has made at feature level 0, and one of them may
+// come from the cold store into the slot that another has left.
 type Ref struct {
-	Slot     uint32
-	Revision uint64
+	Slot               uint32
+	Revision, Accepted uint64
 }
 
 // DueInfo describes a slot to the executor.
@@ -149,7 +151,6 @@ type DueInfo struct {
 	OK               bool
 	Namespace, Queue string
 	NextDue          int64
-	Accepted         uint64
 	Attempt          uint32
 	Lease            int64
 	// Dispatched is true if the revision has been dispatched under the present epoch; Locked if a command that would

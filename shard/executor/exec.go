@@ -334,7 +334,7 @@ func (e *Exec) list(q Queue) *readyList {
 // live says whether an entry is still what its slot waits with. The caller holds mu.
 func (e *Exec) live(entry readyEntry) bool {
 	s := e.slots.get(entry.slot)
-	return s != nil && s.state == stateReady && s.revision == entry.revision
+	return s != nil && s.state == stateReady && s.ref(entry.slot) == entry.ref()
 }
 
 // forget makes the state of a slot none because its timer changed or went. The caller holds mu.

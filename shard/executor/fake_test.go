@@ -222,12 +222,11 @@ func (f *fakeTable) Describe(slots []uint32, out []raftfsm.DueInfo) []raftfsm.Du
 		info := raftfsm.DueInfo{Ref: raftfsm.Ref{Slot: slot}}
 		if r := f.slots[slot]; r != nil && !f.parked[slot] {
 			info = raftfsm.DueInfo{
-				Ref:        raftfsm.Ref{Slot: slot, Revision: r.Revision},
+				Ref:        raftfsm.Ref{Slot: slot, Revision: r.Revision, Accepted: r.Accepted},
 				OK:         true,
 				Namespace:  r.Namespace,
 				Queue:      r.Queue,
 				NextDue:    r.NextDue,
-				Accepted:   r.Accepted,
 				Attempt:    r.Attempt,
 				Lease:      r.Retry.Lease,
 				Dispatched: f.handed[slot] == r.Revision,
@@ -245,7 +244,7 @@ func (f *fakeTable) Dispatch(epoch uint64, now int64, refs []raftfsm.Ref, out []
 	defer f.mu.Unlock()
 	for _, ref := range refs {
 		r := f.slots[ref.Slot]
-		if r == nil || r.Revision != ref.Revision || f.held[ref.Slot] || f.handed[ref.Slot] == r.Revision ||
+		if !isOf(r, ref) || f.held[ref.Slot] || f.handed[ref.Slot] == r.Revision ||
 			epoch != f.epoch || f.parked[ref.Slot] {
 			out = append(out, raftfsm.Decision{})
 			continue
@@ -275,7 +274,7 @@ func (f *fakeTable) Locate(tokens []raftfsm.Token, out []raftfsm.Ref) []raftfsm.
 	for _, k := range tokens {
 		slot, ok := f.ids[k.ID]
 		if ok && f.slots[slot].Revision == k.Revision && f.slots[slot].Attempt == k.Attempt {
-			out = append(out, raftfsm.Ref{Slot: slot, Revision: k.Revision})
+			out = append(out, raftfsm.Ref{Slot: slot, Revision: k.Revision, Accepted: f.slots[slot].Accepted})
 		} else {
 			out = append(out, raftfsm.Ref{})
 		}

@@ -156,8 +156,11 @@ func (e *Exec) Adopt(f InFlight) {
 	e.wake()
 }
 
-// before is of a slot that was dispatched under an epoch before: its revision then, and that epoch.
-type before struct{ revision, epoch uint64 }
+// before is of a slot that was dispatched under an epoch before: its timer then, and that epoch.
+type before struct {
+	ref   raftfsm.Ref
+	epoch uint64
+}
 
 // noSlot stands in the Ref of a permit that was taken over without its timer.
 const noSlot = math.MaxUint32
@@ -188,13 +191,14 @@ func (e *Exec) takeOver(f InFlight) {
 
 func (e *Exec) takeOverDelivery(ref raftfsm.Ref, delivery InFlightDelivery, now reading) {
 	record := e.o.Table.Record(ref.Slot)
-	if record == nil || record.Revision != ref.Revision {
+	if !isOf(record, ref) {
 		return
 	}
-	s := slotState{revision: ref.Revision, at: delivery.Token.DispatchedAt, record: record, state: stateInFlight}
+	s := newSlotState(ref, stateInFlight, delivery.Token.DispatchedAt)
+	s.record = record
 	s.moveEnd(now.millis + min(delivery.Left, raftfsm.MaxLeaseMillis))
 	e.slots.put(ref.Slot, s)
-	e.inherited[ref.Slot] = before{revision: ref.Revision, epoch: delivery.Token.Epoch}
+	e.inherited[ref.Slot] = before{ref: ref, epoch: delivery.Token.Epoch}
 	if e.takeOverPermit(ref, permit{queue: queueOf(record), key: e.o.Table.Key(ref.Slot)}, answerTo(record)) {
 		p := e.permits[ref]
 		p.throttle.started(p.key, e.loop.clock.instant(min(now.since, now.sinceAt(delivery.Token.DispatchedAt))))

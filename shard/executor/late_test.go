@@ -35,8 +35,8 @@ func (l *leanTable) Describe(slots []uint32, out []raftfsm.DueInfo) []raftfsm.Du
 	defer l.mu.Unlock()
 	for _, slot := range slots {
 		out = append(out, raftfsm.DueInfo{
-			Ref: raftfsm.Ref{Slot: slot, Revision: uint64(slot) + 1}, OK: l.due[slot] != 0, Namespace: "default",
-			Queue: leanQueue, NextDue: l.due[slot], Accepted: uint64(slot), Lease: leanLease,
+			Ref: raftfsm.Ref{Slot: slot, Revision: uint64(slot) + 1, Accepted: uint64(slot)}, OK: l.due[slot] != 0,
+			Namespace: "default", Queue: leanQueue, NextDue: l.due[slot], Lease: leanLease,
 		})
 	}
 	return out

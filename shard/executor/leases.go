@@ -4,7 +4,7 @@ import "github.com/carillon-timers/carillon/raftfsm"
 
 // epochOf is the epoch of the delivery that is in flight. The caller holds mu.
 func (e *Exec) epochOf(slot uint32, s *slotState) uint64 {
-	if b, ok := e.inherited[slot]; ok && b.revision == s.revision {
+	if b, ok := e.inherited[slot]; ok && b.ref == s.ref(slot) {
 		return b.epoch
 	}
 	return e.epoch
@@ -24,7 +24,7 @@ func (e *Exec) Extend(tokens []raftfsm.Token, leases []int64) []int64 {
 	rearm := len(e.rearm)
 	for i, ref := range e.o.Table.Locate(tokens, make([]raftfsm.Ref, 0, len(tokens))) {
 		s := e.slots.get(ref.Slot)
-		inFlight := ref.Revision != 0 && s != nil && s.state == stateInFlight && s.revision == ref.Revision
+		inFlight := ref.Revision != 0 && s != nil && s.state == stateInFlight && s.ref(ref.Slot) == ref
 		if !inFlight || tokens[i].Epoch != e.epochOf(ref.Slot, s) || s.lapsed || s.at <= now.millis {
 			continue
 		}

@@ -1,7 +1,5 @@
 package executor
 
-import "github.com/carillon-timers/carillon/raftfsm"
-
 // A queue without settings has no Throttle, so its deliveries take no permits. When it is given a limit, the deliveries
 // that are in flight must count at once: otherwise a full set of new ones would start beside them.
 
@@ -48,8 +46,8 @@ func (e *Exec) countInFlight(stream Queue, throttle *Throttle) {
 	now := e.loop.clock.read()
 	for i, info := range e.o.Table.Describe(slots, nil) {
 		s := e.slots.get(slots[i])
-		ref := raftfsm.Ref{Slot: slots[i], Revision: s.revision}
-		settled := !info.OK || info.Locked || info.Revision != s.revision
+		ref := s.ref(slots[i])
+		settled := !info.OK || info.Locked || info.Ref != ref
 		if settled || e.permits[ref].throttle == throttle {
 			continue
 		}

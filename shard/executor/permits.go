@@ -81,7 +81,7 @@ func answerTo(r *raftfsm.Record) Answer {
 // leavePermit ends the permit of a slot whose timer has changed. If no answer has done that a handler still runs, and
 // keeps it.
 func (e *Exec) leavePermit(slot uint32, s *slotState) {
-	ref := raftfsm.Ref{Slot: slot, Revision: s.revision}
+	ref := s.ref(slot)
 	p, ok := e.permits[ref]
 	if !ok || p.answered || s.state != stateInFlight {
 		e.release(ref, used)

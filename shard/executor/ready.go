@@ -16,7 +16,9 @@ type readyEntry struct {
 	late uint32
 }
 
-func (a readyEntry) ref() raftfsm.Ref { return raftfsm.Ref{Slot: a.slot, Revision: a.revision} }
+func (a readyEntry) ref() raftfsm.Ref {
+	return raftfsm.Ref{Slot: a.slot, Revision: a.revision, Accepted: a.accepted}
+}
 
 func (a readyEntry) before(b readyEntry) bool {
 	if a.due != b.due {

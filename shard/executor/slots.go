@@ -9,7 +9,8 @@ import (
 // slotState is what the executor knows of a slot that has come out of the wheel under the present epoch. The zero value
 // is a slot that has not.
 type slotState struct {
-	revision uint64
+	// revision and accepted are those of the timer's Ref.
+	revision, accepted uint64
 	// at is, for a ready or locked slot, the tick at which it leaves the wheel again; for one in flight, the end of the
 	// lease.
 	at int64
@@ -23,6 +24,16 @@ type slotState struct {
 	// lapsed: its lease is over, and its Retry was proposed (stateInFlight). asked: another command was, and until at
 	// it is left alone (stateLocked).
 	lapsed, asked bool
+}
+
+// newSlotState is the state of the timer of a Ref.
+func newSlotState(ref raftfsm.Ref, state stateKind, at int64) slotState {
+	return slotState{revision: ref.Revision, accepted: ref.Accepted, at: at, state: state}
+}
+
+// ref names the timer that the state of a slot is about.
+func (s *slotState) ref(slot uint32) raftfsm.Ref {
+	return raftfsm.Ref{Slot: slot, Revision: s.revision, Accepted: s.accepted}
 }
 
 // dispatchedAt is when the slot was dispatched, Unix milliseconds (stateInFlight).
@@ -59,7 +70,7 @@ const (
 
 const (
 	slotPage = 64
-	// sparePages is how many empty pages a table keeps: 2.5 KiB each.
+	// sparePages is how many empty pages a table keeps: 3 KiB each.
 	sparePages = 64
 )
 

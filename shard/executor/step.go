@@ -265,7 +265,7 @@ func (e *Exec) emit(due []wheel.Due, now reading, term uint64, w *work) {
 // because the cache misses of the states overlap in it.
 func (e *Exec) forgetChanged(slots []uint32, infos []raftfsm.DueInfo) {
 	for i := range infos {
-		if s, info := e.slots.get(slots[i]), &infos[i]; s != nil && (!info.OK || info.Revision != s.revision) {
+		if s, info := e.slots.get(slots[i]), &infos[i]; s != nil && (!info.OK || info.Ref != s.ref(slots[i])) {
 			e.forget(slots[i], s)
 		}
 	}
@@ -299,7 +299,7 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 		if s != nil {
 			s.at = at
 		} else {
-			e.slots.put(slot, slotState{revision: info.Revision, at: at, state: stateLocked})
+			e.slots.put(slot, newSlotState(info.Ref, stateLocked, at))
 		}
 		return at
 	}
@@ -310,7 +310,9 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 	at := expiring(info, now, later(now, info.Lease))
 	late := min(max(0, micros-info.NextDue*1000), math.MaxUint32)
 	l.push(readyEntry{info.Revision, info.NextDue, info.Accepted, slot, uint32(late)})
-	e.slots.put(slot, slotState{revision: info.Revision, at: at, list: l, state: stateReady})
+	ready := newSlotState(info.Ref, stateReady, at)
+	ready.list = l
+	e.slots.put(slot, ready)
 	e.touch(l, w)
 	return at
 }
@@ -319,16 +321,17 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 // more: Lead was called twice for one epoch. The table would not dispatch it again, so its lease begins anew.
 func (e *Exec) adopt(slot uint32, info *raftfsm.DueInfo, now int64) int64 {
 	at := later(now, info.Lease)
-	if record := e.o.Table.Record(slot); record != nil && record.Revision == info.Revision {
-		e.slots.put(slot, slotState{
-			revision:    info.Revision,
-			at:          at,
-			dispatchAge: uint32(at - now),
-			record:      record,
-			state:       stateInFlight,
-		})
+	if record := e.o.Table.Record(slot); isOf(record, info.Ref) {
+		s := newSlotState(info.Ref, stateInFlight, at)
+		s.record, s.dispatchAge = record, uint32(at-now)
+		e.slots.put(slot, s)
 	}
 	return at
+}
+
+// isOf says that a record, which may be nil, is the one that a Ref names.
+func isOf(r *raftfsm.Record, ref raftfsm.Ref) bool {
+	return r != nil && r.Revision == ref.Revision && r.Accepted == ref.Accepted
 }
 
 // lease settles the lease of a slot that is in flight, if it is over; if that is lost it is settled again.

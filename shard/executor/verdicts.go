@@ -179,11 +179,11 @@ func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work
 	}
 	if e.asking >= askingMax {
 		at = now + askAgain + int64(e.slots.count[stateLocked]-e.asking)*1000/askingMax
-		e.slots.put(slot, slotState{revision: info.Revision, at: at, state: stateLocked})
+		e.slots.put(slot, newSlotState(info.Ref, stateLocked, at))
 		return at, true
 	}
 	r := e.o.Table.Record(slot)
-	if r == nil || r.Revision != info.Revision {
+	if !isOf(r, info.Ref) {
 		return 0, false // It has changed, and an op is on its way.
 	}
 	if expired {
@@ -198,6 +198,8 @@ func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work
 	}
 	at = now + askAgain
 	e.asking++
-	e.slots.put(slot, slotState{revision: info.Revision, at: at, state: stateLocked, asked: true})
+	s := newSlotState(info.Ref, stateLocked, at)
+	s.asked = true
+	e.slots.put(slot, s)
 	return at, true
 }
