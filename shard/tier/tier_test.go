@@ -1,0 +1,264 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/raftfsm/cold/coldtest"
+)
+
+// node is a running Tier.
+type node struct {
+	*Tier
+	t        *testing.T
+	noMemory atomic.Bool
+}
+
+func inBubble(t *testing.T, c Config, run func(*node)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{t: t}
+		n.Tier = New(c, Deps{
+			Now:     time.Now,
+			Logger:  slog.New(slog.DiscardHandler),
+			MayLoad: func() bool { return !n.noMemory.Load() },
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { n.Run(ctx) })
+		defer running.Wait()
+		defer cancel()
+		run(n)
+	})
+}
+
+func withBudget(budget int64) Config {
+	c := DefaultConfig()
+	c.Budget = budget
+	return c
+}
+
+// replica is a state machine in a Tier.
+type replica struct {
+	*raftfsm.FSM
+	t         *testing.T
+	member    *Member
+	stores    *coldtest.Stores
+	index     uint64
+	snapshots atomic.Int32
+	diskFull  atomic.Bool
+}
+
+func (n *node) newReplica() *replica {
+	r := &replica{t: n.t, stores: &coldtest.Stores{}}
+	r.stores.BeforeWrite = func() error {
+		if r.diskFull.Load() {
+			return errors.New("no space left on device")
+		}
+		return nil
+	}
+	r.FSM = raftfsm.New(raftfsm.Options{
+		Now:  func() int64 { return time.Now().UnixMilli() },
+		Cold: raftfsm.ColdOptions{Stores: r.stores, Horizon: n.Horizon().Milliseconds()},
+	})
+	return r
+}
+
+func (n *node) add() *replica {
+	r := n.newReplica()
+	r.member = n.Add(0, r.FSM, func() { r.snapshots.Add(1) })
+	return r
+}
+
+// schedule adds so many timers that take about a KiB each.
+func (r *replica) schedule(timers int, in time.Duration) {
+	r.t.Helper()
+	for range timers {
+		r.index++
+		timer := &logv1.Schedule{
+			Id:      fmt.Sprint(r.index),
+			Queue:   "q",
+			DueMs:   time.Now().Add(in).UnixMilli(),
+			Payload: make([]byte, 950),
+		}
+		entry := &logv1.Entry{
+			Epoch:    1,
+			Level:    raftfsm.NewestLevel,
+			ClockMs:  time.Now().UnixMilli(),
+			Commands: []*raftfsm.Command{{Kind: &logv1.Command_Schedule{Schedule: timer}}},
+		}
+		if a, err := r.Apply(r.index, raftfsm.EncodeEntry(entry, nil)); err != nil || a.Results[0].Code != raftfsm.OK {
+			r.t.Fatalf("schedule: %+v, %v", a.Results, err)
+		}
+	}
+}
+
+func wait(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (r *replica) expectOnDisk(when string, want int) {
+	r.t.Helper()
+	if stats := r.ColdStats(); stats.Timers != want {
+		r.t.Fatalf("%s: %d timers are on disk, want %d (%+v)", when, stats.Timers, want, stats)
+	}
+}
+
+func TestANodeWithinItsBudgetOpensNoStore(t *testing.T) {
+	inBubble(t, withBudget(100<<10), func(n *node) {
+		r := n.add()
+		r.schedule(90, 48*time.Hour)
+		r.schedule(500, time.Minute)
+		wait(time.Minute)
+		if stores, _ := r.stores.InUse(); stores > 0 {
+			t.Errorf("a store was opened: %+v", r.ColdStats())
+		}
+	})
+}
+
+// The estimate of far timers does not fall when they come near.
+func TestTimersThatHaveComeNearOpenNoStore(t *testing.T) {
+	inBubble(t, withBudget(100<<10), func(n *node) {
+		r := n.add()
+		r.schedule(90, time.Hour+time.Minute)
+		wait(2 * time.Minute)
+		r.schedule(20, 48*time.Hour)
+		wait(time.Minute)
+		if stores, _ := r.stores.InUse(); stores > 0 || r.ColdStats().FarBytes > 25<<10 {
+			t.Errorf("%d stores were opened: %+v", stores, r.ColdStats())
+		}
+	})
+}
+
+func TestTheLargestSpillsFirstAndTheOthersWhenCalm(t *testing.T) {
+	inBubble(t, withBudget(100<<10), func(n *node) {
+		small, large := n.add(), n.add()
+		small.schedule(40, 48*time.Hour)
+		large.schedule(70, 48*time.Hour)
+		wait(time.Second)
+		large.expectOnDisk("over the budget", 70)
+		small.expectOnDisk("within the budget again", 0)
+		wait(calmTime)
+		small.expectOnDisk("calm", 40)
+		wait(time.Minute)
+		if stats := n.Stats(); stats.Spilled != 110 || small.snapshots.Load() != 1 || large.snapshots.Load() != 1 {
+			t.Errorf("%+v, with %d and %d snapshots; want one each", stats, small.snapshots.Load(), large.snapshots.Load())
+		}
+	})
+}
+
+func TestTimersAreLoadedAtHalfTheHorizon(t *testing.T) {
+	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(600, 2*time.Minute)
+		wait(89 * time.Second)
+		r.expectOnDisk("before", 600)
+		wait(2 * time.Second)
+		r.expectOnDisk("after", 0)
+		if stores, _ := r.stores.InUse(); stores > 0 || n.Stats().Loaded != 600 {
+			t.Errorf("%d stores are left: %+v", stores, n.Stats())
+		}
+	})
+}
+
+func TestTheLoaderWaitsForMemory(t *testing.T) {
+	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(5, 2*time.Minute)
+		n.noMemory.Store(true)
+		wait(time.Minute)
+		early := n.Stats().LoadStalled
+		wait(2 * time.Minute)
+		r.expectOnDisk("without memory", 5)
+		stalled := n.Stats().LoadStalled
+		n.noMemory.Store(false)
+		wait(time.Second)
+		r.expectOnDisk("with memory", 0)
+		if early || !stalled || n.Stats().LoadStalled {
+			t.Errorf("stalled: %v before anything was needed, %v then, %v in the end", early, stalled, n.Stats().LoadStalled)
+		}
+	})
+}
+
+func TestOffBringsEverythingBack(t *testing.T) {
+	inBubble(t, withBudget(Off), func(n *node) {
+		r := n.newReplica()
+		r.schedule(300, 48*time.Hour)
+		quiet := progress{log: n.d.Logger}
+		if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 300 || err != nil {
+			t.Fatalf("%d timers were spilled: %v", moved, err)
+		}
+		n.Add(0, r.FSM, func() {})
+		wait(time.Minute)
+		r.expectOnDisk("off", 0)
+		if stores, _ := r.stores.InUse(); stores > 0 || n.Stats().Spilled > 0 {
+			t.Errorf("%d stores are left: %+v", stores, n.Stats())
+		}
+	})
+}
+
+func TestAFailedSpillIsTriedAgain(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		r := n.add()
+		r.diskFull.Store(true)
+		r.schedule(5, 48*time.Hour)
+		wait(failureRetry / 2)
+		if stats := r.ColdStats(); stats.Timers+stats.Tombstones > 0 || n.Stats().Failures != 1 || r.Err() != nil {
+			t.Fatalf("with a full disk: %+v, %+v, %v", stats, n.Stats(), r.Err())
+		}
+		r.diskFull.Store(false)
+		wait(failureRetry)
+		r.expectOnDisk("with space", 5)
+	})
+}
+
+func TestScrubsComeSoonAfterARestoreAndThenSeldom(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		r := n.add()
+		r.schedule(5, 480*time.Hour)
+		wait(10 * firstScrub)
+		first := n.Stats().Scrubs
+		r.member.Restored()
+		wait(2 * firstScrub)
+		if first != 1 || n.Stats().Scrubs != 2 {
+			t.Errorf("%d scrubs before the restore and %d after it, want 1 and 2", first, n.Stats().Scrubs)
+		}
+	})
+}
+
+func TestLeaveEndsAScrub(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		r := n.add()
+		r.schedule(500, 48*time.Hour)
+		for views := 0; views == 0; _, views = r.stores.InUse() {
+			wait(scrubRest)
+		}
+		r.member.Leave()
+		if _, views := r.stores.InUse(); views > 0 || n.Stats().Scrubs > 0 {
+			t.Errorf("%d views are open: %+v", views, n.Stats())
+		}
+	})
+}
+
+func TestValidateNamesTheField(t *testing.T) {
+	for want, c := range map[string]Config{
+		"far-timer-memory -2": {Budget: -2, Horizon: time.Hour, ScrubEvery: time.Hour},
+		"far-horizon 1s":      {Horizon: time.Second, ScrubEvery: time.Hour},
+		"scrub-every 0s":      {Horizon: time.Hour},
+	} {
+		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error about %s", err, want)
+		}
+	}
+}
