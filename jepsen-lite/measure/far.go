@@ -28,6 +28,7 @@ type farOptions struct {
 	serverFlags string
 	keepDir     string
 	fillLimit   time.Duration
+	readLimit   time.Duration
 	settle      time.Duration
 	fromDisk    bool
 }
@@ -62,6 +63,7 @@ func parseFar(args []string) (*farOptions, error) {
 	f.StringVar(&o.serverFlags, "server-flags", "", "further `flags` of carillon server, separated by spaces")
 	f.StringVar(&o.keepDir, "dir", "", "keep the data in this `directory`, and go on from the timers that it has")
 	f.DurationVar(&o.fillLimit, "fill-limit", 24*time.Hour, "fill for at most this long, then measure")
+	f.DurationVar(&o.readLimit, "read-limit", 20*time.Second, "give up a count, a list or a forecast after this long")
 	f.DurationVar(&o.settle, "settle", 20*time.Second, "the least time between a fill and the measurements")
 	f.DurationVar(&o.duration, "duration", 5*time.Second, "how long throughput is measured; lateness twice that")
 	f.BoolVar(&o.fromDisk, "from-disk", true, "also measure timers that come from disk, which moves all far timers there")

@@ -113,7 +113,7 @@ func (c *farCluster) launch(ctx context.Context, flags ...string) (err error) {
 	connected, err := client.Dial(ctx, client.Config{
 		Addrs:          c.cluster.Addrs(),
 		CallTimeout:    callLimit,
-		AttemptTimeout: callLimit, // a slow read is to be measured, not repeated
+		AttemptTimeout: max(callLimit, c.options.readLimit), // a slow read is to be measured, not repeated
 	})
 	if err == nil {
 		c.client = connected
@@ -179,7 +179,7 @@ func (c *farCluster) awaitCalm(ctx context.Context, before string, limit time.Du
 	}
 }
 
-// errNotInTime is the result of poll if its limit has passed.
+// errNotInTime says that a wait or a read has reached its time limit.
 var errNotInTime = errors.New("not in time")
 
 // poll waits until a condition holds.

@@ -82,7 +82,7 @@ func (c *farCluster) mend(ctx context.Context) error {
 	}
 	stop := c.driver.working(ctx, func(string) {})
 	err := poll(ctx, callLimit, func() (bool, error) {
-		count, err := c.client.Count(ctx, client.CountQuery{})
+		count, err := c.forecastTotal(ctx, time.Second, 1)
 		return count <= c.progress.Filled, err
 	})
 	if err := errors.Join(err, stop()); err != nil {
@@ -104,9 +104,14 @@ func (c *farCluster) putBack(ctx context.Context) error {
 	return c.progress.save(c.dir)
 }
 
-// checkCount fails unless the cluster has the far timers and no others.
+// checkCount fails unless the cluster has the far timers and no others. It asks for the shortest forecast, whose
+// total is exact at a cost that does not grow with the timers.
 func (c *farCluster) checkCount(ctx context.Context) error {
-	count, err := c.client.Count(ctx, client.CountQuery{})
+	return c.expectAll(c.forecastTotal(ctx, time.Second, 1))
+}
+
+// expectAll checks the result of a call that counts all timers.
+func (c *farCluster) expectAll(count int64, err error) error {
 	if err == nil && count != c.progress.Filled {
 		return fmt.Errorf("the cluster counts %d timers: expected %d", count, c.progress.Filled)
 	}
@@ -190,14 +195,23 @@ func (c *farCluster) fill(ctx context.Context, count int64) ([]fillMark, error) 
 			return nil, err
 		}
 		marks = append(marks, fillMark{at: time.Now(), count: c.progress.Filled})
-		u, err := c.usage()
-		if err != nil {
+		if err := c.logFill(rateOfLast(marks, 1)); err != nil {
 			return nil, err
 		}
-		c.options.log("%s timers, %s/s, %s MiB resident, %.0f GB of disk free",
-			number(float64(c.progress.Filled)), number(rateOfLast(marks, 1)), number(mib(u.memory)), float64(free)/1e9)
 	}
 	return marks, nil
+}
+
+// logFill shows how far a fill is, and what a node takes in the middle of it.
+func (c *farCluster) logFill(rate float64) error {
+	u, errUsage := c.usage()
+	disk, errDisk := diskUse(c.cluster.Nodes[0].Dir)
+	if err := errors.Join(errUsage, errDisk); err != nil {
+		return err
+	}
+	c.options.log("%s timers, %s/s; a node has %s MiB of memory and %s MiB of disk",
+		number(float64(c.progress.Filled)), number(rate), number(mib(u.memory)), number(mib(disk)))
+	return nil
 }
 
 // fillAndSettle fills, and records the cost. That includes the snapshots and compactions that follow the fill.

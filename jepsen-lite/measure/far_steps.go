@@ -25,12 +25,6 @@ const (
 
 	// probesPerShard timers are overdue when killed nodes start.
 	probesPerShard = 16
-
-	// A read is repeated readRepeats times, but not once readTime has passed.
-	readRepeats = 5
-	readTime    = time.Second
-	// pageRows is the size of a page in the web UI.
-	pageRows = 50
 )
 
 // The rows that more than one step needs.
@@ -187,70 +181,6 @@ func (c *farCluster) churnShard(ctx context.Context) (shard int, err error) {
 		return 0, err
 	}
 	return shard, a.sum(due).check()
-}
-
-// reads records the times of the calls that concern all timers.
-func (c *farCluster) reads(ctx context.Context) (failed error) {
-	list := func(sort client.Sort) farStep {
-		return func(ctx context.Context) error {
-			page, err := c.client.ListPage(ctx, client.ListQuery{Limit: pageRows, Sort: sort})
-			want := min(pageRows, int(c.progress.Filled))
-			if err == nil && len(page.Timers) != want {
-				return fmt.Errorf("the page has %d timers: expected %d", len(page.Timers), want)
-			}
-			return err
-		}
-	}
-	for _, read := range []struct {
-		what string
-		call farStep
-	}{
-		{"count of all timers", c.checkCount},
-		{"first page of a list by ID", list(client.SortByID)},
-		{"first page of a list by due time", list(client.SortByDue)},
-		{"forecast of the next hour", c.forecast(time.Minute, 60)},
-		{"forecast of the next 30 days", c.forecast(time.Hour, 30*24)},
-	} {
-		took, err := timeRead(ctx, read.call)
-		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("%s: %w", read.what, err))
-			continue
-		}
-		c.record(read.what+", ms", "", took)
-	}
-	return failed
-}
-
-// timeRead is the median time of a read in milliseconds.
-func timeRead(ctx context.Context, read farStep) (float64, error) {
-	var took []time.Duration
-	for end := time.Now().Add(readTime); len(took) < readRepeats && time.Now().Before(end); {
-		began := time.Now()
-		if err := read(ctx); err != nil {
-			return 0, err
-		}
-		took = append(took, time.Since(began))
-	}
-	slices.Sort(took)
-	return quantile(took, 0.5), nil
-}
-
-// forecast asks for a forecast as the web UI does, and checks that it has all timers.
-func (c *farCluster) forecast(step time.Duration, steps int) farStep {
-	return func(ctx context.Context) error {
-		forecast, err := c.client.Forecast(ctx, client.ForecastQuery{Namespace: "default", Step: step, Steps: steps})
-		var sum int64
-		for _, series := range forecast.Series {
-			sum += series.Before + series.After
-			for _, count := range series.Counts {
-				sum += count
-			}
-		}
-		if err == nil && sum != c.progress.Filled {
-			return fmt.Errorf("the forecast has %d timers: expected %d", sum, c.progress.Filled)
-		}
-		return err
-	}
 }
 
 // crash is a step that kills all nodes, and records how long after their start overdue timers fire.

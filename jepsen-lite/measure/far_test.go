@@ -1,13 +1,18 @@
 package measure
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 func TestParseFar(t *testing.T) {
@@ -96,6 +101,24 @@ func TestRateOfLast(t *testing.T) {
 			t.Errorf("the last %d: got %v, want %v", timers, got, want)
 		}
 	}
+}
+
+// A read that is too slow is a result, not a failure of the run.
+func TestTimeRead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		read := func(ctx context.Context) error { return local.Pause(ctx, 3*time.Second) }
+		if got, err := timeRead(t.Context(), time.Minute, read); got != 3000 || err != nil {
+			t.Errorf("got %v, %v, want 3000 ms", got, err)
+		}
+		if _, err := timeRead(t.Context(), time.Second, read); !errors.Is(err, errNotInTime) {
+			t.Errorf("beyond the limit: got %v", err)
+		}
+		wrong := errors.New("wrong count")
+		if _, err := timeRead(t.Context(), time.Second, func(context.Context) error { return wrong }); !errors.Is(err, wrong) {
+			t.Errorf("got %v, want %v", err, wrong)
+		}
+	})
 }
 
 // Snapshots share their files with the store.
