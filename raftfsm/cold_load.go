@@ -106,6 +106,9 @@ func (f *FSM) waitsForLoader(slot uint32, r *record) bool {
 	if at.before(c.next) || f.lead.flags.at(slot)&slotInFlight != 0 {
 		return false
 	}
+	if f.o.Now != nil && c.horizon > 0 && at.wake > f.o.Now()+c.horizon {
+		return false // it is asked about again before it fires, and a place in held would outlast its spill
+	}
 	c.held.push(at, slot)
 	return true
 }

@@ -139,6 +139,9 @@ func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 		if r.where == 0 || r.nextDue <= beyond || !v.maySpill(&r) || v.positionOf(&r).wake <= beyond || !part.contains(v, &r) {
 			continue
 		}
+		if v.header(&r).slack > 0 && p.hasUnwrittenTouch(slot, &r) {
+			continue // it could not leave, and would take the place of another in each spill
+		}
 		if far < most {
 			c := v.coldRecordOf(&r)
 			p.timers = append(p.timers, spilled{coldRecord: c, slot: slot, sum: c.sum(&scratch)})
@@ -146,6 +149,23 @@ func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 		far += v.memoryOf(&r)
 	}
 	return far
+}
+
+func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
+	c := p.view.body(r)
+	p.f.mu.Lock()
+	defer p.f.mu.Unlock()
+	return p.f.lead.hasUnwrittenTouch(slot, r, &c)
+}
+
+// hasUnwrittenTouch says that the leader knows of a touch that the record does not have, or is about to write one.
+func (l *leaderState) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
+	touch, ok := l.touches[slot]
+	if !ok {
+		return false
+	}
+	written := c.more().GetTouched()
+	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
 // isWorthwhile corrects the estimate of far timers by what was found, and says whether the spill is to go on. A store
@@ -341,12 +361,7 @@ func (f *FSM) mayLeave(t *spilled) bool {
 	if near || !f.owns(&r) || f.lead.flags.at(t.slot) != 0 || f.lead.followers[t.slot] != nil {
 		return false
 	}
-	touch, ok := f.lead.touches[t.slot]
-	if !ok {
-		return true
-	}
-	written := t.body.more().GetTouched()
-	return touch.closed != r.revision && (written == nil || touch.at < written.AtMs)
+	return !f.lead.hasUnwrittenTouch(t.slot, &r, &t.body)
 }
 
 // compact gives back the slabs that the spill has left nearly empty.

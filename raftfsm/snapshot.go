@@ -133,8 +133,7 @@ func (s *Snapshot) Release() {
 		s.owner.release()
 		s.unpin()
 		s.cold.close()
-		tier := &s.cold.s.cold
-		tier.watchers = slices.DeleteFunc(tier.watchers, func(other *Snapshot) bool { return other == s })
+		s.stopNoting()
 		s.released = true
 		s.view, s.finished, s.requests = view{}, window{}, window{}
 	}

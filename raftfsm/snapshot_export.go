@@ -141,6 +141,13 @@ func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
 	return snap, err
 }
 
+// stopNoting is called with mu held.
+func (s *Snapshot) stopNoting() {
+	tier := &s.cold.s.cold
+	tier.watchers = slices.DeleteFunc(tier.watchers, func(other *Snapshot) bool { return other == s })
+	s.moved = nil
+}
+
 // Changes gives what brings a copy of a part from an earlier SnapshotToCopy of this replica, or from nothing, to this
 // snapshot. Remembered writes do not name their timers, so all go along.
 func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
@@ -241,8 +248,10 @@ func (p Part) needs(v *view, r *record) bool {
 	return v.profiles[r.profile].isKeyUse() || p.contains(v, r)
 }
 
-// Leftovers gives what deletes a part from the shard that has given it up.
+// Leftovers gives what deletes a part from the shard that has given it up. No Changes may begin from the snapshot
+// afterwards: it stops noting moves, or it would keep the name of each cold timer that is deleted.
 func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
+	s.f.locked(s.stopNoting)
 	return s.export(func(e *exporter) error {
 		s.view.each(func(r *record) {
 			if p.contains(&s.view, r) && !s.view.profiles[r.profile].isKeyUse() {
