@@ -150,11 +150,10 @@ func TestAdmissionRefuses(t *testing.T) {
 			_, err := a.Enter(t.Context(), context.Background(), 1, 1)
 			if err != nil || time.Since(began) != MaxWait {
 				t.Errorf("the small one: %v after %v", err, time.Since(began))
-				return
 			}
-			a.check(t, MaxItems/2+1, 2, 0)
 		})
-		all.Wait()
+		all.Wait() // also for the large one, which counts as waiting until it has returned
+		a.check(t, MaxItems/2+1, 2, 0)
 	})
 }
 
