@@ -24,6 +24,7 @@ func TestRetryAfterHoldsTheHost(t *testing.T) {
 				var mu sync.Mutex
 				posts := map[int]int{} // by second; guarded by mu
 				n.serve(t, "8.8.8.8:80", func(w http.ResponseWriter, _ *http.Request) {
+					time.Sleep(time.Millisecond) // so that all 16 posts are under way before the first answer
 					mu.Lock()
 					defer mu.Unlock()
 					at := int(time.Since(began).Seconds())
