@@ -239,6 +239,14 @@ func withLost(l *lostEvents) func(*config) {
 	}
 }
 
+// connect returns when there is a connection and its dial has ended. A call may be answered before that, and a
+// connection that breaks during a dial starts no redials.
+func connect(t *testing.T, from *host, to string) {
+	t.Helper()
+	echo(t, from, to)
+	synctest.Wait()
+}
+
 // A process that is dead is known to be after 40 ms: all four dials are refused.
 func TestPeerLostRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -246,7 +254,7 @@ func TestPeerLostRefused(t *testing.T) {
 		var lost lostEvents
 		a, b := two(t, n, withLost(&lost))
 		defer a.stop()
-		echo(t, a, "b")
+		connect(t, a, "b")
 		before := n.Dials()
 		n.Kill("b")
 		if err := <-b.done; err == nil {
@@ -279,7 +287,7 @@ func TestPeerReconnects(t *testing.T) {
 		defer b.stop()
 		defer a.stop()
 		for range 5 {
-			echo(t, a, "b")
+			connect(t, a, "b")
 			n.Break("a", "b")
 			synctest.Wait()
 			echo(t, a, "b")
@@ -304,7 +312,7 @@ func TestPeerLostSilent(t *testing.T) {
 		a, b := two(t, n, withLost(&lost))
 		defer b.stop()
 		defer a.stop()
-		echo(t, a, "b")
+		connect(t, a, "b")
 		n.Cut("a", "b")
 		n.Break("a", "b")
 		time.Sleep(3 * time.Second)
