@@ -92,6 +92,7 @@ func TestShardsAreRearmedOnlyForAReason(t *testing.T) {
 		expectPasses := func(after string, want int64) {
 			t.Helper()
 			time.Sleep(5 * checkEvery)
+			synctest.Wait() // for the round of this very instant, which must not see half of the next change
 			if got := n.passes.Swap(0); got != want {
 				t.Errorf("after %s: %d passes, want %d", after, got, want)
 			}
