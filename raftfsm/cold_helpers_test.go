@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -143,7 +144,11 @@ func (s *state) checkCold() error {
 		return fmt.Errorf("cold store: %v, %v", err, wrong)
 	}
 	for key, counts := range counted.queues {
-		if got := s.cold.queues[key]; got == nil || *got != *counts {
+		got := s.cold.queues[key]
+		if got != nil && got.lead > counts.lead { // it is a bound
+			counts.lead = got.lead
+		}
+		if got == nil || *got != *counts {
 			return fmt.Errorf("queue %v has %+v in the store, counted %+v", key, *counts, got)
 		}
 	}
@@ -172,7 +177,6 @@ func observe(t testing.TB, f *FSM, from int64) (lines []string) {
 		{},
 		{Limit: 7, ScanLimit: 11},
 		{Prefix: "t1", Bytes: 300},
-		{Count: true, First: true, ScanLimit: 20},
 		{Filter: &logv1.Filter{Queue: "q", HasFrom: true, FromMs: from + 100, States: []uint32{uint32(Paused)}}},
 		{Filter: &logv1.Filter{Recurring: true}},
 	} {
@@ -184,6 +188,14 @@ func observe(t testing.TB, f *FSM, from int64) (lines []string) {
 			}
 			q.After, more = page.Last, page.More
 		}
+	}
+	for _, filter := range []*logv1.Filter{
+		nil,
+		{Queue: "q", States: []uint32{uint32(Pending)}},
+		{Recurring: true},
+		{HasFrom: true, FromMs: from + 60, HasBefore: true, BeforeMs: from + 150},
+	} {
+		lines = append(lines, answers(f, ListQuery{Filter: filter, Limit: 5, ScanLimit: 20}, nil)...)
 	}
 	for _, row := range must(f.Forecast(ForecastQuery{From: from, Step: 40, Steps: 5})) {
 		add("forecast %s", textOf(row))
@@ -198,6 +210,45 @@ func observe(t testing.TB, f *FSM, from int64) (lines []string) {
 		t.Fatal(err)
 	}
 	return lines
+}
+
+// answers is what a client gets for a query as a count, as a list by ID and as a list by time, a line for each thing. How
+// many calls to the shard that takes depends on where the timers lie.
+func answers(f *FSM, q ListQuery, pace Pace) (lines []string) {
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	addTimers := func(timers []Status) {
+		for _, s := range timers {
+			add("%s %x %v", statusText(s), s.Record.Payload, slices.Collect(messageTexts(s.Record.Headers)))
+		}
+	}
+	addTimers(allCalls(f, q, pace).Timers)
+
+	q.Count, q.First = true, true
+	counted := allCalls(f, q, pace)
+	add("count %d", counted.Count)
+	if len(counted.Timers) > 0 {
+		addTimers([]Status{slices.MinFunc(counted.Timers, func(a, b Status) int { return cmp.Compare(a.Record.NextDue, b.Record.NextDue) })})
+	}
+
+	q.Count, q.First, q.ScanLimit, q.ByTime = false, false, 0, &logv1.ByTime{}
+	for more := true; more; more = q.ByTime.After != nil {
+		page := f.ListAtPace(q, pace)
+		add("page by time: count %d, more %v, end %v", page.Count, page.More, page.End)
+		addTimers(page.Timers)
+		q.ByTime.After = page.End
+	}
+	return lines
+}
+
+// allCalls makes calls until one has no more, and adds their counts and timers up.
+func allCalls(f *FSM, q ListQuery, pace Pace) (all ListPage) {
+	for more := true; more; {
+		page := f.ListAtPace(q, pace)
+		all.Count += page.Count
+		all.Timers = append(all.Timers, page.Timers...)
+		q.After, more = page.Last, page.More
+	}
+	return all
 }
 
 func textOf(m proto.Message) string { return prototext.MarshalOptions{}.Format(m) }

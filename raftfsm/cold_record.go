@@ -130,9 +130,14 @@ func (c *coldRecord) appendValue(b []byte) []byte {
 // appendSummary writes the value of the timer's other keys.
 func (c *coldRecord) appendSummary(b []byte) []byte {
 	summary := *c
-	summary.omitted = len(c.body.payload) + pairsSize(c.body.headers)
-	summary.body.payload, summary.body.headers = nil, nil
+	summary.summarize()
 	return summary.appendValue(b)
+}
+
+// summarize drops what a summary leaves out.
+func (c *coldRecord) summarize() {
+	c.omitted += len(c.body.payload) + pairsSize(c.body.headers)
+	c.body.payload, c.body.headers = nil, nil
 }
 
 // appendBlob appends the blob of a timer that has no slot.

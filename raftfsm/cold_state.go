@@ -92,7 +92,37 @@ type coldTier struct {
 }
 
 // coldCounts are about the cold timers of one queue.
-type coldCounts struct{ timers, paused, recurring, payloadBytes, attributeBytes int64 }
+type coldCounts struct {
+	timers, paused, recurring, payloadBytes, attributeBytes int64
+	// lead is the largest coldRecord.lead since the queue last had no cold timer.
+	lead int64
+}
+
+// counts is what a timer adds to the counts of its queue or, with a sign of -1, takes away.
+func (c *coldRecord) counts(sign int64) coldCounts {
+	counts := coldCounts{
+		timers:         sign,
+		payloadBytes:   sign * int64(len(c.body.payload)),
+		attributeBytes: sign * c.body.attributeBytes(),
+		lead:           c.lead(),
+	}
+	if c.profile.parked {
+		counts.paused = sign
+	}
+	if c.recurs() {
+		counts.recurring = sign
+	}
+	return counts
+}
+
+func (c *coldCounts) add(more coldCounts) {
+	c.timers += more.timers
+	c.paused += more.paused
+	c.recurring += more.recurring
+	c.payloadBytes += more.payloadBytes
+	c.attributeBytes += more.attributeBytes
+	c.lead = max(c.lead, more.lead)
+}
 
 // tombstone hides a name, and says which keys the store may have for it.
 type tombstone struct {
@@ -138,18 +168,7 @@ func (c *coldTier) dropFirstTombstone() tombstone {
 
 // count counts a timer into the store or, with a sign of -1, out of it.
 func (c *coldTier) count(r *coldRecord, sum uint64, sign int64) {
-	counts := coldCounts{
-		timers:         sign,
-		payloadBytes:   sign * int64(len(r.body.payload)),
-		attributeBytes: sign * r.body.attributeBytes(),
-	}
-	if r.profile.parked {
-		counts.paused = sign
-	}
-	if r.recurs() {
-		counts.recurring = sign
-	}
-	c.add(r.queue(), counts)
+	c.add(r.queue(), r.counts(sign))
 	c.sum += uint64(sign) * sum
 	for _, snapshot := range c.watchers {
 		snapshot.moved = append(snapshot.moved, strings.Clone(r.name))
@@ -167,11 +186,7 @@ func (c *coldTier) add(key queueKey, more coldCounts) {
 		*c.namespaces[key.namespace]++
 	}
 	counts := c.queues[key]
-	counts.timers += more.timers
-	counts.paused += more.paused
-	counts.recurring += more.recurring
-	counts.payloadBytes += more.payloadBytes
-	counts.attributeBytes += more.attributeBytes
+	counts.add(more)
 	c.timers += int(more.timers)
 	c.paused += int(more.paused)
 	if counts.timers != 0 {
@@ -188,12 +203,13 @@ func (c *coldTier) add(key queueKey, more coldCounts) {
 // records counts those of table and store.
 func (s *state) records() int { return s.table.count() + s.cold.timers }
 
-// extraWindowField is the number of Extra.window_ms.
-const extraWindowField = 5
+// The numbers of Extra.window_ms and Extra.frozen.
+const extraWindowField, extraFrozenField = 5, 11
 
 // maySpill says that nothing needs a record in memory but its own due time. The others are counted in an index that has
 // no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for each other,
-// and timers with a window, which are placed by counting each other.
+// and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time moves with
+// the clock, so it has no place in the order of the store.
 func (v *view) maySpill(r *record) bool {
 	p := &v.profiles[r.profile]
 	if r.attempt > 0 || p.isDead() || p.isReceipt() {
@@ -205,7 +221,7 @@ func (v *view) maySpill(r *record) bool {
 	h := v.reportingOf(r)
 	may := !h.failing(r) && !h.missed && h.succeedWithin == 0
 	eachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
-		may = may && field != extraWindowField && field != extraFollowsField
+		may = may && field != extraWindowField && field != extraFollowsField && field != extraFrozenField
 	})
 	return may
 }

@@ -54,6 +54,8 @@ func TestOnlyFarTimersThatNothingNeedsAreSpilled(t *testing.T) {
 	add("far", 2001, nil)
 	add("paused", 9000, nil)
 	g.must(OK, pauseTimer("paused", false))
+	add("frozen", 9000, nil)
+	g.must(OK, pauseTimer("frozen", true))
 	add("window", 9000, &logv1.Extra{WindowMs: 100})
 	add("deadline", 9000, &logv1.Extra{Reporting: &logv1.Reporting{SucceedWithinMs: 60_000}})
 	add("local", 9000, &logv1.Extra{Local: &logv1.Local{WallMs: 9000, Zone: "Europe/Oslo"}})
@@ -66,8 +68,8 @@ func TestOnlyFarTimersThatNothingNeedsAreSpilled(t *testing.T) {
 	g.spill(nil)
 	var inMemory []string
 	g.f.s.table.each(func(r *record) { inMemory = append(inMemory, string(g.f.s.table.id(r))) })
-	want := []string{"near", "window", "deadline", "local", "back-off", "locked"}
-	if stats := g.f.Stats(); !slices.Equal(inMemory, want) || stats.Cold.Timers != 2 || stats.Pending != 7 || stats.Paused != 1 {
+	want := []string{"near", "frozen", "window", "deadline", "local", "back-off", "locked"}
+	if stats := g.f.Stats(); !slices.Equal(inMemory, want) || stats.Cold.Timers != 2 || stats.Pending != 7 || stats.Paused != 2 {
 		t.Errorf("in memory are %v, want %v; %+v", inMemory, want, stats)
 	}
 }

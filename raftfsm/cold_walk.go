@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
@@ -41,6 +42,7 @@ func (f *FSM) readStretch(from, below []byte, most int) *stretch {
 		err := scanCold(st.store, from, below, func(c *coldRecord) bool {
 			st.more = len(st.timers) == most
 			if !st.more {
+				c.summarize()
 				timer := stretchTimer{name: strings.Clone(c.name), at: c.at, record: st.view.add(c), omitted: c.omitted}
 				st.timers = append(st.timers, timer)
 			}
@@ -70,6 +72,8 @@ type walk struct {
 	namespace, prefix string
 	// stretch has the cold timers that are being visited.
 	stretch *stretch
+	// summaries counts those that were read. From rangeAfter on, the query's range of due times is tried once; 0 for never.
+	summaries, rangeAfter int
 	// unfilled are the records of cold timers that have been shown, and still lack payload and headers.
 	unfilled map[*Record]stretchTimer
 }
@@ -128,14 +132,31 @@ func (w *walk) from(start string, stretch int, visit func(*visited) bool) {
 	}
 }
 
+// at visits the timer with an ID, under the lock, if there is one.
+func (w *walk) at(id string, visit func(*visited)) {
+	f, inTable := w.f, false
+	f.locked(func() {
+		t := f.s.findInTable(w.namespace, id)
+		inTable = t.pending
+		if inTable {
+			visit(&visited{in: f, slot: t.slot, record: t.record, id: id, choose: f.choice(w.query)})
+		}
+	})
+	if inTable {
+		return
+	}
+	w.from(id, 1, func(t *visited) bool {
+		if t.id == id {
+			visit(t)
+		}
+		return false
+	})
+}
+
 // step visits one stretch, and returns where the next begins. Called with mu held.
 func (w *walk) step(start string, most int, visit func(*visited) bool) (next string, more bool) {
 	f := w.f
-	w.stretch = &stretch{}
-	if f.s.cold.namespaces[w.namespace] != nil {
-		first := summaryPrefix + coldName(w.namespace, start)
-		w.stretch = f.readStretch([]byte(first), prefixEnd(summaryPrefix+coldName(w.namespace, w.prefix)), most)
-	}
+	w.stretch = w.read(start, most)
 	rest, last := w.stretch.timers, ""
 	hot := visited{in: f, choose: f.choice(w.query)}
 	onDisk := visited{slot: noSlot}
@@ -167,6 +188,48 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	})
 	visitColdUpTo(last)
 	return last + "\x00", w.stretch.more && !stopped
+}
+
+// read returns a stretch that has all cold timers which may fit, from an ID on. It is called as readStretch is.
+func (w *walk) read(start string, most int) *stretch {
+	if w.rangeAfter > 0 && w.summaries >= w.rangeAfter {
+		w.rangeAfter = 0
+		if st := w.readDueRange(start); st != nil {
+			return st
+		}
+	}
+	if !w.f.s.cold.mayFit(w.namespace, w.query.Filter) {
+		return &stretch{}
+	}
+	summaries := summariesFor(w.query.Filter) + coldName(w.namespace, "")
+	st := w.f.readStretch([]byte(summaries+start), prefixEnd(summaries+w.prefix), most)
+	w.summaries += len(st.timers)
+	return st
+}
+
+// readDueRange makes the last stretch of a walk of the records in the query's range of due times; nil if there is no range,
+// or it has too many. Without it, a list of a few timers would take a call for every ScanLimit summaries of the store.
+func (w *walk) readDueRange(start string) *stretch {
+	f, filter := w.f, w.query.Filter
+	if !filter.GetHasFrom() && !filter.GetHasBefore() {
+		return nil
+	}
+	first, end, lead := firstPosition, lastPosition, f.s.cold.leadOf(w.namespace)
+	if filter.HasFrom {
+		first.wake = earliestWake(filter.FromMs, lead)
+	}
+	if filter.HasBefore {
+		end.wake = max(filter.BeforeMs, first.wake)
+	}
+	st := f.readStretch(appendRecordKey(nil, first, ""), appendRecordKey(nil, end, ""), w.query.ScanLimit)
+	if st.more || f.s.cold.leadOf(w.namespace) > lead { // a spill may have come between
+		st.close()
+		return nil
+	}
+	from, prefix := coldName(w.namespace, start), coldName(w.namespace, w.prefix)
+	st.timers = slices.DeleteFunc(st.timers, func(t stretchTimer) bool { return t.name < from || !strings.HasPrefix(t.name, prefix) })
+	slices.SortFunc(st.timers, func(a, b stretchTimer) int { return strings.Compare(a.name, b.name) })
+	return st
 }
 
 // fill reads what the summaries of the last stretch have left out. It is called without the lock.

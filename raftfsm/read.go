@@ -131,7 +131,11 @@ func (f *FSM) orderStep() bool {
 
 // List returns a page of pending timers, or their number. A limit that is not positive, or above MaxPageItems, means
 // MaxPageItems; a page holds at least one timer, if one is found among those that the call looks at.
-func (f *FSM) List(q ListQuery) ListPage {
+func (f *FSM) List(q ListQuery) ListPage { return f.ListAtPace(q, nil) }
+
+// ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers
+// if some are cold (read_survey.go).
+func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 	if q.Limit <= 0 || q.Limit > MaxPageItems {
 		q.Limit = MaxPageItems
 	}
@@ -139,6 +143,11 @@ func (f *FSM) List(q ListQuery) ListPage {
 		q.ScanLimit = MaxScan
 	}
 	for f.orderStep() {
+	}
+	if q.After == "" && (q.Count || q.ByTime != nil) {
+		if page, ok := f.survey(q, pace); ok {
+			return page
+		}
 	}
 	if q.ByTime != nil {
 		return f.listByTime(q)
@@ -152,6 +161,7 @@ func (f *FSM) listByID(q ListQuery) (page ListPage) {
 	if q.readsErrors() {
 		q.ScanLimit = min(q.ScanLimit, maxErrorScan)
 	}
+	w.rangeAfter = 1 + q.ScanLimit/2 // a page that fills sooner has no need of it
 	start, last, size, looked := w.prefix, "", 0, 0
 	if q.After >= start && q.After != "" {
 		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte

@@ -11,6 +11,7 @@ import (
 // The table is indexed by ID alone: an index by time would cost every timer memory, and every write time. So a list by
 // time walks the index as a count does, and keeps the positions of the timers that come first. The router merges the
 // results of all calls to all shards. The cost: each page looks at all timers of its namespace and prefix.
+// For cold timers there is a shorter way (read_survey.go).
 
 // scanStep is how many records a list by time looks at before it lets go of the lock.
 const scanStep = 256
@@ -98,13 +99,16 @@ func (s *timeScan) step(records int) {
 // consider counts a record that fits, and keeps it if it may belong to the page. Called with mu held.
 func (s *timeScan) consider(in *FSM, slot uint32, r *record) {
 	t := &in.s.table
-	ms, name := s.positionOf(in, slot, r)
 	s.page.Count++
-	if s.query.ByTime.GroupErrors {
+	if !s.wantsTimers() {
+		return
+	}
+	ms, name := s.positionOf(in, slot, r)
+	if s.query.ByTime.GetGroupErrors() {
 		s.page.Groups.Add(errorGroupOf(t.body(r).lastError), 1, ms)
 	}
 	position := logv1.ListPosition{Ms: ms, Name: name}
-	if after := s.query.ByTime.After; after != nil && s.query.Compare(&position, after) <= 0 {
+	if after := s.query.ByTime.GetAfter(); after != nil && s.query.Compare(&position, after) <= 0 {
 		return
 	}
 	if s.until != nil && s.query.Compare(&position, s.until) > 0 {
@@ -116,7 +120,11 @@ func (s *timeScan) consider(in *FSM, slot uint32, r *record) {
 	})
 }
 
-// positionOf is Status.Position for a record. The name may lie in the table. Called with mu held.
+// wantsTimers is false for a survey that only counts.
+func (s *timeScan) wantsTimers() bool { return s.query.ByTime != nil || s.query.First }
+
+// positionOf is Status.Position for a record; but the first timer of a count goes by its due time even if it is frozen.
+// The name may lie in the table. Called with mu held.
 func (s *timeScan) positionOf(in *FSM, slot uint32, r *record) (ms int64, name string) {
 	t := &in.s.table
 	switch {
@@ -127,7 +135,7 @@ func (s *timeScan) positionOf(in *FSM, slot uint32, r *record) (ms int64, name s
 	case s.query.Finished:
 		c := t.body(r)
 		return c.created, c.id // a receipt is created when its timer finishes
-	case t.profiles[r.profile].parked:
+	case t.profiles[r.profile].parked && s.query.ByTime != nil:
 		c := t.body(r)
 		if x := c.more(); x.GetFrozen() {
 			return frozenPosition(x), c.id
@@ -146,39 +154,35 @@ func (s *timeScan) trim() {
 	}
 }
 
-// fillPage reads the candidates. It leaves out those that have gone, moved or ceased to fit since they were seen.
+// fillPage reads the candidates, and leaves the cold ones where they are. It leaves out those that have gone, moved or
+// ceased to fit since they were seen.
 func (s *timeScan) fillPage() {
-	f := s.f
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var names []string
-	for _, c := range s.candidates {
-		names = f.s.want(names, s.namespace, c.key)
-	}
-	f.fetch(names)
-	fits, size := f.choice(s.query), 0
+	size, full := 0, false
 	for i, c := range s.candidates {
-		t := f.s.find(s.namespace, c.key)
-		if !t.pending || !fits(t.slot, &t.record) {
-			continue
-		}
-		status := s.statusOf(&t)
-		if s.query.Compare(status.Position(), c.position) != 0 {
-			continue
-		}
-		size += f.s.table.size(&t.record)
-		if len(s.page.Timers) > 0 && size > MaxPageBytes {
+		s.at(c.key, func(t *visited) {
+			if !t.fits() {
+				return
+			}
+			if ms, name := s.positionOf(t.in, t.slot, &t.record); ms != c.position.Ms || name != c.position.Name {
+				return
+			}
+			size += t.size()
+			full = len(s.page.Timers) > 0 && size > MaxPageBytes
+			if !full {
+				s.page.Timers = append(s.page.Timers, s.statusOf(t))
+			}
+		})
+		if full {
 			s.page.End = s.candidates[i-1].position
 			return
 		}
-		s.page.Timers = append(s.page.Timers, status)
 	}
 }
 
 // statusOf is the status of a record, or of the timer whose receipt it is. Called with mu held.
-func (s *timeScan) statusOf(t *target) Status {
+func (s *timeScan) statusOf(t *visited) Status {
 	if !s.query.Finished {
-		return s.f.pending(t.slot, &t.record)
+		return s.show(t)
 	}
 	c := s.f.s.table.body(&t.record)
 	status := s.f.finishedStatus(space(s.query.Namespace), t.id, finishedFrom(c.more().Receipt))

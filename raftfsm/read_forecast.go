@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
 // RangeError names the field of a query that is out of range.
@@ -20,7 +22,10 @@ func (e *RangeError) Error() string {
 // Forecast counts, exactly, what falls due when. The rows are sorted by namespace and queue; if there are more than
 // q.Rows, the rest is in the last one, without names. It looks at all timers in memory and at those on disk
 // that wake in its range, but not under the lock. A query that is out of range gets a *RangeError.
-func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
+func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) { return f.ForecastAtPace(q, nil) }
+
+// ForecastAtPace is Forecast with a say in how fast it reads the disk.
+func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error) {
 	switch {
 	case q.Step < 1:
 		return nil, &RangeError{Field: "step", Value: q.Step, Allowed: "at least 1 ms"}
@@ -52,7 +57,7 @@ func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) {
 			countDue(row, &q, f.sharedDue(&v, r), v.profiles[r.profile].parked)
 		}
 	})
-	return rows, f.forecastCold(onDisk, &q, rowOf)
+	return rows, f.forecastCold(onDisk, &q, rowOf, &pacer{pace: pace})
 }
 
 // forecastRows makes the empty rows of the queues that have timers, and says in which row each queue counts.
@@ -86,46 +91,27 @@ func forecastRows(v *view, onDisk *coldView, q *ForecastQuery) (rows []*Forecast
 }
 
 // forecastCold adds the cold timers. It counts all as paused or as due after the range, and then reads and corrects those
-// that wake before its end. After a split it reads all, until none of another shard is among them.
-func (f *FSM) forecastCold(v *coldView, q *ForecastQuery, rowOf map[queueKey]*ForecastRow) error {
-	wanted := false
+// that wake before its end.
+func (f *FSM) forecastCold(v *coldView, q *ForecastQuery, rowOf map[queueKey]*ForecastRow, pace *pacer) error {
+	if err := v.uncountStrays(q.Namespace, pace); err != nil {
+		return err
+	}
 	for key, counts := range v.queues {
 		if row := rowOf[key]; row != nil {
 			row.Paused += counts.paused
 			row.After += counts.timers - counts.paused
-			wanted = true
 		}
 	}
-	if !wanted {
-		return nil
+	selection := v.selection(q.Namespace, &logv1.Filter{Queue: q.Queue, States: []uint32{uint32(Pending)}})
+	if q.Step <= (maxDueMillis-q.From)/int64(q.Steps) {
+		selection.before = q.From + q.Step*int64(q.Steps)
 	}
-	end := lastPosition
-	if !v.strays && q.Step <= (maxDueMillis-q.From)/int64(q.Steps) {
-		end = position{wake: q.From + q.Step*int64(q.Steps)}
-	}
-	if !v.next.before(end) {
-		return nil
-	}
-	strays := false
-	err := v.scan(appendRecordKey(nil, v.next, ""), appendRecordKey(nil, end, ""), func(c *coldRecord) bool {
-		row, stray := rowOf[c.queue()], v.strays && !v.part.has(c)
-		strays = strays || stray
-		switch {
-		case row == nil:
-		case stray && c.profile.parked:
-			row.Paused--
-		case stray:
-			row.After--
-		case !c.profile.parked:
+	return v.eachSelected(selection, pace, func(c *coldRecord) {
+		if row := rowOf[c.queue()]; row != nil && !c.profile.parked && (!v.strays || v.part.has(c)) {
 			row.After--
 			countDue(row, q, f.coldDue(c), false)
 		}
-		return true
 	})
-	if err == nil && v.strays && !strays {
-		v.foundNoStrays()
-	}
-	return err
 }
 
 func countDue(row *ForecastRow, q *ForecastQuery, due int64, parked bool) {

@@ -97,6 +97,7 @@ func (v *coldView) write(w *snapshotWriter) error {
 			Recurring:      counts.recurring,
 			PayloadBytes:   counts.payloadBytes,
 			AttributeBytes: counts.attributeBytes,
+			LeadMs:         counts.lead,
 		})
 		if err != nil {
 			return err
@@ -145,6 +146,7 @@ func (d *restoring) coldQueue(m *logv1.ColdQueue) error {
 		recurring:      m.Recurring,
 		payloadBytes:   m.PayloadBytes,
 		attributeBytes: m.AttributeBytes,
+		lead:           m.LeadMs,
 	})
 	s.payloads += m.PayloadBytes
 	usage := s.usages.entry(m.Namespace)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 )
@@ -46,13 +48,44 @@ func (s *Shard) Get(ctx context.Context, namespace, id string) (raftfsm.Status, 
 	return status, nil
 }
 
+// A read that goes over far timers may take seconds. It leaves about half of its time to the timers that are due: it rests
+// for readRest after each stepsBetweenRests steps.
+const (
+	stepsBetweenRests = 32
+	readRest          = 5 * time.Millisecond
+)
+
+// readPace paces one read, and ends it with its context.
+type readPace struct {
+	ctx   context.Context
+	steps int
+	// err is why the read was ended.
+	err error
+}
+
+// rest is a raftfsm.Pace.
+func (p *readPace) rest() bool {
+	p.steps++
+	if p.steps%stepsBetweenRests == 0 {
+		time.Sleep(readRest)
+	} else {
+		runtime.Gosched()
+	}
+	p.err = p.ctx.Err()
+	return p.err == nil
+}
+
 // List is a linearizable read: a page of timers that are not finished, their number, or a page of dead letters. It ends
 // with ctx. Only the leader answers (*NotLeaderError).
 func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	if err := s.read(ctx); err != nil {
 		return raftfsm.ListPage{}, err
 	}
-	page := s.fsm.List(q)
+	pace := readPace{ctx: ctx}
+	page := s.fsm.ListAtPace(q, pace.rest)
+	if pace.err != nil {
+		return raftfsm.ListPage{}, pace.err
+	}
 	if err := s.checkRead(); err != nil {
 		return raftfsm.ListPage{}, err
 	}
@@ -65,7 +98,11 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 	if err := s.read(ctx); err != nil {
 		return nil, err
 	}
-	rows, err := s.fsm.Forecast(q)
+	pace := readPace{ctx: ctx}
+	rows, err := s.fsm.ForecastAtPace(q, pace.rest)
+	if pace.err != nil {
+		return nil, pace.err
+	}
 	if bad, ok := errors.AsType[*raftfsm.RangeError](err); ok {
 		return nil, &InvalidError{Field: bad.Field, Value: fmt.Sprint(bad.Value), Limit: bad.Allowed}
 	}

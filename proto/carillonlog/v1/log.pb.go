@@ -5459,8 +5459,10 @@ type ColdQueue struct {
 	Recurring      int64 `protobuf:"varint,5,opt,name=recurring,proto3" json:"recurring,omitempty"`
 	PayloadBytes   int64 `protobuf:"varint,6,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
 	AttributeBytes int64 `protobuf:"varint,7,opt,name=attribute_bytes,json=attributeBytes,proto3" json:"attribute_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// LeadMs bounds how long after its wake time any of the timers is due.
+	LeadMs        int64 `protobuf:"varint,8,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ColdQueue) Reset() {
@@ -5538,6 +5540,13 @@ func (x *ColdQueue) GetPayloadBytes() int64 {
 func (x *ColdQueue) GetAttributeBytes() int64 {
 	if x != nil {
 		return x.AttributeBytes
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetLeadMs() int64 {
+	if x != nil {
+		return x.LeadMs
 	}
 	return 0
 }
@@ -6527,7 +6536,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06strays\x18\x05 \x01(\bR\x06strays\x12\x1e\n" +
 	"\n" +
 	"tombstones\x18\x06 \x01(\x04R\n" +
-	"tombstones\"\xdb\x01\n" +
+	"tombstones\"\xf4\x01\n" +
 	"\tColdQueue\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
@@ -6535,7 +6544,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06paused\x18\x04 \x01(\x03R\x06paused\x12\x1c\n" +
 	"\trecurring\x18\x05 \x01(\x03R\trecurring\x12#\n" +
 	"\rpayload_bytes\x18\x06 \x01(\x03R\fpayloadBytes\x12'\n" +
-	"\x0fattribute_bytes\x18\a \x01(\x03R\x0eattributeBytes\"L\n" +
+	"\x0fattribute_bytes\x18\a \x01(\x03R\x0eattributeBytes\x12\x17\n" +
+	"\alead_ms\x18\b \x01(\x03R\x06leadMs\"L\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1d\n" +
 	"\n" +

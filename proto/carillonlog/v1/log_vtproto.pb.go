@@ -4887,6 +4887,11 @@ func (m *ColdQueue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LeadMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeadMs))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.AttributeBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AttributeBytes))
 		i--
@@ -7622,6 +7627,9 @@ func (m *ColdQueue) SizeVT() (n int) {
 	}
 	if m.AttributeBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.AttributeBytes))
+	}
+	if m.LeadMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeadMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -20523,6 +20531,25 @@ func (m *ColdQueue) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.AttributeBytes |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeadMs", wireType)
+			}
+			m.LeadMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LeadMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -34574,6 +34601,25 @@ func (m *ColdQueue) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.AttributeBytes |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeadMs", wireType)
+			}
+			m.LeadMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LeadMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
