@@ -52,12 +52,6 @@ func TestJudge(t *testing.T) {
 		"nacked, never again":    {[]Event{scheduled, delivered(100, 100, 1, func(e *Event) { e.Nacked = true })}, "until it was acked"},
 		"duplicate is allowed":   {[]Event{scheduled, delivered(100, 100, 1, nil), delivered(100, 300, 2, nil)}, ""},
 		"fence stands still":     {[]Event{scheduled, delivered(100, 100, 1, nil), delivered(100, 300, 1, nil)}, "fence did not grow"},
-		"found by a get":         {[]Event{scheduled, at(Get, 10, 11, answer("pending")), delivered(100, 100, 1, nil)}, ""},
-		"not found by a get":     {[]Event{scheduled, at(Get, 10, 11, answer("not found")), delivered(100, 100, 1, nil)}, "not found by a get"},
-		"back from a cancel": {
-			events: []Event{scheduled, at(Cancel, 10, 11, answer("cancelled")), at(Get, 20, 21, answer("pending"))},
-			want:   "is pending after CANCELLED",
-		},
 		"refused and delivered": {
 			events: []Event{
 				at(Schedule, 0, 5, func(e *Event) { e.Outcome, e.Due = Failed, 100 }),
@@ -106,6 +100,22 @@ func TestJudge(t *testing.T) {
 		"fired at a due nobody asked": {[]Event{scheduled, delivered(90, 100, 1, nil)}, "nobody asked"},
 		"a delay":                     {[]Event{delayed(1000, 1400), delivered(1400, 1400, 1, nil)}, ""},
 		"a delay that is an hour":     {[]Event{delayed(1000, 3_601_000), delivered(3_601_000, 3_601_000, 1, nil)}, "in 1000 ms is due at"},
+	})
+}
+
+func TestJudgeGets(t *testing.T) {
+	t.Parallel()
+	scheduled := at(Schedule, 0, 5, due(100))
+	runJudgeCases(t, map[string]judgeCase{
+		"found": {events: []Event{scheduled, at(Get, 10, 11, answer("pending")), delivered(100, 100, 1, nil)}},
+		"not found": {
+			events: []Event{scheduled, at(Get, 10, 11, answer("not found")), delivered(100, 100, 1, nil)},
+			want:   "not found by a get",
+		},
+		"back from a cancel": {
+			events: []Event{scheduled, at(Cancel, 10, 11, answer("cancelled")), at(Get, 20, 21, answer("pending"))},
+			want:   "is pending after CANCELLED",
+		},
 	})
 }
 

@@ -87,9 +87,14 @@ func withStock(d drill) drill {
 		o.aside(o.cluster, func(cl *client.Client) error {
 			over, used := make(chan struct{}), make(chan error, 1)
 			random := rand.New(rand.NewPCG(o.Seed, uint64(200+o.round)))
-			go func() { used <- o.stock.use(o.ctx, cl, random, over) }() // received below
+			ctx, giveUp := context.WithCancel(o.ctx)
+			defer giveUp()
+			go func() { used <- o.stock.use(ctx, cl, random, over) }() // received below
 			d(o)
 			close(over)
+			if o.err != nil { // nodes may be down, so that a cancel gets no answer
+				giveUp()
+			}
 			return errors.Join(o.err, <-used)
 		})
 		o.awaitOnDisk()
@@ -162,8 +167,11 @@ func (s *stock) cancelLast(ctx context.Context, cl *client.Client) error {
 			s.left--
 			return nil
 		}
-		if errors.Is(err, client.ErrNotFound) || local.Pause(ctx, 50*time.Millisecond) != nil {
+		if errors.Is(err, client.ErrNotFound) {
 			return fmt.Errorf("%s is pending, but: %w", id, err)
+		}
+		if local.Pause(ctx, 50*time.Millisecond) != nil {
+			return fmt.Errorf("the cancel of %s has got no answer: %w", id, err)
 		}
 	}
 }

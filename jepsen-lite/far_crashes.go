@@ -46,6 +46,9 @@ func crashInStore(o *operator) {
 // lags, in the next round because it has lost its disk, and in the third because its own snapshots are damaged.
 func crashInTransfer(o *operator) {
 	for _, step := range transferSteps {
+		if o.err != nil {
+			return
+		}
 		receiver, _ := o.leaderOrFollower(false)
 		o.kill(receiver)
 		switch o.round % 3 {

@@ -50,7 +50,9 @@ func damageStore(o *operator) {
 	d := damages[o.round%len(damages)]
 	for _, running := range []bool{true, false} {
 		for _, leader := range []bool{false, true} {
-			o.damageAndHeal(d, leader, running)
+			if o.err == nil {
+				o.damageAndHeal(d, leader, running)
+			}
 		}
 	}
 }
