@@ -13,8 +13,12 @@ import (
 // short. Timers that are in memory and come later than a cold one of their queue then wait for it, so that deliveries
 // stay in order.
 
-// loadStepBytes bounds what one call of Load reads, beside moveStep.
-const loadStepBytes = 1 << 20
+const (
+	// loadStepBytes bounds what one call of Load reads, beside moveStep.
+	loadStepBytes = 1 << 20
+	// holdAheadMillis is how far the executor's clock may be ahead of Options.Now when it finds a timer due.
+	holdAheadMillis = 1000
+)
 
 // Load brings the first cold timers that wake before an instant into the table: as many as are worth one turn of the
 // lock. It returns their number, and whether there may be more. It must not run beside itself.
@@ -99,15 +103,14 @@ func (f *FSM) moveNext(to position) {
 // when that is over. Called with mu held.
 func (f *FSM) waitsForLoader(slot uint32, r *record) bool {
 	c, p := &f.s.cold, &f.s.table.profiles[r.profile]
-	if r.nextDue < c.next.wake || c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil {
+	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
+	switch {
+	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:
 		return false
-	}
-	at := f.s.table.positionOf(r)
-	if at.before(c.next) || f.lead.flags.at(slot)&slotInFlight != 0 {
+	case f.lead.flags.at(slot)&slotInFlight != 0:
 		return false
-	}
-	if f.o.Now != nil && c.horizon > 0 && at.wake > f.o.Now()+c.horizon {
-		return false // it is asked about again before it fires, and a place in held would outlast its spill
+	case f.o.Now != nil && r.nextDue > f.o.Now()+holdAheadMillis:
+		return false // it is asked about again before it fires
 	}
 	c.held.push(at, slot)
 	return true

@@ -43,6 +43,8 @@ type ColdStats struct {
 	// FarBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
 	FarBytes   int64
 	Tombstones int
+	// TableBytes is the size of all timers in memory.
+	TableBytes int64
 	// NextWake is when the first cold timer must be in memory, Unix milliseconds; 0 if there is none.
 	NextWake int64
 }
@@ -304,7 +306,12 @@ func (f *FSM) ColdStats() ColdStats {
 
 func (s *state) coldStats() ColdStats {
 	c := &s.cold
-	stats := ColdStats{Timers: c.timers, FarBytes: c.farBytes, Tombstones: len(c.tombstones)}
+	stats := ColdStats{
+		Timers:     c.timers,
+		FarBytes:   c.farBytes,
+		Tombstones: len(c.tombstones),
+		TableBytes: s.table.heap.used - s.table.heap.dead,
+	}
 	if c.store != nil {
 		stats.DiskBytes = c.store.DiskBytes()
 	}

@@ -249,7 +249,9 @@ func TestTimersWaitForTheLoader(t *testing.T) {
 	g.must(OK, schedule("before", 4999))
 	g.must(OK, schedule("between", 5001))
 	g.must(OK, scheduleOf(&logv1.Schedule{Id: "elsewhere", Queue: "other", DueMs: 5002}))
-	for id, want := range map[string]bool{"before": true, "between": false, "elsewhere": true} {
+	local := &logv1.Extra{Local: &logv1.Local{WallMs: 5002, Zone: "Europe/Oslo"}} // it woke a day ago
+	g.must(OK, scheduleOf(&logv1.Schedule{Id: "local", Queue: "q", DueMs: 5002, Extra: local}))
+	for id, want := range map[string]bool{"before": true, "between": false, "local": false, "elsewhere": true} {
 		if got := g.describe(id).OK; got != want {
 			t.Errorf("%s may fire: %v, want %v", id, got, want)
 		}
@@ -260,7 +262,7 @@ func TestTimersWaitForTheLoader(t *testing.T) {
 	for _, op := range g.feed.take() {
 		armed = append(armed, g.f.Record(op.Slot).ID)
 	}
-	if want := []string{"t0", "t1", "between", "t2", "t3"}; !slices.Equal(armed, want) || !g.describe("between").OK {
+	if want := []string{"t0", "t1", "between", "t2", "local", "t3"}; !slices.Equal(armed, want) || !g.describe("between").OK {
 		t.Errorf("the loader arms %v, want %v", armed, want)
 	}
 }

@@ -2,14 +2,19 @@ package tier
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
 const (
-	// maxSpillBytes bounds the timers of one spill, which are in memory twice while they are written.
+	// One spill takes about five times the memory of its timers. They are 1/spillShare of the budget, within bounds.
+	spillShare    = 8
+	minSpillBytes = 2 << 20
 	maxSpillBytes = 16 << 20
+	// checkpointWait is how long a spill waits for the checkpoint of a snapshot. The other replicas wait with it.
+	checkpointWait = 5 * time.Second
 	// Once a node has timers on disk, a replica that is calm spills all but 1/calmShare of the budget: what stays in
 	// memory is written with every snapshot and read at every start. It is calm if that has grown by less than
 	// 1/calmGrowth within calmTime.
@@ -97,17 +102,20 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 // spill spills a replica, unless its estimate turns out to be more than twice the truth.
 func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 	m := c.member
-	limits := raftfsm.SpillLimits{Least: c.bytes / 2, Most: maxSpillBytes}
+	limits := raftfsm.SpillLimits{Least: c.bytes / 2, Most: min(max(t.c.Budget/spillShare, minSpillBytes), maxSpillBytes)}
 	if t.c.Budget == Off {
 		limits.Most = 0
 	}
 	m.spills.notBefore = now.Add(tick)
 	m.use(ctx, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // nothing else in a spill waits
+		defer cancel()
 		before := m.table.ColdStats()
 		moved, err := m.table.Spill(ctx, limits, progress{log: m.log})
 		t.spilled.Add(uint64(moved))
 		switch {
-		case ctx.Err() != nil:
+		case err != nil && errors.Is(err, ctx.Err()):
+			m.spills.notBefore = t.d.Monotonic().Add(failureRetry)
 		case err != nil:
 			t.failures.Add(1)
 			m.spills.notBefore = now.Add(failureRetry)

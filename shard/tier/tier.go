@@ -84,7 +84,7 @@ type Stats struct {
 	Spilled, Loaded, Scrubs uint64
 	// Failures counts the spills that failed, Damaged the stores that were found damaged.
 	Failures, Damaged uint64
-	// LoadStalled says that timers are to be loaded, and there is no memory for them.
+	// LoadStalled says that timers are overdue on disk, and there is no memory for them.
 	LoadStalled bool
 }
 
@@ -179,11 +179,14 @@ type Member struct {
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
 	spills  spillSchedule
 	scrubAt time.Time
+	// tableLimit is the size of the table when memory ran short. Touched by the goroutine that loads.
+	tableLimit int64
 }
 
 // Add has the timers of a replica moved until Leave. requestSnapshot must not wait.
 func (t *Tier) Add(shard uint32, table Table, requestSnapshot func()) *Member {
 	m := &Member{tier: t, table: table, requestSnapshot: requestSnapshot, log: t.d.Logger.With("shard", shard)}
+	m.tableLimit = noLimit
 	m.present, m.leave = context.WithCancel(context.Background())
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -84,22 +84,21 @@ func (n *node) add() *replica {
 func (r *replica) schedule(timers int, in time.Duration) {
 	r.t.Helper()
 	for range timers {
-		r.index++
-		timer := &logv1.Schedule{
-			Id:      fmt.Sprint(r.index),
+		r.apply(&raftfsm.Command{Kind: &logv1.Command_Schedule{Schedule: &logv1.Schedule{
+			Id:      fmt.Sprint(r.index + 1),
 			Queue:   "q",
 			DueMs:   time.Now().Add(in).UnixMilli(),
 			Payload: make([]byte, 950),
-		}
-		entry := &logv1.Entry{
-			Epoch:    1,
-			Level:    raftfsm.NewestLevel,
-			ClockMs:  time.Now().UnixMilli(),
-			Commands: []*raftfsm.Command{{Kind: &logv1.Command_Schedule{Schedule: timer}}},
-		}
-		if a, err := r.Apply(r.index, raftfsm.EncodeEntry(entry, nil)); err != nil || a.Results[0].Code != raftfsm.OK {
-			r.t.Fatalf("schedule: %+v, %v", a.Results, err)
-		}
+		}}})
+	}
+}
+
+func (r *replica) apply(c *raftfsm.Command) {
+	r.t.Helper()
+	r.index++
+	entry := &logv1.Entry{Epoch: 1, Level: raftfsm.NewestLevel, ClockMs: time.Now().UnixMilli(), Commands: []*raftfsm.Command{c}}
+	if a, err := r.Apply(r.index, raftfsm.EncodeEntry(entry, nil)); err != nil || a.Results[0].Code != raftfsm.OK {
+		r.t.Fatalf("apply: %+v, %v", a.Results, err)
 	}
 }
 
@@ -172,22 +171,51 @@ func TestTimersAreLoadedAtHalfTheHorizon(t *testing.T) {
 	})
 }
 
-func TestTheLoaderWaitsForMemory(t *testing.T) {
+// Without memory, a backlog must not grow, and timers that workers take must still come.
+func TestWithoutMemoryTheLoaderOnlyReplacesWhatHasGone(t *testing.T) {
 	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
 		r := n.add()
-		r.schedule(5, 2*time.Minute)
+		r.schedule(600, 2*time.Minute)
+		wait(time.Second)
 		n.noMemory.Store(true)
+		wait(110 * time.Second)
+		r.expectOnDisk("before they are due", 600)
 		wait(time.Minute)
-		early := n.Stats().LoadStalled
-		wait(2 * time.Minute)
-		r.expectOnDisk("without memory", 5)
-		stalled := n.Stats().LoadStalled
+		step := int(n.Stats().Loaded)
+		if step == 0 || step > 300 || !n.Stats().LoadStalled {
+			t.Fatalf("with a backlog: %+v, want one step of the loader", n.Stats())
+		}
+		for id := 1; id <= step; id++ {
+			r.apply(&raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Id: fmt.Sprint(id)}}})
+		}
+		wait(time.Second)
+		r.expectOnDisk("after the backlog has gone", 600-2*step)
 		n.noMemory.Store(false)
 		wait(time.Second)
 		r.expectOnDisk("with memory", 0)
-		if early || !stalled || n.Stats().LoadStalled {
-			t.Errorf("stalled: %v before anything was needed, %v then, %v in the end", early, stalled, n.Stats().LoadStalled)
+		if n.Stats().LoadStalled {
+			t.Error("the loader is still said to be stalled")
 		}
+	})
+}
+
+func TestASnapshotWithoutItsCheckpointHoldsUpNoOtherReplica(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		pinned, other := n.add(), n.add()
+		pinned.schedule(1, 48*time.Hour)
+		wait(time.Second)
+		snapshot, err := pinned.SnapshotToPersist()
+		if err != nil {
+			t.Fatal(err)
+		}
+		pinned.schedule(10, 48*time.Hour)
+		other.schedule(5, 48*time.Hour)
+		wait(2 * checkpointWait)
+		pinned.expectOnDisk("pinned", 1)
+		other.expectOnDisk("beside it", 5)
+		snapshot.Release()
+		wait(failureRetry)
+		pinned.expectOnDisk("released", 11)
 	})
 }
 
