@@ -293,7 +293,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} loads no timers from disk for lack of memory. They will be late."
+          summary: "{{ $labels.instance }} has no memory for timers that are due on disk. They are late."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-are-not-loaded-in-time
       # One failure ends before this alert fires.
       - alert: CarillonSpillsFailing

@@ -17,7 +17,7 @@ func farTimerTable(s *fartimers.Status) table {
 	t.add("cold_loaded_total", s.Loaded, "Timers loaded from disk because they are nearly due.")
 	t.add("cold_load_lag_seconds", s.LoadLag,
 		"For how long the first timer that is still on disk has been due. 0 while timers are loaded in time.")
-	t.add("cold_load_stalled", s.LoadStalled, "1 while no timers are loaded from disk, because memory is nearly gone.")
+	t.add("cold_load_stalled", s.LoadStalled, "1 while timers on disk are overdue, because memory is nearly gone.")
 	t.add("cold_failures_total", s.Failures, "Attempts to move timers to disk that failed. They are repeated.")
 	t.add("cold_scrubs_total", s.Scrubs, "Completed checks of all timers that a replica has on disk. See --scrub-every.")
 	t.add("cold_damaged_total", s.Damaged,
