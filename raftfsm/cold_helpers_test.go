@@ -227,7 +227,8 @@ func answers(f *FSM, q ListQuery, pace Pace) (lines []string) {
 	counted := allCalls(f, q, pace)
 	add("count %d", counted.Count)
 	if len(counted.Timers) > 0 {
-		addTimers([]Status{slices.MinFunc(counted.Timers, func(a, b Status) int { return cmp.Compare(a.Record.NextDue, b.Record.NextDue) })})
+		earlier := func(a, b Status) int { return cmp.Compare(a.Record.NextDue, b.Record.NextDue) }
+		addTimers([]Status{slices.MinFunc(counted.Timers, earlier)})
 	}
 
 	q.Count, q.First, q.ScanLimit, q.ByTime = false, false, 0, &logv1.ByTime{}

@@ -227,7 +227,9 @@ func (w *walk) readDueRange(start string) *stretch {
 		return nil
 	}
 	from, prefix := coldName(w.namespace, start), coldName(w.namespace, w.prefix)
-	st.timers = slices.DeleteFunc(st.timers, func(t stretchTimer) bool { return t.name < from || !strings.HasPrefix(t.name, prefix) })
+	st.timers = slices.DeleteFunc(st.timers, func(t stretchTimer) bool {
+		return t.name < from || !strings.HasPrefix(t.name, prefix)
+	})
 	slices.SortFunc(st.timers, func(a, b stretchTimer) int { return strings.Compare(a.name, b.name) })
 	return st
 }

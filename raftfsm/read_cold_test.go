@@ -287,7 +287,7 @@ func TestReadsOfColdTimersCostByTheirAnswer(t *testing.T) {
 		if w.keys > c.keys {
 			t.Errorf("%s: %d keys were read, want at most %d", name, w.keys, c.keys)
 		}
-		if got.Count != want.Count || len(got.Timers) > 0 != (len(want.Timers) > 0) || !c.query.First && !slices.Equal(ids(got), ids(want)) {
+		if got.Count != want.Count || !slices.Equal(ids(got), ids(want)) {
 			t.Errorf("%s: got %v of %d, want %v of %d", name, ids(got), got.Count, ids(want), want.Count)
 		}
 	}
