@@ -107,13 +107,17 @@ func (d *Deleter) deleteTimers(ctx context.Context, leader *directory.Replica, n
 			return scan.Next, nil
 		}
 		found = true
+		if piece.More {
+			// Cancelled far timers stay on disk for a while. To begin again would mean to read them all for each piece.
+			return scan.Next, nil
+		}
 		return scan.Again, nil
 	})
 	return found, err
 }
 
 // cancel cancels timers by revision: should this node be frozen meanwhile, the cancels hit nothing of a later
-// namespace of that name. A timer whose cancel fails is in the next piece again.
+// namespace of that name. A timer whose cancel fails is found again, in the next pass at the latest.
 func (d *Deleter) cancel(ctx context.Context, namespace string, timers []raftfsm.Status) {
 	var commands []*raftfsm.Command
 	for _, timer := range timers {

@@ -113,13 +113,19 @@ type fakeShard struct {
 	ids         []string
 	deadLetters int64
 	lateTimer   string
+	// beginnings counts the reads of timers that began at the first ID.
+	beginnings int
 }
 
 func (s *fakeShard) Shards() int { return 1 }
 
 func (s *fakeShard) ListShard(_ context.Context, _ int, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
+	if query.After == "" && len(s.ids) > 0 {
+		s.beginnings++
+	}
 	page := raftfsm.ListPage{More: len(s.ids) > query.Limit}
 	for _, id := range s.ids[:min(len(s.ids), query.Limit)] {
+		page.Last = id
 		page.Timers = append(page.Timers, raftfsm.Status{Record: &raftfsm.Record{ID: id}})
 	}
 	if len(s.ids) == 0 && s.deadLetters == 0 && s.lateTimer != "" {
@@ -161,6 +167,9 @@ func TestDeletionEndsOnlyWhenNothingIsLeft(t *testing.T) {
 			_ = deleter.Run(ctx)
 			if ns := store.State().Tenancy.Namespaces["shop"]; ns != nil || len(left.ids) > 0 || left.deadLetters > 0 {
 				t.Errorf("%s: left are the namespace %v, %d timers and %d dead letters", name, ns, len(left.ids), left.deadLetters)
+			}
+			if left.beginnings > 1 {
+				t.Errorf("%s: %d reads began at the first ID, and so passed the far timers that were cancelled", name, left.beginnings)
 			}
 		})
 	}
