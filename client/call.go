@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
 // This file makes the calls that are not batched.
@@ -33,6 +35,7 @@ func write[Q, A any](
 func callUnary[Q, A any](
 	ctx context.Context, c *Client, name string, o *op, method unary[Q, A], request *Q, checks []error,
 ) (pb *A, err error) {
+	o.scans = carillonv1.MayScan(request)
 	err = cmp.Or(checks...)
 	if err == nil {
 		err = c.call(ctx, o, func(ctx context.Context, e *endpoint, _ time.Duration) (err error) {

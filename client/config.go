@@ -38,6 +38,10 @@ type Config struct {
 	// AttemptTimeout limits one attempt at a slow node; then the client tries another node. The default is 5 s. A node
 	// that does not even respond to health checks is given up after 1.5 s.
 	AttemptTimeout time.Duration
+	// ScanTimeout is how long a node may work on a call that can look at all timers: Count, Forecast, PlanJob, StartJob
+	// and a list by due time. It applies if the context has no deadline; AttemptTimeout does not. Retries still end after
+	// CallTimeout, which is also the default and the least value.
+	ScanTimeout time.Duration
 	// RefreshInterval is how often the client reads the members and leaders when nothing suggests a change. The default
 	// is 30 s.
 	RefreshInterval time.Duration
@@ -75,6 +79,7 @@ func (c Config) withDefaults() Config {
 	c.Name = cmp.Or(c.Name, fmt.Sprintf("%s/%d", host, os.Getpid()))
 	c.CallTimeout = cmp.Or(c.CallTimeout, DefaultCallTimeout)
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, DefaultAttemptTimeout)
+	c.ScanTimeout = cmp.Or(c.ScanTimeout, c.CallTimeout)
 	c.RefreshInterval = cmp.Or(c.RefreshInterval, DefaultRefreshInterval)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	if c.TokenSource == nil && c.Token != "" {
@@ -113,6 +118,7 @@ func (c Config) Validate() error {
 	}{
 		{"call timeout", c.CallTimeout},
 		{"attempt timeout", c.AttemptTimeout},
+		{"scan timeout", c.ScanTimeout},
 		{"refresh interval", c.RefreshInterval},
 	} {
 		if d.value < 0 {

@@ -150,8 +150,17 @@ var errNoAnswer = &unavailableError{message: "the node does not answer", maybeAp
 // connections open, so the context ends not only after AttemptTimeout, but as soon as the node fails a health check.
 // The caller passes the attempt's error to end, which releases the context and translates the error.
 func (c *Client) startAttempt(parent context.Context, e *endpoint) (attempt context.Context, end func(error) error) {
-	caused, give := context.WithCancelCause(parent)
-	ctx, cancel := context.WithTimeout(caused, c.cfg.AttemptTimeout)
+	limited, cancel := context.WithTimeout(parent, c.cfg.AttemptTimeout)
+	attempt, endWatch := c.watchAttempt(limited, e)
+	return attempt, func(err error) error {
+		defer cancel()
+		return endWatch(err)
+	}
+}
+
+// watchAttempt is startAttempt without AttemptTimeout.
+func (c *Client) watchAttempt(parent context.Context, e *endpoint) (attempt context.Context, end func(error) error) {
+	ctx, give := context.WithCancelCause(parent)
 	timer := time.AfterFunc(probeAfter, func() { // ends with ctx
 		for ctx.Err() == nil {
 			if e.isUnresponsive(ctx) {
@@ -164,7 +173,6 @@ func (c *Client) startAttempt(parent context.Context, e *endpoint) (attempt cont
 	return ctx, func(err error) error {
 		timer.Stop()
 		silent := context.Cause(ctx) == errNoAnswer
-		cancel()
 		give(nil)
 		if err != nil && silent {
 			return errNoAnswer

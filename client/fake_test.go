@@ -84,7 +84,7 @@ type node struct {
 	work     *workState
 
 	frozen atomic.Bool  // it answers nothing and keeps its connections
-	slow   atomic.Int64 // how long it takes for a batch, in nanoseconds
+	slow   atomic.Int64 // how long it takes for a batch or a count, in nanoseconds
 }
 
 func newCluster(t *testing.T, shards int, ids ...string) *cluster {
@@ -131,9 +131,10 @@ func (c *cluster) start(id string) *node {
 	return n
 }
 
-// thaw holds calls while the node is frozen, also those that ask whether it is there, and batches as long as it is slow.
+// thaw holds calls while the node is frozen, also those that ask whether it is there, and batches and counts as long as it is
+// slow.
 func (n *node) thaw(ctx context.Context, request any, call *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if strings.HasSuffix(call.FullMethod, "Batch") {
+	if strings.HasSuffix(call.FullMethod, "Batch") || strings.HasSuffix(call.FullMethod, "Count") {
 		time.Sleep(time.Duration(n.slow.Load()))
 	}
 	for n.frozen.Load() && ctx.Err() == nil {

@@ -22,6 +22,7 @@ type op struct {
 	namespace string // the timer's, if it is not the client's
 	aboutNode bool   // the response is the serving node's own view; see configuredNode
 	writes    bool
+	scans     bool // the node may have to look at all timers
 	stream    bool // it is a worker's stream
 
 	started      time.Time // when the call was made
@@ -80,8 +81,18 @@ func (c *Client) retry(ctx context.Context, open []*op, attempt func(open []*op)
 
 // call retries a call that is not batched, and picks a node for each attempt. The function gets elapsedOnServer.
 func (c *Client) call(ctx context.Context, o *op, call func(context.Context, *endpoint, time.Duration) error) error {
+	_, hasDeadline := ctx.Deadline()
+	parent := ctx
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
+	attempts, start := ctx, c.startAttempt
+	if o.scans {
+		start = c.watchAttempt // another node would only begin the same work again
+		if !hasDeadline {
+			attempts, cancel = context.WithTimeout(parent, max(c.cfg.ScanTimeout, c.cfg.CallTimeout))
+			defer cancel()
+		}
+	}
 	o.started = c.cfg.Now()
 	c.retry(ctx, []*op{o}, func([]*op) {
 		pick := c.router.picker(1)
@@ -90,12 +101,12 @@ func (c *Client) call(ctx context.Context, o *op, call func(context.Context, *en
 			c.handleFailure(o, c.noAddress(ctx))
 			return
 		}
-		attempt, end := c.startAttempt(ctx, o.via)
+		attempt, end := start(attempts, o.via)
 		err := end(call(attempt, o.via, c.elapsedOnServer(o, c.cfg.Now())))
 		switch {
 		case err == nil:
 			o.done = true
-		case ctx.Err() != nil || c.base.Err() != nil: // not the node's fault
+		case attempts.Err() != nil || c.base.Err() != nil: // not the node's fault
 			o.maybeApplied = true
 		default:
 			c.handleFailure(o, atAddress(o.via.addr, err))

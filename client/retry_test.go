@@ -414,6 +414,35 @@ func TestFrozenNode(t *testing.T) {
 	})
 }
 
+// A count of many far timers takes longer than AttemptTimeout, and would never end if it began again at the next node.
+func TestLongCountIsWaitedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, "n1")
+		config := c.config("n1:7400")
+		config.ScanTimeout = 2 * time.Minute
+		cl, err := client.Dial(t.Context(), config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		c.nodes["n1"].slow.Store(int64(time.Minute))
+		if _, err := cl.Count(t.Context(), client.CountQuery{}); err != nil {
+			t.Errorf("within ScanTimeout: %v", err)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if _, err := cl.Count(ctx, client.CountQuery{}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("beyond the caller's deadline: %v", err)
+		}
+		c.nodes["n1"].slow.Store(int64(3 * time.Minute))
+		if _, err := cl.Count(t.Context(), client.CountQuery{}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("beyond ScanTimeout: %v", err)
+		}
+		time.Sleep(3 * time.Minute) // until the node has ended its calls
+	})
+}
+
 // A node that is slow and answers when it is asked whether it is there has all of AttemptTimeout.
 func TestSlowNodeIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -43,6 +43,8 @@ const (
 const (
 	// callTimeout ends a unary call that came without a deadline.
 	callTimeout = 30 * time.Second
+	// scanTimeout takes its place for a call that may have to read all far timers from disk.
+	scanTimeout = 10 * time.Minute
 	// settleTimeout bounds each call to the backend that must outlive its caller.
 	settleTimeout = 5 * time.Second
 )

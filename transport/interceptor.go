@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,6 +20,14 @@ import (
 // errPanic reaches the caller as INTERNAL.
 var errPanic = errors.New("the server has a defect; its log says more")
 
+// defaultTimeout is how long a call without a deadline may take.
+func defaultTimeout(request any) time.Duration {
+	if carillonv1.MayScan(request) {
+		return scanTimeout
+	}
+	return callTimeout + requestedWait(request)
+}
+
 // interceptUnary runs around each unary call once its request is decoded. It sets a deadline, authorizes the request,
 // checks the fields that all requests share, and counts and audits the outcome.
 func (s *Server) interceptUnary(
@@ -26,7 +35,7 @@ func (s *Server) interceptUnary(
 ) (any, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, callTimeout+requestedWait(req))
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout(req))
 		defer cancel()
 	}
 	m := s.methods[info.FullMethod]

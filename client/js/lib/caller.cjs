@@ -80,7 +80,8 @@ class Caller {
     const wait = serverWait(path, request);
     const end = performance.now() + wait + timeout;
     // What cannot be repeated, or is slow by nature, gains nothing from an early cut.
-    const patience = idempotent && !METHODS[path].slow ? ATTEMPT_MS : timeout;
+    const slow = METHODS[path].slow || "sort" in request; // a list by due time counts all its timers
+    const patience = idempotent && !slow ? ATTEMPT_MS : timeout;
     let mayRenewToken = typeof token === "function";
     let maybeApplied = false;
     let refusal;

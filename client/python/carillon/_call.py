@@ -70,7 +70,8 @@ class Attempts:
         self._wait = _server_wait(call.path, request)
         self._end = time.monotonic() + self._wait + timeout
         # What cannot be repeated, or is slow by nature, gains nothing from an early cut.
-        self._patience = ATTEMPT_TIMEOUT if self._idempotent and not method.slow else timeout
+        slow = method.slow or "sort" in request  # a list by due time counts all its timers
+        self._patience = ATTEMPT_TIMEOUT if self._idempotent and not slow else timeout
         self._pause = _FIRST_PAUSE
         self._maybe_applied = False
         self._refusal: LimitReachedError | None = None

@@ -20,6 +20,8 @@ export const session = {
 };
 
 const TIMEOUT_MS = 15000;
+/** These may have to read all far timers from disk. They get as long as the node gives them, or until their view is left. */
+const SCANS = ["timers/list", "timers/count", "cluster/forecast", "jobs/plan", "jobs/start"];
 
 /** @param {string} method @param {string} path @param {string} [body] @param {AbortSignal} [signal] */
 export function send(method, path, body, signal) {
@@ -34,9 +36,12 @@ export function send(method, path, body, signal) {
  * @param {string} name @param {Json} request @param {AbortController} end ends it early @returns {Promise<Json>}
  */
 export async function call(name, request = {}, end = new AbortController()) {
-  setTimeout(() => end.abort(), TIMEOUT_MS);
+  const view = location.hash;
+  let answered = false;
+  const giveUp = () => (!answered && SCANS.includes(name) && location.hash === view ? setTimeout(giveUp, 1000) : end.abort());
+  setTimeout(giveUp, TIMEOUT_MS);
   const { token } = session;
-  const response = await send("POST", `/v1/${name}`, JSON.stringify(request), end.signal);
+  const response = await send("POST", `/v1/${name}`, JSON.stringify(request), end.signal).finally(() => (answered = true));
   const answer = await response.json().catch(() => ({ message: `The node answered with ${response.status} ${response.statusText}.` }));
   if (response.status === 401 && token === session.token) dispatchEvent(new CustomEvent("locked", { detail: answer.message }));
   if (!response.ok) throw new Error(answer.message);

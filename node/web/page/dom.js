@@ -46,12 +46,16 @@ function become(old, fresh) {
   update(old, [...fresh.childNodes]);
 }
 
+/** The pace of a view that may read millions of far timers from disk. */
+export const SCANNING = { rest: 10 };
+
 /**
  * An element that is rendered now, at each refresh(), and every so many milliseconds (0: never) while it is seen. After a failure the
  * last content stays, dimmed, below the reason.
  * @param {() => Promise<Child>} render @param {number} every
+ * @param {{rest?: number}} pace the pause is also at least so many times as long as the rendering took
  */
-export function live(render, every = 2000) {
+export function live(render, every = 2000, { rest = 0 } = {}) {
   const [problem, content] = [h("p.problem", { role: "alert" }), h("div.stack")];
   const element = h("div.live", { "aria-busy": true }, problem, content);
   let newest = 0;
@@ -65,8 +69,9 @@ export function live(render, every = 2000) {
   }
   async function again() {
     if (!element.isConnected) return;
+    const began = performance.now();
     if (!document.hidden || !newest) await refresh();
-    if (every) setTimeout(again, every);
+    if (every) setTimeout(again, Math.max(every, rest * (performance.now() - began)));
   }
   setTimeout(again);
   return Object.assign(element, { refresh });

@@ -23,7 +23,12 @@ import (
 // DefaultAddr is the client address of the first node of carillon dev.
 const DefaultAddr = "127.0.0.1:7400"
 
-const defaultTimeout = 10 * time.Second
+const (
+	defaultTimeout = 10 * time.Second
+	// defaultScanTimeout is how long a long command lets a node work on a call that may read all far timers, unless
+	// --timeout is given.
+	defaultScanTimeout = 10 * time.Minute
+)
 
 // Flags say how a command reaches its cluster.
 type Flags struct {
@@ -38,6 +43,7 @@ type Flags struct {
 	Lazy bool
 
 	timeoutPerCall bool
+	scanTimeout    time.Duration
 }
 
 // Register defines the connection flags.
@@ -80,6 +86,9 @@ func (c *Flags) WithTimeout(ctx context.Context) (context.Context, context.Cance
 
 // Do connects, calls f and closes the connection, all within --timeout.
 func (c *Flags) Do(cmd *cobra.Command, f func(context.Context, *client.Client) error) error {
+	if c.Timeout == defaultTimeout && !cmd.Flags().Changed("timeout") {
+		c.scanTimeout = defaultScanTimeout
+	}
 	ctx, cancel := c.WithTimeout(cmd.Context())
 	defer cancel()
 	cl, err := c.Dial(ctx, cmd.ErrOrStderr())
@@ -102,6 +111,7 @@ func (c *Flags) Config(ctx context.Context) (client.Config, error) {
 	}
 	if c.timeoutPerCall {
 		config.CallTimeout = c.Timeout
+		config.ScanTimeout = c.scanTimeout
 	}
 	if c.TokenFile != "" {
 		file := &tokenFile{path: c.TokenFile}

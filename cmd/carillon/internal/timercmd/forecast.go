@@ -51,7 +51,7 @@ timers count only under PAUSED.`,
 		"count only timers for this `queue`, or for webhooks with this scheme and host")
 	f.StringVar(&connection.Namespace, "namespace", "", "count only timers in this `namespace` (default all)")
 	connection.Register(f)
-	return connection.Command(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
+	return connection.LongCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
 		query.Namespace = connection.Namespace
 		forecast, err := s.Forecast(ctx, query)
 		if err != nil {

@@ -120,7 +120,7 @@ func NewCountCommand() *cobra.Command {
 		},
 	}
 	filters.register(cmd.Flags())
-	return conn.TimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
+	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
 		n, err := s.Count(ctx, query)
 		if err != nil {
 			return err

@@ -2,7 +2,7 @@
 
 import { ask } from "../api.js";
 import { bars } from "../chart.js";
-import { h, live } from "../dom.js";
+import { h, live, SCANNING } from "../dom.js";
 import { count, local, sum } from "../format.js";
 import { card, heading, table, tabs, to } from "../parts.js";
 
@@ -35,7 +35,7 @@ export default function due(params) {
       "#Later": (s) => count(s.after),
       "#Paused": (s) => count(s.paused),
     }, "This namespace has no timers."))];
-  }, by === "second" ? 2000 : 10000)];
+  }, by === "second" ? 2000 : 10000, SCANNING)];
 }
 
 /**

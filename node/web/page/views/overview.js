@@ -2,7 +2,7 @@
 
 import { ask, call, listQueues, session, sortsByTime } from "../api.js";
 import { lines } from "../chart.js";
-import { h, live } from "../dom.js";
+import { h, live, SCANNING } from "../dom.js";
 import { count, counted, local, short, span, sum } from "../format.js";
 import { card, cardWith, figure, heading, tabs, timerLink, to } from "../parts.js";
 import { cause, stateBadges } from "../status.js";
@@ -58,7 +58,7 @@ export default function overview(params) {
     failures,
     otherNamespaces(),
     live(() => graphs(PERIODS[period]), 2500),
-    live(async () => card("Due in the next hour", dueChart(await forecast("minute"))), 10000),
+    live(async () => card("Due in the next hour", dueChart(await forecast("minute"))), 10000, SCANNING),
     live(async () => card("Queues with the longest backlog", queueTable(await queuesWithWorkers(), 5)), 5000),
   ];
 }

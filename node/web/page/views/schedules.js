@@ -1,7 +1,7 @@
 // The recurring timers, each with its next run, its last result and its recent runs.
 
 import { ask } from "../api.js";
-import { h, live } from "../dom.js";
+import { h, live, SCANNING } from "../dom.js";
 import { relative } from "../format.js";
 import { PAGE_ROWS, pager } from "../pager.js";
 import { card, heading, searchForm, table, timerLink, to } from "../parts.js";
@@ -12,7 +12,7 @@ import { filterField, filterOf, stateChoice } from "./timers.js";
 
 /** @param {Record<string, string>} params */
 export default function schedules(params) {
-  const found = live(() => find(params), 10000);
+  const found = live(() => find(params), 10000, SCANNING);
   return [
     heading("Schedules", "The recurring timers, sorted by their next run."),
     searchForm("schedules", found.refresh,
