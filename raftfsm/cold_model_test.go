@@ -32,7 +32,7 @@ var errDiskFull = errors.New("the disk is full")
 // Where a record lies never changes a result: a replica that spills everything at once, one that never does, and the
 // model agree at each index. With odd seeds the leader spills, too.
 func TestModelWithColdTimers(t *testing.T) {
-	seeds := []uint64{9, 17, 20}
+	seeds := []uint64{9, 17, 20, 22}
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	}

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,7 +42,20 @@ type modelTimer struct {
 	failures           int
 	// late is the limit of lateness: of a recurring timer for its runs, of such a run for itself.
 	late int64
+	// token is the revision in its tokens, if only its health has changed since; else 0.
+	token   uint64
+	created int64
+	// parent is the recurring timer for whose health this run counts.
+	parent modelParent
 }
+
+// modelParent names a recurring timer, and none that has replaced it.
+type modelParent struct {
+	id      string
+	created int64
+}
+
+func (t modelTimer) tokenRevision() uint64 { return cmp.Or(t.token, t.revision) }
 
 func (t modelTimer) hasExpired(now int64) bool {
 	tooLate := !t.repeats && t.late > 0 && t.attempt == 0 && now > t.next+t.late
@@ -79,6 +93,7 @@ type modelLetter struct {
 	expiry   int64
 	once     bool
 	most     uint32
+	parent   modelParent
 }
 
 func newModel(o Options) *model {
@@ -148,8 +163,8 @@ func (m *model) drop() {
 func (m *model) command(c *Command) Result {
 	switch k := c.Kind.(type) {
 	case *logv1.Command_Schedule:
-		if r, ok := m.validSchedule(k.Schedule); !ok {
-			return r
+		if !m.validSchedule(k.Schedule) {
+			return Result{Code: Invalid}
 		}
 		return m.once("schedule", k.Schedule.Id, k.Schedule.RequestId, func() Result { return m.schedule(k.Schedule, false) })
 	case *logv1.Command_Cancel:
@@ -168,12 +183,7 @@ func (m *model) command(c *Command) Result {
 	case *logv1.Command_Advance:
 		return m.advance(k.Advance)
 	case *logv1.Command_Expire:
-		t, ok := m.pending[k.Expire.Id]
-		if !ok || t.revision != k.Expire.Revision || t.attempt != k.Expire.Attempt || t.paused || !t.hasExpired(m.clock) {
-			return Result{Code: StaleToken, Revision: t.revision}
-		}
-		m.end(k.Expire.Id, Expired, false, 0)
-		return Result{Revision: m.revision}
+		return m.expire(k.Expire)
 	case *logv1.Command_Redrive:
 		return m.once("redrive", "", k.Redrive.RequestId, func() Result { return m.eachLetter(k.Redrive.Keys, k.Redrive.Limit, m.redrive) })
 	case *logv1.Command_Purge:
@@ -212,11 +222,14 @@ func (m *model) remembered(kind, id string, request []byte) (Result, bool) {
 	return Result{}, false
 }
 
-func (m *model) validSchedule(c *logv1.Schedule) (Result, bool) {
-	x := c.Extra
-	bad := x != nil && (x.ExpiryMs != 0 && x.ExpiryMs <= c.DueMs || x.AtMostOnce && c.Retry.GetMaxAttempts() > 1 ||
-		x.Repeat.GetHasEnd() && x.Repeat.EndMs < x.Repeat.TickMs)
-	return Result{Code: Invalid}, !bad
+// validSchedule lets a repetition pass from level 4 on, even if it has no due time left: it gets its first answer.
+func (m *model) validSchedule(c *logv1.Schedule) bool {
+	expiry, repeat := c.Extra.GetExpiryMs(), c.Extra.GetRepeat()
+	if c.First || expiry != 0 && expiry <= c.DueMs || repeat.GetHasEnd() && repeat.EndMs < repeat.TickMs {
+		_, repeated := m.remembered("schedule", c.Id, c.RequestId)
+		return repeated && m.level >= outlivedLevel
+	}
+	return !c.Extra.GetAtMostOnce() || c.Retry.GetMaxAttempts() <= 1
 }
 
 // schedule only says what it would come to if it is dry.
@@ -263,12 +276,12 @@ func (m *model) reportInFlight(firing bool, old modelTimer) uint32 {
 func (m *model) add(id string, t modelTimer, due int64) Result {
 	delete(m.finished, id)
 	m.accepted++
-	t.due, t.next, t.accepted = due, due, m.accepted
+	t.due, t.next, t.accepted, t.created = due, due, m.accepted, m.clock
 	return m.put(id, t)
 }
 
 func (m *model) put(id string, t modelTimer) Result {
-	t.revision = m.revise()
+	t.revision, t.token = m.revise(), 0
 	m.pending[id] = t
 	return Result{Revision: m.revision, Due: t.next}
 }

@@ -20,7 +20,7 @@ func (m *model) pause(c *logv1.Pause) Result {
 	answer := m.reportInFlight(c.Firing, t)
 	t.paused, t.frozen = true, c.Freeze
 	if c.Firing {
-		t.out = t.revision
+		t.out = t.tokenRevision()
 	}
 	m.freeze(&t)
 	return m.put(c.Id, t).with(Result{Answer: answer})
@@ -67,11 +67,43 @@ func (m *model) resume(c *logv1.Resume) Result {
 // delivery finds the timer of a delivery.
 func (m *model) delivery(id string, revision uint64, attempt uint32, epoch uint64) (modelTimer, bool) {
 	t, ok := m.pending[id]
-	good := t.revision
+	good := t.tokenRevision()
 	if t.paused {
 		good = t.out
 	}
 	return t, ok && good != 0 && good == revision && t.attempt == attempt && epoch <= m.epoch
+}
+
+// parentOfRuns is what the runs of a recurring timer name as their parent: nothing below level 4.
+func (m *model) parentOfRuns(id string, t modelTimer) modelParent {
+	if m.level < ReportingLevel {
+		return modelParent{}
+	}
+	return modelParent{id: id, created: t.created}
+}
+
+// tellParent counts the outcome of a run for the health of its recurring timer. That gets a new revision, and its
+// tokens stay good.
+func (m *model) tellParent(run modelTimer) {
+	parent, ok := m.pending[run.parent.id]
+	if !ok || parent.created != run.parent.created {
+		return
+	}
+	if !parent.paused {
+		parent.token = parent.tokenRevision()
+	}
+	parent.revision = m.revise()
+	m.pending[run.parent.id] = parent
+}
+
+func (m *model) expire(c *logv1.Expire) Result {
+	t, ok := m.pending[c.Id]
+	if !ok || t.tokenRevision() != c.Revision || t.attempt != c.Attempt || t.paused || !t.hasExpired(m.clock) {
+		return Result{Code: StaleToken, Revision: t.revision}
+	}
+	m.tellParent(t)
+	m.end(c.Id, Expired, false, 0)
+	return Result{Revision: m.revision}
 }
 
 func (m *model) complete(c *logv1.Complete) Result {
@@ -80,6 +112,7 @@ func (m *model) complete(c *logv1.Complete) Result {
 		return Result{Code: StaleToken, Revision: t.revision}
 	}
 	if !t.repeats {
+		m.tellParent(t)
 		m.end(c.Id, Fired, false, c.HandedMs)
 		return Result{Revision: m.revision}
 	}
@@ -122,11 +155,13 @@ func (m *model) retry(c *logv1.Retry) Result {
 	}
 	t.attempt++
 	t.failures = min(maxFailures, t.failures+1)
+	m.tellParent(t)
 	if c.Dead || t.most > 0 && t.attempt >= t.most {
 		return m.die(c, t)
 	}
 	if t.expiry != 0 && c.DueMs >= t.expiry {
 		m.pending[c.Id] = t
+		m.tellParent(t) // of the expiry, after the failure
 		m.end(c.Id, Expired, false, c.HandedMs)
 		return Result{Revision: m.revision}
 	}
@@ -136,7 +171,16 @@ func (m *model) retry(c *logv1.Retry) Result {
 }
 
 func (m *model) die(c *logv1.Retry, t modelTimer) Result {
-	letter := modelLetter{id: c.Id, due: t.due, attempts: t.attempt, reason: deadAttempts, expiry: t.expiry, once: t.once, most: t.most}
+	letter := modelLetter{
+		id:       c.Id,
+		due:      t.due,
+		attempts: t.attempt,
+		reason:   deadAttempts,
+		expiry:   t.expiry,
+		once:     t.once,
+		most:     t.most,
+		parent:   t.parent,
+	}
 	if c.Dead {
 		letter.reason = deadRefused
 	}
@@ -146,6 +190,12 @@ func (m *model) die(c *logv1.Retry, t modelTimer) Result {
 		}
 		t.repeat.fired++
 		letter.due, letter.child = t.repeat.tick, t.lasts(c.Next)
+		if m.level > 0 {
+			letter.due = min(t.due, t.repeat.tick) // one that was fired by hand has its tick still to come
+		}
+	}
+	if letter.child {
+		letter.parent = m.parentOfRuns(c.Id, t)
 	}
 	m.deaths++
 	m.accepted++
@@ -160,22 +210,29 @@ func (m *model) die(c *logv1.Retry, t modelTimer) Result {
 
 func (m *model) advance(c *logv1.Advance) Result {
 	t, ok := m.pending[c.Id]
-	if !ok || t.revision != c.Revision || t.attempt != c.Attempt || !t.repeats || t.paused {
+	if !ok || t.tokenRevision() != c.Revision || t.attempt != c.Attempt || !t.repeats || t.paused {
 		return Result{Code: StaleToken, Revision: t.revision}
 	}
 	if c.Next == nil {
 		return Result{Code: StaleEpoch}
 	}
+	var dues []int64
 	for _, due := range c.SpawnMs {
 		if t.repeat.count > 0 && t.repeat.fired >= t.repeat.count {
 			break
 		}
 		t.repeat.fired++
+		dues = append(dues, due)
+	}
+	for _, due := range dues {
 		child := fmt.Sprintf("{%s}@%d", c.Id, due)
 		if _, ok := m.pending[child]; !ok {
 			run := modelTimer{most: t.most, expiry: t.expiry, once: t.once}
 			if t.late > 0 && m.level >= recurringLevel && t.due >= t.repeat.tick {
 				run.late = t.late + t.due - t.repeat.tick
+			}
+			if t.lasts(c.Next) {
+				run.parent = m.parentOfRuns(c.Id, t)
 			}
 			m.add(child, run, due)
 		}
@@ -222,7 +279,7 @@ func (m *model) redrive(l modelLetter) (Result, bool) {
 	if t, ok := m.pending[id]; ok {
 		return Result{Code: AlreadyExists, Revision: t.revision}, false
 	}
-	return m.add(id, modelTimer{most: l.most, expiry: l.expiry, once: l.once}, m.clock), true
+	return m.add(id, modelTimer{most: l.most, expiry: l.expiry, once: l.once, parent: l.parent}, m.clock), true
 }
 
 // modelRequest names a part of an atomic batch as a remembered write.
@@ -247,7 +304,7 @@ func (m *model) atomic(cmds []*Command) Result {
 		_, remembered := m.remembered(kind, id, request)
 		r, valid := Result{}, true
 		if s := c.GetSchedule(); s != nil {
-			_, valid = m.validSchedule(s)
+			valid = m.validSchedule(s)
 		}
 		switch {
 		case seen[id] || !valid:

@@ -315,7 +315,7 @@ func (r *modelRun) token(id string) uint64 {
 	case t.paused:
 		return t.out
 	}
-	return t.revision
+	return t.tokenRevision()
 }
 
 // seen is a timer as a reader sees it, in the words of the model.
@@ -325,6 +325,7 @@ func seen(rec *Record) modelTimer {
 		due: rec.Due, next: rec.NextDue, accepted: rec.Accepted, revision: rec.Revision, attempt: rec.Attempt, most: rec.Retry.MaxAttempts,
 		expiry: x.GetExpiryMs(), once: x.GetAtMostOnce(), repeats: x.GetRepeat() != nil, paused: x.GetPaused(), frozen: x.GetFrozen(),
 		left: x.GetLeftMs(), out: x.GetOutRevision(), failures: len(x.GetFailures()), late: x.GetLateLimitMs(),
+		token: x.GetTokenRevision(), created: rec.Created, parent: parentOf(rec),
 	}
 	if r := x.GetRepeat(); r != nil {
 		t.late = lateLimit(r)
@@ -340,6 +341,11 @@ func seen(rec *Record) modelTimer {
 		}
 	}
 	return t
+}
+
+func parentOf(rec *Record) modelParent {
+	runOf := rec.Extra.GetRunOf()
+	return modelParent{id: runOf.GetId(), created: runOf.GetCreatedMs()}
 }
 
 // compare looks at everything a reader can see.
@@ -404,6 +410,7 @@ func (r *modelRun) compareLetters() {
 		}
 		got = append(got, modelLetter{
 			rec.ID, d.Id, rec.Due, d.Attempts, d.Reason, d.Child, rec.Extra.ExpiryMs, rec.Extra.AtMostOnce, rec.Retry.MaxAttempts,
+			parentOf(rec),
 		})
 	}
 	if !slices.Equal(got, r.m.letters) {
@@ -429,6 +436,9 @@ func (r *modelRun) inOrder() {
 		return cmp.Or(cmp.Compare(a.next, b.next), cmp.Compare(a.accepted, b.accepted))
 	})
 	want = slices.DeleteFunc(want, func(t modelTimer) bool { return t.paused })
+	for i := range want {
+		want[i].revision = want[i].tokenRevision() // Record shows a timer as it is dispatched
+	}
 	if !slices.Equal(got, want) {
 		r.Fatalf("restore arms %v, want %v", got, want)
 	}
