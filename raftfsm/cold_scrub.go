@@ -9,10 +9,10 @@ import (
 )
 
 // Nobody reads a cold timer until it is due, and by then a second replica may have lost it too. A scrub reads them all.
-// The store checks its own checksums on the way; the scrub finds what those cannot, such as a record that is missing.
+// The store checks its own checksums first; the scrub then finds what those cannot, such as a record that is missing.
 
 // Scrub reads the whole store and compares it with the state hash. If they differ the replica stops, and the error wraps
-// cold.ErrDamaged. pace is told the size of each value, without the lock; the scrub ends if it returns false.
+// cold.ErrDamaged. pace is told the size of each read, without the lock; the scrub ends if it returns false.
 func (f *FSM) Scrub(pace func(bytes int) bool) error {
 	f.mu.Lock()
 	if f.poison != nil {
@@ -22,6 +22,11 @@ func (f *FSM) Scrub(pace func(bytes int) bool) error {
 	v := f.viewCold()
 	f.mu.Unlock()
 	defer v.close()
+	if v.store != nil {
+		if err := v.store.Verify(pace); err != nil {
+			return v.fail(err)
+		}
+	}
 	s := scrub{view: v}
 	for _, keys := range []struct {
 		prefix string

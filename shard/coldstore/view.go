@@ -104,4 +104,5 @@ type failedView struct{ err error }
 
 func (v failedView) Get([]byte) ([]byte, error)                       { return nil, v.err }
 func (v failedView) Scan(_, _ []byte, _ func(_, _ []byte) bool) error { return v.err }
+func (v failedView) Verify(func(bytes int) bool) error                { return v.err }
 func (failedView) Close()                                             {}

@@ -9,7 +9,7 @@ const (
 	// firstScrub is how soon a store that is new, or has come from a snapshot, is read. A snapshot from another replica
 	// brings that replica's damage along.
 	firstScrub = time.Minute
-	// A scrub rests for scrubRest after each scrubPiece: 8 MiB a second, or a billion small timers in about half a day.
+	// A scrub rests for scrubRest after each scrubPiece: 8 MiB a second, or a billion small timers in about a day.
 	scrubPiece = 64 << 10
 	scrubRest  = 8 * time.Millisecond
 )

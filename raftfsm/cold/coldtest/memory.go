@@ -183,6 +183,9 @@ func (v *view) Scan(from, below []byte, visit func(key, value []byte) bool) erro
 	return nil
 }
 
+// Verify has no files to read.
+func (v *view) Verify(func(bytes int) bool) error { return call(v.owner.BeforeRead) }
+
 func (v *view) Close() {
 	v.owner.mu.Lock()
 	defer v.owner.mu.Unlock()
