@@ -45,6 +45,10 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 	switch {
 	case f.remembers(&c):
 		return NoGrowth
+	case cmd.Job != "" && f.mayBeCold(&c):
+		// Its copy takes memory that the timer has not taken. As a byproduct, the copies of a large job would fill the
+		// memory until the loader stops, and keep it full for hours.
+		return NewTimers
 	case cmd.Job != "":
 		return Byproducts
 	case cmd.GetImport().GetRestored(), cmd.GetMerge() != nil:
@@ -62,6 +66,16 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 		}
 	}
 	return NoGrowth
+}
+
+// mayBeCold says that the timer of a command is far, in a shard that keeps such timers on disk. Called with mu held.
+func (f *FSM) mayBeCold(c *command) bool {
+	s := f.s
+	if s.cold.timers == 0 {
+		return false
+	}
+	t := s.findInTable(c.namespace, c.id)
+	return t.pending && t.record.nextDue-s.clock > s.cold.horizon && s.table.maySpill(&t.record)
 }
 
 // enlarges says whether a schedule makes a timer, or a larger one. Called with mu held.

@@ -332,3 +332,16 @@ func TestLongReadsOfColdTimersEnd(t *testing.T) {
 		t.Errorf("after a failed read the error is %v, and %d views are open", w.cold.f.Err(), views)
 	}
 }
+
+// A job that cancels a backlog must go on when memory is short, and one that changes far timers must wait.
+func TestJobOverColdTimersIsRefusedWithNewTimers(t *testing.T) {
+	t.Parallel()
+	g := newColdLeader(t, 0, 1)
+	g.spillTimers(2)
+	g.must(OK, schedule("overdue", 500))
+	for id, want := range map[string]Growth{"t0": NewTimers, "overdue": Byproducts} {
+		if got := g.f.GrowthOf(forJob("cancel-1", cancel(id))); got != want {
+			t.Errorf("%s: the growth is %d, want %d", id, got, want)
+		}
+	}
+}
