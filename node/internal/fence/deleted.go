@@ -81,7 +81,7 @@ func (f *Fence) DataDirProblem() string {
 	}
 	problem := fmt.Sprintf("its data directory was deleted or replaced while it runs (%s is gone). ", *path)
 	if f.NotDurable() != nil {
-		return problem + "Restart no node: carillon backup still works"
+		return problem + "Restart no node: carillon backup still works for shards with no far timers on disk"
 	}
 	return problem + "Take a backup (carillon backup still works), then restart this node with an empty data directory"
 }
@@ -110,6 +110,7 @@ func (f *Fence) notDurableOn(replicas []string) error {
 		return nil
 	}
 	return fmt.Errorf("the data directory of %s was deleted under the running node, so writes are refused. "+
-		"Restart no node: carillon backup still works, and saves the timers from memory; then restore it into a new cluster",
+		"Restart no node: carillon backup still works for shards with no far timers on disk; "+
+		"then restore it into a new cluster",
 		strings.Join(gone, ", "))
 }

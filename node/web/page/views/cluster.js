@@ -70,8 +70,8 @@ function nodeTable(members, vitals) {
     "#Shards led": (m) => count(m.leads),
     "#Replicas": (m) => count(m.replicas),
     "#Clock offset": (m) => m.vitals && span(m.vitals.clockOffset),
-    "#Timers in memory": (m) => m.storage && count(m.storage.inMemory),
-    "#Far timers on disk": (m) => m.storage && onDisk(m.storage),
+    "#In memory": (m) => m.storage && count(m.storage.inMemory),
+    "#On disk": (m) => m.storage && onDisk(m.storage),
     "#Disk free": (m) => m.vitals && gibibytes(m.vitals.diskFreeBytes),
   });
 }
