@@ -71,27 +71,36 @@ func (c *testCluster) awaitStorage(cl *client.Client, inMemory, onDisk int64) {
 	})
 }
 
-// awaitCheckpoints writes until each shard has a snapshot with timers on disk, and returns those snapshots' state files.
-func (c *testCluster) awaitCheckpoints(cl *client.Client) (states []string) {
+// awaitSnapshots writes until each shard has taken a snapshot of all that it has applied so far.
+func (c *testCluster) awaitSnapshots(cl *client.Client) {
 	c.t.Helper()
 	for shard := range c.shards {
-		id := idOf(shard, c.shards)
+		id, replica := idOf(shard, c.shards), c.nodes["n1"].replicas.Shard(shard)
+		applied := replica.Status().Applied
 		eventually(c.t, func() error {
-			for range 25 {
+			for range 10 {
 				must(cl.Schedule(c.t.Context(), client.Timer{ID: id, After: time.Hour, Queue: "filler"}))
 				must(cl.Cancel(c.t.Context(), id))
 			}
-			snapshots := filepath.Join(c.dir, "n1", "shards", fmt.Sprint(shard), "snapshots")
-			for _, files := range must(filepath.Glob(filepath.Join(snapshots, "*[0-9]", "attached"))) {
-				states = append(states, filepath.Join(filepath.Dir(files), "state.bin"))
-			}
-			if len(states) == 0 || !strings.HasPrefix(states[len(states)-1], snapshots) {
-				return fmt.Errorf("shard %d has no snapshot with a checkpoint", shard)
+			if index := replica.Status().Snapshot.Index; index <= applied {
+				return fmt.Errorf("shard %d has a snapshot at %d, want one after %d", shard, index, applied)
 			}
 			return nil
 		})
 	}
-	return states
+}
+
+// newestSnapshot returns the state file of a stopped replica's last snapshot.
+func newestSnapshot(shardDir string) (state string) {
+	var newest uint64
+	for _, entry := range must(os.ReadDir(filepath.Join(shardDir, "snapshots"))) {
+		var term, index uint64
+		_, err := fmt.Sscanf(entry.Name(), "%d-%d-", &term, &index)
+		if err == nil && index > newest && !strings.HasSuffix(entry.Name(), ".tmp") {
+			newest, state = index, filepath.Join(shardDir, "snapshots", entry.Name(), "state.bin")
+		}
+	}
+	return state
 }
 
 // expectFar fails unless a list, a count and a get show exactly the timers from one number up to another.
@@ -127,15 +136,19 @@ func TestFarTimersOnDisk(t *testing.T) {
 	c.scheduleFar(cl, 0, timers)
 	c.awaitStorage(cl, 0, timers)
 	expectFar(t, cl, 0, timers)
-	if _, metrics := c.httpGet("n1", "/metrics"); !strings.Contains(metrics, "\ncarillon_cold_disk_bytes ") {
-		t.Errorf("the metrics lack the timers on disk:\n%s", metrics)
-	}
-	if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled == 0 {
-		t.Error("no spill was counted")
-	}
+	saysEventually(t, func() any {
+		_, metrics := c.httpGet("n1", "/metrics")
+		return metrics
+	}, fmt.Sprintf("\ncarillon_cold_timers %d\n", timers))
+	eventually(t, func() error {
+		if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled < timers {
+			return fmt.Errorf("%v timers were counted as spilled, want %d or more", spilled, timers)
+		}
+		return nil
+	})
 
-	c.awaitCheckpoints(cl)
-	for i := range cancelled { // the checkpoints still have these
+	c.awaitSnapshots(cl)
+	for i := range cancelled { // the snapshots still have these
 		if !must(cl.Cancel(ctx, farID(i))) {
 			t.Errorf("%s was not cancelled", farID(i))
 		}
@@ -207,9 +220,11 @@ func TestFarTimersComeBackToFire(t *testing.T) {
 	c.awaitStorage(cl, timers, timers)
 	worker := work(t, cl, "q")
 	ahead.Store(int64(time.Until(due) - 100*time.Millisecond))
-	for _, d := range worker.wait(t, "far/", timers) {
-		if d.HandedOut.Before(d.Due) || d.ID >= farID(timers) {
-			t.Errorf("%s is due at %v, and was delivered at %v", d.ID, d.Due, d.HandedOut)
+	fired := worker.wait(t, "far/", timers)
+	slices.SortFunc(fired, func(a, b client.Delivery) int { return a.Due.Compare(b.Due) })
+	for i, d := range fired {
+		if d.ID != farID(i) || d.HandedOut.Before(d.Due) || i > 0 && d.HandedOut.Before(fired[i-1].HandedOut) {
+			t.Errorf("delivery %d is %s, which is due at %v and came at %v", i, d.ID, d.Due, d.HandedOut)
 		}
 	}
 
@@ -242,21 +257,20 @@ func TestDataDirectoryMovesToDiskAndBack(t *testing.T) {
 
 	cl = c.run(on, Deps{})
 	c.awaitStorage(cl, 0, timers)
-	states := c.awaitCheckpoints(cl)
+	c.awaitSnapshots(cl)
 	c.stopAll()
-	inspectFindsTimerOnDisk(t, states[len(states)-1])
+	inspectFindsTimerOnDisk(t, filepath.Join(on.Dir, "shards", "0"))
 
 	cl = c.run(off, Deps{})
 	c.awaitStorage(cl, timers, 0)
 	expectFar(t, cl, 0, timers)
 }
 
-func inspectFindsTimerOnDisk(t *testing.T, state string) {
+func inspectFindsTimerOnDisk(t *testing.T, shardDir string) {
 	t.Helper()
-	shardDir := filepath.Join(state, "..", "..", "..")
 	before := filesOf(shardDir)
 	var out strings.Builder
-	if err := Inspect(&out, state, Look{Shard: -1, ID: farID(7)}); err != nil {
+	if err := Inspect(&out, newestSnapshot(shardDir), Look{Shard: -1, ID: farID(7)}); err != nil {
 		t.Fatal(err)
 	}
 	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `"on_disk":true`) {
