@@ -75,7 +75,7 @@ type NodeCheckup struct {
 	FarMemoryBytes, FarBudgetBytes, FarDiskBytes int64
 	// LoadLag is for how long a timer that is still on disk has been due.
 	LoadLag time.Duration
-	// LoadStalled is true while the node loads no timers from disk, for lack of memory.
+	// LoadStalled is true if the cause of LoadLag is a lack of memory.
 	LoadStalled bool
 	// SpillsFailing is true if the node has lately failed to move timers to disk.
 	SpillsFailing bool

@@ -53,7 +53,7 @@ func (n *Node) buildFarTimers() {
 		OpenFiles:   fdlimit.ForColdStores(fdlimit.Limit()),
 	}, fartimers.Deps{
 		Shards: n.shardStatuses,
-		// Timers that stay on disk are late, so only the last stage before the kernel kills the process stops the loader.
+		// Timers that stay on disk are late, so only the last stage before the kernel kills the process slows the loader.
 		MayLoad:   func() bool { return n.resources.Memory().Level < memory.Critical },
 		Now:       n.now,
 		Monotonic: n.mono,

@@ -195,10 +195,11 @@ func TestStopEndsABackupOfTimersOnDisk(t *testing.T) {
 }
 
 // Timers come back from disk before they are due, and fire in their order and not early. While memory is nearly gone
-// they stay there, and the node says so.
+// a backlog stays there, and the node says so.
 func TestFarTimersComeBackToFire(t *testing.T) {
 	t.Parallel()
 	const timers, limit = 20, 1 << 40
+	const backlog = 1000 // several steps of the loader
 	c, ctx := newTestCluster(t, 1), t.Context()
 	config := c.farConfig()
 	config.FarHorizon = time.Hour
@@ -210,14 +211,19 @@ func TestFarTimersComeBackToFire(t *testing.T) {
 	}
 	cl := c.run(config, deps)
 	due := time.Now().Add(24 * time.Hour).Truncate(time.Millisecond)
-	for i := range 2 * timers {
-		at := due.Add(time.Duration(i%timers)*time.Millisecond + time.Duration(i/timers)*24*time.Hour)
+	for i := range timers {
+		at := due.Add(time.Duration(i) * time.Millisecond)
 		must(cl.Schedule(ctx, client.Timer{ID: farID(i), Due: at, Queue: "q", Payload: farPayload(i)}))
 	}
-	c.awaitStorage(cl, 0, 2*timers)
+	var later []client.Timer
+	for i := range backlog {
+		later = append(later, client.Timer{ID: fmt.Sprint("later/", i), Due: due.Add(24 * time.Hour), Queue: "no-worker"})
+	}
+	must(cl.ScheduleBatch(ctx, later))
+	c.awaitStorage(cl, 0, timers+backlog)
 
 	ahead.Store(int64(time.Until(due) - 20*time.Minute))
-	c.awaitStorage(cl, timers, timers)
+	c.awaitStorage(cl, timers, backlog)
 	worker := work(t, cl, "q")
 	ahead.Store(int64(time.Until(due) - 100*time.Millisecond))
 	fired := worker.wait(t, "far/", timers)
@@ -231,13 +237,10 @@ func TestFarTimersComeBackToFire(t *testing.T) {
 	used.Store(limit / 100 * 80)
 	saysEventually(t, c.nodes["n1"].status, "memory is nearly full")
 	ahead.Add(int64(25 * time.Hour))
-	saysEventually(t, c.nodes["n1"].status, "loads no far timers from disk", "has timers on disk that were due")
-	if checkup := must(cl.Checkup(ctx)).Nodes[0]; !checkup.LoadStalled || checkup.LoadLag < time.Hour {
-		t.Errorf("the checkup says stalled %v, with a lag of %v", checkup.LoadStalled, checkup.LoadLag)
-	}
+	saysEventually(t, c.nodes["n1"].status, "has no memory to load far timers", "has timers on disk that were due")
+	saysEventually(t, func() any { return must(cl.Checkup(ctx)) }, "LoadLag:1h", "LoadStalled:true")
 	used.Store(0)
-	worker.wait(t, "far/", 2*timers)
-	c.awaitStorage(cl, 0, 0)
+	c.awaitStorage(cl, backlog, 0)
 }
 
 // A data directory that has never had a timer on disk moves over by itself, and back again when the tier is turned off.

@@ -498,8 +498,8 @@ export interface NodeCheckup {
   farBudgetBytes: number;
   farDiskBytes: number;
   /**
-   * Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node
-   * loads no timers from disk, for lack of memory.
+   * Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true if the cause is
+   * a lack of memory.
    */
   loadLag?: Milliseconds;
   loadStalled: boolean;

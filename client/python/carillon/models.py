@@ -530,8 +530,8 @@ class NodeCheckup:
     far_budget_bytes: int
     far_disk_bytes: int
     load_lag: timedelta | None
-    """Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node
-    loads no timers from disk, for lack of memory.
+    """Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true if the cause is
+    a lack of memory.
     """
     load_stalled: bool
     spills_failing: bool

@@ -58,7 +58,7 @@ func (s *Status) add(replica raftfsm.ColdStats, now time.Time) {
 func (s Status) Problem() string {
 	var problems []string
 	if s.LoadStalled {
-		problems = append(problems, "loads no far timers from disk, because its memory is nearly gone")
+		problems = append(problems, "has no memory to load far timers")
 	}
 	if s.LoadLag > toleratedLag {
 		problems = append(problems, "has timers on disk that were due "+s.LoadLag.Round(time.Second).String()+" ago")

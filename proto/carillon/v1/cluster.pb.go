@@ -2725,8 +2725,8 @@ type NodeCheckup struct {
 	FarMemoryBytes int64 `protobuf:"varint,33,opt,name=far_memory_bytes,json=farMemoryBytes,proto3" json:"far_memory_bytes,omitempty"`
 	FarBudgetBytes int64 `protobuf:"varint,34,opt,name=far_budget_bytes,json=farBudgetBytes,proto3" json:"far_budget_bytes,omitempty"`
 	FarDiskBytes   int64 `protobuf:"varint,35,opt,name=far_disk_bytes,json=farDiskBytes,proto3" json:"far_disk_bytes,omitempty"`
-	// Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node loads no
-	// timers from disk, for lack of memory.
+	// Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true if the cause is
+	// a lack of memory.
 	LoadLag     *durationpb.Duration `protobuf:"bytes,36,opt,name=load_lag,json=loadLag,proto3" json:"load_lag,omitempty"`
 	LoadStalled bool                 `protobuf:"varint,37,opt,name=load_stalled,json=loadStalled,proto3" json:"load_stalled,omitempty"`
 	// Spills_failing is true if the node has lately failed to move timers to disk.

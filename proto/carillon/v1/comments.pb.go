@@ -360,7 +360,7 @@ func Comment(name string) string {
 	case "carillon.v1.NodeCheckup.far_memory_bytes":
 		return "Far_memory_bytes is the memory that far timers take. Beyond far_budget_bytes they move to disk; that is -1 with --far-timer-memory off. Far_disk_bytes is the size of the files of those on disk."
 	case "carillon.v1.NodeCheckup.load_lag":
-		return "Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true while the node loads no timers from disk, for lack of memory."
+		return "Load_lag is for how long a timer that is still on disk has been due. Load_stalled is true if the cause is a lack of memory."
 	case "carillon.v1.NodeCheckup.spills_failing":
 		return "Spills_failing is true if the node has lately failed to move timers to disk."
 	case "carillon.v1.NodeCheckup.far_damage_found":

@@ -46,24 +46,18 @@ func checkFarTimers(f *facts, o *outcome) string {
 
 // checkLoader finds a node that does not bring far timers back from disk in time.
 func checkLoader(n client.NodeCheckup, o *outcome) {
-	late := n.LoadLag > toleratedLoadLag
-	behind := finding{
-		Severity: warning,
-		Docs:     "docs/operations/troubleshooting.md#far-timers-are-not-loaded-in-time",
-	}
-	switch {
-	case n.LoadStalled:
-		behind.Problem = "loads no far timers from disk, because its memory is nearly gone"
-		behind.Remedy = "Work off backlogs, purge dead letters, or raise the memory limit."
-	case late:
-		behind.Problem = "is behind in loading far timers from disk"
-		behind.Remedy = "Wait if the node was down. Otherwise check its disk and CPU, and raise --far-horizon."
-	default:
+	if n.LoadLag <= toleratedLoadLag {
 		return
 	}
-	if late {
-		behind.Severity = critical
-		behind.Problem += "; the first was due " + roughly(n.LoadLag) + " ago"
+	behind := finding{
+		Severity: critical,
+		Problem:  "has timers on disk that were due " + roughly(n.LoadLag) + " ago",
+		Remedy:   "Wait if the node was down. Otherwise check its disk and CPU, and raise --far-horizon.",
+		Docs:     "docs/operations/troubleshooting.md#far-timers-are-not-loaded-in-time",
+	}
+	if n.LoadStalled {
+		behind.Problem += ", and no memory to load them"
+		behind.Remedy = "Work off backlogs, purge dead letters, or raise the memory limit."
 	}
 	o.add(behind, n.Node)
 }

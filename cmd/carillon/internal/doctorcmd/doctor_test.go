@@ -115,11 +115,10 @@ var flaws = []flaw{
 	{"disk", critical, "5 MiB free", func(_ *facts, n *node) { n.DiskFreeBytes = 5 << 20 }},
 	{"disk", critical, "tmpfs", func(_ *facts, n *node) { n.VolatileFileSystem = "tmpfs" }},
 	{"disk", warning, "less than the 30 GiB of its far timers", func(_ *facts, n *node) { n.FarDiskBytes = 30 << 30 }},
-	{"far-timers", warning, "loads no far timers", func(_ *facts, n *node) { n.LoadStalled = true }},
-	{"far-timers", critical, "nearly gone; the first was due 1m ago", func(_ *facts, n *node) {
+	{"far-timers", critical, "due 1m ago, and no memory to load them", func(_ *facts, n *node) {
 		n.LoadStalled, n.LoadLag = true, time.Minute
 	}},
-	{"far-timers", critical, "is behind", func(f *facts, n *node) {
+	{"far-timers", critical, "due 1m ago Fix: Wait", func(f *facts, n *node) {
 		n.LoadLag = time.Minute
 		f.status.Troubles = []client.ReplicaTrouble{{Node: "n2", Shard: ofNode, Topic: "far-timers"}}
 	}},
