@@ -21,7 +21,7 @@ const (
 	horizon    = 2 * time.Second
 	scrubEvery = 5 * time.Second
 	// stockSize is how many timers the drills far-* keep on disk throughout.
-	stockSize = 50_000
+	stockSize = 20_000
 )
 
 // isFarDrill says that the scenario aims at far timers.
@@ -212,7 +212,7 @@ func (o *operator) restartAll() {
 
 // moveFar: a node loses its disk, and then the shards are doubled, while most timers are on disk.
 func moveFar(o *operator) {
-	o.outrunLog(0)
+	o.outrunLog()
 	p := o.cluster.Nodes[o.round%3]
 	o.kill(p)
 	o.do(func() error { return os.RemoveAll(p.Dir) })

@@ -23,12 +23,8 @@ var (
 	transferSteps = []string{"send-file", "send-done", "receive-file", "receive-done", "receive-stored"}
 )
 
-const (
-	// stepPatience is how long a node may take to come to a step, stepPoll how often the drill looks.
-	stepPatience, stepPoll = time.Minute, 20 * time.Millisecond
-	// keptEntries is more than the entries that a log keeps behind a snapshot, and those between two snapshots of a drill.
-	keptEntries = 2048 + 300
-)
+// stepPatience is how long a node may take to come to a step, stepPoll how often the drill looks.
+const stepPatience, stepPoll = time.Minute, 20 * time.Millisecond
 
 // stepLine is in the line with which a node logs a step.
 func stepLine(step string) string { return " step=" + step }
@@ -53,9 +49,9 @@ func crashInTransfer(o *operator) {
 		o.kill(receiver)
 		switch o.round % 3 {
 		case 0:
-			o.outrunLog(o.appliedIndex())
+			o.outrunLog()
 		case 1:
-			o.outrunLog(0)
+			o.outrunLog()
 			o.do(func() error { return os.RemoveAll(receiver.Dir) })
 		case 2:
 			o.do(func() error { return removeCheckpoints(receiver) })
@@ -98,26 +94,25 @@ func (o *operator) crashAt(step, role string, nodes []*local.Node, cause func())
 	}
 }
 
-func (o *operator) appliedIndex() (index int64) {
-	o.shard("the shard has a leader", func(s client.Shard) bool {
-		index = s.AppliedIndex
-		return true
-	})
-	return index
-}
-
-// outrunLog writes until the log of the first shard does not reach back to an entry, so that a replica which is there needs a
-// snapshot.
-func (o *operator) outrunLog(index int64) {
+// outrunLog writes until the log of one shard does not reach back to what it has now, so that a replica which has stayed there
+// needs a snapshot. A log keeps 32 MiB anyway, and as much again for a replica that lags.
+func (o *operator) outrunLog() {
+	const perCall, payloadBytes, largeCalls = 4, 64 << 10, 300
+	const smallCalls = 200 // the log is cut at a snapshot, of which a drill takes one in 100 entries
 	o.aside(o.cluster, func(cl *client.Client) error {
-		for o.appliedIndex() < index+keptEntries && o.err == nil {
-			for i := range 64 {
-				timer := client.Timer{ID: fmt.Sprint("filler/", i), Queue: "nobody", IfExists: client.Replace}
-				if _, err := cl.Schedule(o.ctx, timer); err != nil {
-					return err
-				}
+		timers := make([]client.Timer, perCall)
+		payload := make([]byte, payloadBytes)
+		for call := range largeCalls + smallCalls {
+			if call == largeCalls {
+				payload = nil
+			}
+			for i := range timers {
+				timers[i] = client.Timer{ID: fmt.Sprint("{filler}/", i), Queue: "nobody", IfExists: client.Replace, Payload: payload}
+			}
+			if _, err := cl.ScheduleBatch(o.ctx, timers); err != nil {
+				return err
 			}
 		}
-		return o.err
+		return nil
 	})
 }

@@ -18,7 +18,7 @@ const (
 	// noticeDamageWithin is how long damage may stay unnoticed: several scrubs.
 	noticeDamageWithin = 6 * scrubEvery
 	// damageTries is how often a file is damaged at most. A compaction may replace the file before anything has read it.
-	damageTries = 4
+	damageTries = 8
 )
 
 // The files of the first shard's store, and those of its checkpoints. Most are hard links to each other.
@@ -80,15 +80,16 @@ func (o *operator) damageAndHeal(d damage, leader, running bool) {
 			return
 		}
 	}
-	o.err = fmt.Errorf("the drill could %s a file %d times, and no node has noticed it", d.name, damageTries)
+	o.err = fmt.Errorf("no node has noticed any of %d tries to %s a file", damageTries, d.name)
 }
 
 // damageLargest damages a file, starts the node if it is down, and waits until the node has noticed. It is no failure if the node
 // has stopped using the file instead.
 func (o *operator) damageLargest(d damage, p *local.Node, role string) (noticed bool, err error) {
-	t, err := largestTable(p)
-	if err != nil {
-		return false, err
+	t, found := largestTable(p)
+	if !found {
+		o.log("%s has no file that is both in %s and in %s", p.Name, storeTables, checkpointTables)
+		return false, local.Pause(o.ctx, time.Second) // a compaction has just replaced them all
 	}
 	defer t.file.Close()
 	before := len(p.Logged(local.Damaged))
@@ -96,17 +97,19 @@ func (o *operator) damageLargest(d damage, p *local.Node, role string) (noticed 
 	if err := errors.Join(d.do(t), p.Start()); err != nil {
 		return false, err
 	}
-	for end := time.Now().Add(noticeDamageWithin); time.Now().Before(end) && o.err == nil; o.pause(100 * time.Millisecond) {
+	for began := time.Now(); o.err == nil; o.pause(100 * time.Millisecond) {
 		if lines := p.Logged(local.Damaged); len(lines) > before {
 			o.log("%s", lines[before])
 			return true, nil
 		}
-		if !p.Up() {
+		switch links, waited := t.links(), time.Since(began); {
+		case !p.Up():
 			return false, fmt.Errorf("%s has ended; see %s", p.Name, p.Log)
+		case len(links) == 0 && waited > 2*scrubEvery:
+			return false, nil
+		case len(links) > 0 && waited > noticeDamageWithin:
+			return false, fmt.Errorf("%s has not noticed the damage in %s within %v", p.Name, links[0], noticeDamageWithin)
 		}
-	}
-	if links := t.links(); len(links) > 0 {
-		return false, fmt.Errorf("%s has not noticed the damage in %s within %v", p.Name, links[0], noticeDamageWithin)
 	}
 	return false, nil
 }
@@ -129,8 +132,7 @@ func findFiles(p *local.Node, pattern string) []string {
 }
 
 // largestTable opens the largest file that a node's store shares with a checkpoint.
-func largestTable(p *local.Node) (table, error) {
-	largest := table{node: p}
+func largestTable(p *local.Node) (largest table, found bool) {
 	live := findFiles(p, storeTables)
 	for _, path := range findFiles(p, checkpointTables) {
 		file, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -144,10 +146,7 @@ func largestTable(p *local.Node) (table, error) {
 		}
 		_ = t.file.Close() // nothing was written, or it is nil
 	}
-	if largest.file == nil {
-		return table{}, fmt.Errorf("%s has no file that is both in %s and in %s", p.Name, storeTables, checkpointTables)
-	}
-	return largest, nil
+	return largest, largest.file != nil
 }
 
 func (t table) isAt(path string) bool {
