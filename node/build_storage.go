@@ -14,7 +14,6 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/group"
-	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 // openDataDir locks the data directory, checks it against the config, and opens the store of the Raft logs.
@@ -48,7 +47,7 @@ func (n *Node) openDataDir() error {
 
 func (n *Node) buildFarTimers() {
 	n.farTimers = fartimers.New(fartimers.Config{
-		Tier:        tier.Config{Budget: n.config.FarTimerMemory, Horizon: n.config.FarHorizon, ScrubEvery: n.config.ScrubEvery},
+		Tier:        n.config.tierConfig(),
 		MemoryLimit: n.resources.Memory().Limit.Bytes,
 		OpenFiles:   fdlimit.ForColdStores(fdlimit.Limit()),
 	}, fartimers.Deps{

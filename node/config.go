@@ -12,7 +12,6 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
-	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 // Limits of a node's configuration and of a cluster.
@@ -141,13 +140,13 @@ type Config struct {
 	// the default, means 100,000,000.
 	MaxPending int
 	// FarTimerMemory is how many bytes of far timers the node keeps in memory. Beyond it they move to disk, from feature
-	// level 4; with 0 all of them do. Default FarTimerMemoryAuto; FarTimerMemoryOff keeps all timers in memory.
+	// level 4. It may also be FarTimerMemoryAuto, which is 0 and the default, FarTimerMemoryOff or FarTimerMemoryNone.
 	FarTimerMemory int64
 	// FarHorizon is how far ahead a timer must be due to count as far. It comes back from disk when half of that is left.
-	// 2 s to 365 days; default 1 h.
+	// 2 s to 365 days; 0, the default, means 1 h.
 	FarHorizon time.Duration
 	// ScrubEvery is how often a replica reads all its timers on disk, to find damage before they are due. 1 s to 365 days;
-	// default 24 h.
+	// 0, the default, means 24 h.
 	ScrubEvery time.Duration
 
 	Webhooks WebhookConfig
@@ -206,9 +205,6 @@ func DefaultConfig() Config {
 		RejoinEvery:      15 * time.Second,
 		BootstrapWait:    500 * time.Millisecond,
 		SnapshotEntries:  int(shard.DefaultConfig().SnapshotEntries),
-		FarTimerMemory:   FarTimerMemoryAuto,
-		FarHorizon:       tier.DefaultConfig().Horizon,
-		ScrubEvery:       tier.DefaultConfig().ScrubEvery,
 		Webhooks:         defaultWebhookConfig(),
 		Version:          "dev",
 	}

@@ -11,20 +11,40 @@ import (
 // The values of Config.FarTimerMemory that are no size.
 const (
 	// FarTimerMemoryAuto is 128 MiB, but at most an eighth of the memory limit.
-	FarTimerMemoryAuto = fartimers.AutoBudget
+	FarTimerMemoryAuto = 0
 	// FarTimerMemoryOff keeps all timers in memory, and brings back those that are on disk.
 	FarTimerMemoryOff = tier.Off
+	// FarTimerMemoryNone moves every far timer to disk at once.
+	FarTimerMemoryNone = -2
 )
 
 // maxFarDuration bounds Config.FarHorizon and Config.ScrubEvery.
 const maxFarDuration = 365 * 24 * time.Hour
 
-func (c Config) validateFarTimers() error {
-	if c.FarTimerMemory < 0 && c.FarTimerMemory != FarTimerMemoryAuto && c.FarTimerMemory != FarTimerMemoryOff {
-		return invalid("FarTimerMemory", c.FarTimerMemory, "0 or more bytes, FarTimerMemoryAuto or FarTimerMemoryOff")
+// tierConfig is the options for far timers, with the defaults in the place of zeros.
+func (c Config) tierConfig() tier.Config {
+	defaults := tier.DefaultConfig()
+	config := tier.Config{
+		Budget:     c.FarTimerMemory,
+		Horizon:    cmp.Or(c.FarHorizon, defaults.Horizon),
+		ScrubEvery: cmp.Or(c.ScrubEvery, defaults.ScrubEvery),
 	}
+	switch c.FarTimerMemory {
+	case FarTimerMemoryAuto:
+		config.Budget = fartimers.AutoBudget
+	case FarTimerMemoryNone:
+		config.Budget = 0
+	}
+	return config
+}
+
+func (c Config) validateFarTimers() error {
+	if c.FarTimerMemory < FarTimerMemoryNone {
+		return invalid("FarTimerMemory", c.FarTimerMemory, "a number of bytes, FarTimerMemoryOff or FarTimerMemoryNone")
+	}
+	config := c.tierConfig()
 	return cmp.Or(
-		within("FarHorizon", c.FarHorizon, tier.MinHorizon, maxFarDuration, "2s to 365d"),
-		within("ScrubEvery", c.ScrubEvery, tier.MinScrubEvery, maxFarDuration, "1s to 365d"),
+		within("FarHorizon", config.Horizon, tier.MinHorizon, maxFarDuration, "2s to 365d"),
+		within("ScrubEvery", config.ScrubEvery, tier.MinScrubEvery, maxFarDuration, "1s to 365d"),
 	)
 }

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 const farShards = 2
@@ -21,7 +23,7 @@ const farShards = 2
 // farConfig is that of a single node on which every timer that is due after more than two seconds moves to disk.
 func (c *testCluster) farConfig() Config {
 	config := c.config("n1", 1)
-	config.FarTimerMemory = 0
+	config.FarTimerMemory = FarTimerMemoryNone
 	config.FarHorizon = 2 * time.Second
 	config.SnapshotEntries = 100
 	return config
@@ -293,4 +295,13 @@ func filesOf(dir string) (files []string) {
 		return err
 	})
 	return must(files, err)
+}
+
+// A program that was written before these options existed leaves them zero.
+func TestZeroMeansTheDefaultForFarTimers(t *testing.T) {
+	var config Config
+	want := tier.Config{Budget: fartimers.AutoBudget, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
+	if got, err := config.tierConfig(), config.validateFarTimers(); got != want || err != nil {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
 }

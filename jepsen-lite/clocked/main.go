@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -38,12 +39,13 @@ func main() {
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "")
 	f.IntVar(&c.Shards, "shards", 0, "")
 	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "")
-	f.Func("far-timer-memory", "", func(text string) (err error) {
+	f.Func("far-timer-memory", "", func(text string) error {
 		if text == "off" {
 			c.FarTimerMemory = node.FarTimerMemoryOff
 			return nil
 		}
-		c.FarTimerMemory, err = input.Amount(text)
+		size, err := input.Amount(text)
+		c.FarTimerMemory = cmp.Or(size, node.FarTimerMemoryNone)
 		return err
 	})
 	f.DurationVar(&c.FarHorizon, "far-horizon", c.FarHorizon, "")

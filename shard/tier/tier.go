@@ -10,7 +10,6 @@ package tier
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -24,10 +23,9 @@ import (
 // Off is the Budget with which nothing is spilled, and what is on disk comes back.
 const Off = -1
 
-// Limits of a Config.
+// Limits of a Config, which its maker checks.
 const (
 	MinHorizon    = 2 * time.Second
-	MaxHorizon    = 366 * 24 * time.Hour
 	MinScrubEvery = time.Second
 )
 
@@ -44,19 +42,6 @@ type Config struct {
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
 	return Config{Budget: 128 << 20, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
-}
-
-// Validate names the first field that is out of its limits.
-func (c Config) Validate() error {
-	switch {
-	case c.Budget < Off:
-		return fmt.Errorf("invalid far-timer-memory %d: expected a number of bytes, or off", c.Budget)
-	case c.Horizon < MinHorizon || c.Horizon > MaxHorizon:
-		return fmt.Errorf("invalid far-horizon %v: expected %v to 366 days", c.Horizon, MinHorizon)
-	case c.ScrubEvery < MinScrubEvery:
-		return fmt.Errorf("invalid scrub-every %v: expected at least %v", c.ScrubEvery, MinScrubEvery)
-	}
-	return nil
 }
 
 // Deps are what a Tier needs of its node.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -277,16 +276,4 @@ func TestLeaveEndsAScrub(t *testing.T) {
 			t.Errorf("%d views are open: %+v", views, n.Stats())
 		}
 	})
-}
-
-func TestValidateNamesTheField(t *testing.T) {
-	for want, c := range map[string]Config{
-		"far-timer-memory -2": {Budget: -2, Horizon: time.Hour, ScrubEvery: time.Hour},
-		"far-horizon 1s":      {Horizon: time.Second, ScrubEvery: time.Hour},
-		"scrub-every 0s":      {Horizon: time.Hour},
-	} {
-		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want an error about %s", err, want)
-		}
-	}
 }

@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -134,6 +135,8 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 				return ""
 			case node.FarTimerMemoryOff:
 				return "off"
+			case node.FarTimerMemoryNone:
+				return "0"
 			}
 			return fmt.Sprint(c.FarTimerMemory)
 		},
@@ -147,16 +150,17 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 			if err != nil {
 				return exit.Expected("a size such as 128MiB, 0 to move every far timer to disk, or off to move none")
 			}
-			c.FarTimerMemory = size
+			c.FarTimerMemory = cmp.Or(size, node.FarTimerMemoryNone)
 			return nil
 		},
 	}
 	f.Var(budget, "far-timer-memory", "move far timers to disk when they take more memory than this `size`; "+
 		"off keeps all timers in memory (default 128MiB, but at most an eighth of the memory limit)")
-	cliflag.DurationVar(f, &c.FarHorizon, "far-horizon",
-		"count a timer as far if it is due later than this `duration`; it comes back from disk when half of that is left")
-	cliflag.DurationVar(f, &c.ScrubEvery, "scrub-every",
-		"the `duration` between two checks of all timers on disk for damage")
+	cliflag.LimitedDurationVar(f, &c.FarHorizon, "far-horizon", "2s to 365d",
+		"count a timer as far if it is due later than this `duration`; "+
+			"it comes back from disk when half of that is left (default 1h)")
+	cliflag.LimitedDurationVar(f, &c.ScrubEvery, "scrub-every", "1s to 365d",
+		"the `duration` between two checks of all timers on disk for damage (default 1d)")
 }
 
 func backupFlags(f *pflag.FlagSet, c *node.BackupConfig) {
