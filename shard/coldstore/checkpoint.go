@@ -17,6 +17,8 @@ import (
 const (
 	catalogName   = "CATALOG"
 	catalogFormat = 1
+
+	manifestPrefix = "MANIFEST-"
 )
 
 // catalog describes a checkpoint. Its file has a line with the CRC-32C of the rest, in hexadecimal, and then JSON.
@@ -24,6 +26,12 @@ type catalog struct {
 	Format int               `json:"format"`
 	Tables map[string]int64  `json:"tables"` // the size of each
 	Files  map[string][]byte `json:"files"`  // the content of Pebble's other files
+}
+
+// manifest is the file in which Pebble lists its tables.
+type manifest struct {
+	name    string
+	content []byte
 }
 
 // checkpoint is a checkpoint in the making.
@@ -74,7 +82,7 @@ func (s *store) writeCheckpoint(dir string) error {
 		if strings.HasSuffix(name, ".log") {
 			continue // a write-ahead log, which is empty
 		}
-		content.Files[name], err = readFile(memory, path.Join(checkpointDir, name))
+		content.Files[name], err = s.files.readCheckpointed(name)
 		if err != nil {
 			return err
 		}
@@ -88,6 +96,17 @@ func (s *store) writeCheckpoint(dir string) error {
 		return err
 	}
 	return errors.Join(syncDir(disk, dir), syncDir(disk, filepath.Dir(dir)))
+}
+
+// readCheckpointed returns the content of a small file in Pebble's checkpoint.
+//
+// Pebble copies as much of the MANIFEST as it has written itself, so nothing of one that it was opened with. It begins
+// another MANIFEST with its first change to the tables. Until then, the restored one describes the store.
+func (f *files) readCheckpointed(name string) ([]byte, error) {
+	if name == f.restoredManifest.name {
+		return f.restoredManifest.content, nil
+	}
+	return readFile(f.FS, path.Join(checkpointDir, name))
 }
 
 func checksumLine(body []byte) []byte {
@@ -112,6 +131,10 @@ func (f *files) restore(dir string) error {
 		return err
 	}
 	for name, data := range content.Files {
+		if strings.HasPrefix(name, manifestPrefix) {
+			// A copy, because under the race detector Pebble's file system scrambles what it is given to write.
+			f.restoredManifest = manifest{name: name, content: bytes.Clone(data)}
+		}
 		if err := writeFile(f.FS, path.Join(liveDir, name), bytes.NewReader(data)); err != nil {
 			return err
 		}

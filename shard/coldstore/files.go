@@ -34,6 +34,8 @@ type files struct {
 	discarded atomic.Bool
 	// checkpoint is the checkpoint that is being made. Only the goroutine that makes it uses checkpointDir.
 	checkpoint *checkpoint
+	// restoredManifest is that of the checkpoint which the store was opened from, if any. Set before sharing.
+	restoredManifest manifest
 
 	mu sync.Mutex // never held during I/O
 	// What follows is guarded by mu.

@@ -200,3 +200,22 @@ func TestStoresOfANodeCompactOneAtATime(t *testing.T) {
 		}
 	})
 }
+
+// A replica may take a snapshot after a start, before it has spilled anything.
+func TestCheckpointOfAStoreThatWasOnlyOpened(t *testing.T) {
+	stores, _ := newStores(t)
+	dir, items := smallCheckpoint(t, stores)
+	for range 3 {
+		store := must(stores.Open(dir))
+		dir = filepath.Join(t.TempDir(), "checkpoint")
+		check(t, store.Checkpoint(dir))
+		store.Close()
+		check(t, readCheckpoint(t, stores, dir, items))
+	}
+
+	store := must(stores.Open(dir))
+	check(t, store.Write(deletesOf(items[:1])))
+	dir = filepath.Join(t.TempDir(), "checkpoint")
+	check(t, store.Checkpoint(dir))
+	check(t, readCheckpoint(t, stores, dir, items[1:]))
+}
