@@ -103,8 +103,30 @@ func (l loss) excused(v Violation) bool {
 	if schedule.Outcome != OK || schedule.End >= l.backup {
 		return true
 	}
+	if l.undidRun(schedule.Sort, v) {
+		return true
+	}
 	early := strings.HasPrefix(v.Promise, "P2") && schedule.Sort == Plain
 	return !isMissing(v) && !early && !strings.HasPrefix(v.Promise, "P6") && !strings.HasPrefix(v.Promise, "P10")
+}
+
+// undidRun says that a violation is about a run that was due after the backup, and that only the lost cluster has delivered.
+// The restored timer does not come to that due time again if its runs follow its acks, or if it skips what it has missed.
+func (l loss) undidRun(sort Sort, v Violation) bool {
+	if sort != Delayed && sort != Counted {
+		return false
+	}
+	undone := false
+	for _, e := range v.Story {
+		if e.Kind != Deliver || !strings.HasPrefix(v.Text, clock(e.Due)+" was not delivered again") {
+			continue
+		}
+		if e.Due*int64(time.Millisecond) < l.backup || e.HandedOut*int64(time.Millisecond) > l.dead {
+			return false
+		}
+		undone = true
+	}
+	return undone
 }
 
 // lateAnswer is how long after its death an answer of the old cluster may be noted. No new cluster forms that fast.

@@ -25,3 +25,26 @@ func TestOnlyTimersAfterTheBackupMayBeLost(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRunsAfterTheBackupMayStayWithoutAnAck(t *testing.T) {
+	t.Parallel()
+	lost := loss{backup: 1000 * ms, dead: 2000 * ms}
+	for name, c := range map[string]struct {
+		sort    Sort
+		due     int64
+		excused bool
+	}{
+		"before the backup":        {sort: Delayed, due: 900},
+		"after the backup":         {sort: Delayed, due: 1500, excused: true},
+		"in the new cluster":       {sort: Delayed, due: 2500},
+		"of a timer that has each": {sort: Each, due: 1500},
+	} {
+		report := Judge([]Event{
+			at(Schedule, 0, 5, func(e *Event) { e.Sort, e.Due, e.Every = c.sort, c.due, 400 }),
+			delivered(c.due, c.due, 1, func(e *Event) { e.Silent = true }),
+		})
+		if len(report.Violations) != 1 || lost.excused(report.Violations[0]) != c.excused {
+			t.Errorf("a run %s: want one violation, excused: %v; got %v", name, c.excused, report.Violations)
+		}
+	}
+}
