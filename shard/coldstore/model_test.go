@@ -106,11 +106,17 @@ func (r *modelRun) replaceView() {
 	}
 }
 
+// checkpoint makes one, and reads it: after the log is cut, it is the only copy of the timers.
 func (r *modelRun) checkpoint() {
 	dir := filepath.Join(r.t.TempDir(), "checkpoint")
 	check(r.t, r.store.real.Checkpoint(dir))
 	check(r.t, r.store.model.Checkpoint(dir))
 	r.checkpoints = append(r.checkpoints, dir)
+	opened := must(r.stores.real.Open(dir))
+	defer opened.Close()
+	view := opened.View()
+	defer view.Close()
+	wantContent(r.t, view, must(storeContent(r.store.model)))
 }
 
 func (r *modelRun) reopen() {
@@ -119,6 +125,9 @@ func (r *modelRun) reopen() {
 	r.store.real.Close()
 	r.store.real = must(r.stores.real.Open(dir))
 	r.store.model = must(r.stores.model.Open(dir))
+	if r.random.IntN(2) == 0 {
+		r.checkpoint()
+	}
 }
 
 func (r *modelRun) compare(view pair[cold.View]) {
