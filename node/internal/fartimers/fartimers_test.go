@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -131,5 +132,26 @@ func TestAReopenedShardKeepsTheStoreThatIsStillRead(t *testing.T) {
 	value, err := backup.Get([]byte("key"))
 	if string(value) != "value" || second.ColdStores != first.ColdStores {
 		t.Errorf("the backup reads %q, %v; the stores were %p and are %p", value, err, first.ColdStores, second.ColdStores)
+	}
+}
+
+func TestStartLogsTheBudgetAndWarnsIfItIsOutOfReach(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		option, limit int64
+		says          string
+		warns         bool
+	}{
+		{option: AutoBudget, limit: 512 * mib, says: "budget_bytes=67108864 horizon=1h"},
+		{option: tier.Off, limit: 512 * mib, says: "far timers stay in memory"},
+		{option: 2048 * mib, limit: 0, says: "budget_bytes=2147483648"},
+		{option: 400 * mib, limit: 512 * mib, says: "budget_mib=400 limit_mib=512", warns: true},
+	} {
+		var log strings.Builder
+		config := Config{Tier: tier.Config{Budget: c.option, Horizon: time.Hour}, MemoryLimit: c.limit}
+		New(config, Deps{Logger: slog.New(slog.NewTextHandler(&log, nil))}).Close()
+		if got := log.String(); !strings.Contains(got, c.says) || strings.Contains(got, "level=WARN") != c.warns {
+			t.Errorf("%+v: got %q", c, got)
+		}
 	}
 }

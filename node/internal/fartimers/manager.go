@@ -24,6 +24,8 @@ const (
 	cacheParts    = 16
 	minCacheBytes = 16 << 20
 	maxCacheBytes = coldstore.DefaultCacheBytes
+	// refusingPercent is the part of the memory limit at which the node refuses new timers.
+	refusingPercent = 70
 	// storesDir is where a replica's directory has its stores.
 	storesDir = "cold"
 )
@@ -58,6 +60,20 @@ func (c Config) cacheBytes() int64 {
 	return min(max(c.MemoryLimit/cacheParts, minCacheBytes), maxCacheBytes)
 }
 
+// announce logs the settings, and warns of a budget that far timers cannot reach.
+func (c Config) announce(log *slog.Logger) {
+	budget := c.budget()
+	if budget == tier.Off {
+		log.Info("far timers stay in memory", "far_timer_memory", "off")
+		return
+	}
+	log.Info("far timers move to disk beyond their budget", "budget_bytes", budget, "horizon", c.Tier.Horizon)
+	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*refusingPercent {
+		log.Warn("memory is full before far timers reach their budget; lower --far-timer-memory",
+			"budget_mib", budget>>20, "limit_mib", c.MemoryLimit>>20)
+	}
+}
+
 // Deps are what a Manager needs from the rest of the node.
 type Deps struct {
 	// Shards yields the open replicas.
@@ -85,6 +101,7 @@ type Manager struct {
 
 // New returns a Manager. It touches no disk, and takes no memory to speak of until timers spill.
 func New(config Config, deps Deps) *Manager {
+	config.announce(deps.Logger)
 	config.Tier.Budget = config.budget()
 	return &Manager{
 		deps:   deps,

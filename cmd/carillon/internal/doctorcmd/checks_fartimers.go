@@ -13,6 +13,8 @@ const (
 	farTimersLevel = 4
 	// Far timers fill the memory from one part in farMemoryParts of the limit, which is twice their default budget.
 	farMemoryParts = 4
+	// refusingPercent is the part of its memory limit at which a node refuses new timers.
+	refusingPercent = 70
 	// toleratedLoadLag is that of the alert CarillonFarTimersLate.
 	toleratedLoadLag = time.Second
 )
@@ -23,7 +25,17 @@ func checkFarTimers(f *facts, o *outcome) string {
 		inMemory = max(inMemory, n.FarMemoryBytes)
 		onDisk = max(onDisk, n.FarDiskBytes)
 		checkLoader(n, o)
-		checkFarMemory(n, f.status.Level, o)
+		if isBudgetOutOfReach(n) {
+			o.add(finding{
+				Severity: warning,
+				Problem: fmt.Sprintf("--far-timer-memory is %s, but the node refuses new timers at %d%% of its %s, "+
+					"so far timers never move to disk", render.Size(n.FarBudgetBytes), refusingPercent, render.Size(n.MemoryLimitBytes)),
+				Remedy: "Lower or remove the option, and restart the node.",
+				Docs:   "docs/operations/troubleshooting.md#far-timers-do-not-move-to-disk",
+			}, n.Node)
+		} else {
+			checkFarMemory(n, f.status.Level, o)
+		}
 		if n.SpillsFailing {
 			o.add(finding{
 				Severity: warning,
@@ -42,6 +54,10 @@ func checkFarTimers(f *facts, o *outcome) string {
 		}
 	}
 	return fmt.Sprintf("at most %s in memory and %s on disk on a node", render.Size(inMemory), render.Size(onDisk))
+}
+
+func isBudgetOutOfReach(n client.NodeCheckup) bool {
+	return n.MemoryLimitBytes > 0 && n.FarBudgetBytes >= n.MemoryLimitBytes/100*refusingPercent
 }
 
 // checkLoader finds a node that does not bring far timers back from disk in time.

@@ -127,8 +127,11 @@ var flaws = []flaw{
 	{"far-timers", warning, "300 MiB of its 1,000 MiB, because --far-timer-memory is off", func(_ *facts, n *node) {
 		n.FarMemoryBytes, n.FarBudgetBytes = 300<<20, -1
 	}},
-	{"far-timers", warning, "--far-timer-memory is 800 MiB", func(_ *facts, n *node) {
-		n.FarMemoryBytes, n.FarBudgetBytes = 300<<20, 800<<20
+	{"far-timers", warning, "because --far-timer-memory is 600 MiB", func(_ *facts, n *node) {
+		n.FarMemoryBytes, n.FarBudgetBytes = 300<<20, 600<<20
+	}},
+	{"far-timers", warning, "is 800 MiB, but the node refuses new timers at 70% of its 1,000 MiB", func(_ *facts, n *node) {
+		n.FarBudgetBytes = 800 << 20
 	}},
 	{"far-timers", warning, "only from feature level 4", func(f *facts, n *node) {
 		n.FarMemoryBytes, f.status.Level = 300<<20, 3

@@ -126,6 +126,9 @@ func limitFlags(f *pflag.FlagSet, c *node.Config) {
 		"refuse new timers for a shard that holds this `number` of pending, paused and dead timers (default 100,000,000)")
 }
 
+// minBareSize is the least size that needs no unit. Whoever writes a smaller number probably thinks of MiB.
+const minBareSize = 1 << 20
+
 func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 	budget := cliflag.FuncValue{
 		Kind: "size",
@@ -149,6 +152,9 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 			size, err := input.Amount(text)
 			if err != nil {
 				return exit.Expected("a size such as 128MiB, 0 to move every far timer to disk, or off to move none")
+			}
+			if size > 0 && size < minBareSize && !strings.ContainsFunc(text, unicode.IsLetter) {
+				return exit.Expected("a size with a unit, such as 128MiB")
 			}
 			c.FarTimerMemory = cmp.Or(size, node.FarTimerMemoryNone)
 			return nil

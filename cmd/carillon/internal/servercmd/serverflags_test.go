@@ -71,14 +71,16 @@ func TestClusterFlags(t *testing.T) {
 func TestFarTimerFlags(t *testing.T) {
 	t.Parallel()
 	for arg, want := range map[string]string{
-		"--far-horizon=2d":        fmt.Sprint(node.FarTimerMemoryAuto, " 48h0m0s 0s"),
-		"--far-timer-memory=off":  fmt.Sprint(node.FarTimerMemoryOff, " 0s"),
-		"--far-timer-memory=0":    fmt.Sprint(node.FarTimerMemoryNone, " 0s"),
-		"--far-timer-memory=1KiB": "got 1024 0s",
-		"--far-timer-memory=-1":   "a size such as 128MiB",
-		"--far-timer-memory=lots": "a size such as 128MiB",
-		"--far-horizon=1s":        `--far-horizon "1s": expected 2s to 365d`,
-		"--scrub-every=0":         "expected 1s to 365d",
+		"--far-horizon=2d":           fmt.Sprint(node.FarTimerMemoryAuto, " 48h0m0s 0s"),
+		"--far-timer-memory=off":     fmt.Sprint(node.FarTimerMemoryOff, " 0s"),
+		"--far-timer-memory=0":       fmt.Sprint(node.FarTimerMemoryNone, " 0s"),
+		"--far-timer-memory=1KiB":    "got 1024 0s",
+		"--far-timer-memory=128":     "a size with a unit",
+		"--far-timer-memory=2000000": "got 2000000 0s",
+		"--far-timer-memory=-1":      "a size such as 128MiB",
+		"--far-timer-memory=lots":    "a size such as 128MiB",
+		"--far-horizon=1s":           `--far-horizon "1s": expected 2s to 365d`,
+		"--scrub-every=0":            "expected 1s to 365d",
 	} {
 		c := node.DefaultConfig()
 		c.ID, c.Dir = "n1", "d"
