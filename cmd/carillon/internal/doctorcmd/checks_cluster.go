@@ -108,6 +108,22 @@ func (f *facts) down() []string {
 	return down
 }
 
+// failedReplicaRemedy never advises emptying the data directory that has the only replica.
+func failedReplicaRemedy(trouble client.ReplicaTrouble, replicas int) string {
+	const (
+		upgrade = "Upgrade the node if its version is too old. "
+		restore = "Keep the data directory: no other node has this replica. " +
+			"Put back a copy of the directory, or restore a backup into a new cluster."
+	)
+	switch {
+	case replicas != 1:
+		return upgrade + "Otherwise, if the other replicas are healthy, treat it as a lost disk."
+	case strings.Contains(trouble.Reason, "damaged"):
+		return restore
+	}
+	return upgrade + "If that does not help: " + restore
+}
+
 func checkReplicas(f *facts, o *outcome) string {
 	status := f.status
 	perShard := status.Copies / max(status.Shards, 1)
@@ -130,7 +146,7 @@ func checkReplicas(f *facts, o *outcome) string {
 			o.add(finding{
 				Severity: critical,
 				Problem:  "a replica has failed: " + trouble.Reason,
-				Remedy:   "Upgrade the node if its version is too old. Otherwise treat it as a lost disk.",
+				Remedy:   failedReplicaRemedy(trouble, perShard),
 				Docs:     "docs/operations/troubleshooting.md#a-replica-has-failed",
 			}, trouble.Node)
 		case trouble.Shard >= 0 && !slices.Contains(lagging, trouble.Node+" ("+trouble.Reason+")"):
