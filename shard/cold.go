@@ -27,7 +27,7 @@ func (s *Shard) asDamage(err error) error {
 	if !errors.Is(err, cold.ErrDamaged) {
 		return err
 	}
-	s.d.Tier.CountDamage()
+	s.member.CountDamage()
 	return &group.DamagedError{Path: s.c.Dir, Cause: err, Snapshots: true}
 }
 

@@ -127,6 +127,7 @@ func (f *files) restore(dir string) error {
 	if err != nil {
 		return err
 	}
+	f.restoredFrom = dir
 	if err := f.FS.MkdirAll(liveDir, dirMode); err != nil {
 		return err
 	}

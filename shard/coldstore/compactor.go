@@ -2,6 +2,7 @@ package coldstore
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,11 +103,13 @@ func (c *compactor) sleep(duration time.Duration) {
 	}
 }
 
-func (c *compactor) listener() *pebble.EventListener {
+func (c *compactor) listener(files *files) *pebble.EventListener {
 	return &pebble.EventListener{
 		CompactionEnd:   c.compactionEnded,
 		BackgroundError: c.backgroundError,
-		DataCorruption:  func(info pebble.DataCorruptionInfo) { _ = c.health.damaged(info.Details) },
+		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			_ = c.health.damaged(fmt.Errorf("table %s: %w", files.pathToShow(info.Path), info.Details))
+		},
 		TableDeleted: func(info pebble.TableDeleteInfo) {
 			if info.Err != nil {
 				c.health.Errorf("%s", info)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,6 +21,15 @@ func wantDamaged(t *testing.T, what string, err error) {
 	t.Helper()
 	if !errors.Is(err, cold.ErrDamaged) {
 		t.Fatalf("%s: got error %v, want %v", what, err, cold.ErrDamaged)
+	}
+}
+
+// wantNamed checks that an error leads an operator to a file, and has none of Pebble's internal names.
+func wantNamed(t *testing.T, file string, err error) {
+	t.Helper()
+	text := err.Error()
+	if !strings.Contains(text, file) || strings.Contains(text, liveDir+"/") || strings.Contains(text, "detail carrier") {
+		t.Fatalf("got the error %q, want one that names %s", text, file)
 	}
 }
 
@@ -93,7 +103,9 @@ func TestDamageToAnyFileOfACheckpointIsReported(t *testing.T) {
 		intact := must(os.ReadFile(name))
 		for offset := 0; offset < len(intact); offset += 13 {
 			flipByte(t, name, offset)
-			wantDamaged(t, "a flipped bit in "+name, readCheckpoint(t, stores, dir, items))
+			err := readCheckpoint(t, stores, dir, items)
+			wantDamaged(t, "a flipped bit in "+name, err)
+			wantNamed(t, name, err)
 			flipByte(t, name, offset)
 		}
 		for _, size := range []int{len(intact) + 1, len(intact) - 1, len(intact) / 2, 9, 0} {

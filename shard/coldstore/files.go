@@ -34,7 +34,8 @@ type files struct {
 	discarded atomic.Bool
 	// checkpoint is the checkpoint that is being made. Only the goroutine that makes it uses checkpointDir.
 	checkpoint *checkpoint
-	// restoredManifest is that of the checkpoint which the store was opened from, if any. Set before sharing.
+	// restoredFrom is the checkpoint which the store was opened from, if any. Both are set before sharing.
+	restoredFrom     string
 	restoredManifest manifest
 
 	mu sync.Mutex // never held during I/O
@@ -50,6 +51,17 @@ func newFiles(disk vfs.FS, dir string, health *health) *files {
 func isTable(name string) bool { return strings.HasSuffix(name, tableSuffix) }
 
 func (f *files) onDisk(name string) string { return filepath.Join(f.dir, path.Base(name)) }
+
+// pathToShow names a table in an error. A checkpoint that has it is preferred, since it outlasts the store's directory.
+func (f *files) pathToShow(name string) string {
+	if f.restoredFrom != "" {
+		inCheckpoint := filepath.Join(f.restoredFrom, path.Base(name))
+		if _, err := f.disk.Stat(inCheckpoint); err == nil {
+			return inCheckpoint
+		}
+	}
+	return f.onDisk(name)
+}
 
 func (f *files) diskBytes() int64 {
 	f.mu.Lock()
@@ -213,7 +225,7 @@ type tableFile struct {
 func (t *tableFile) ReadAt(buffer []byte, offset int64) (int, error) {
 	n, err := t.File.ReadAt(buffer, offset)
 	if err != nil {
-		return n, t.files.health.classifyRead(fmt.Errorf("read table %s at %d: %w", path.Base(t.name), offset, err))
+		return n, t.files.health.classifyRead(fmt.Errorf("read table %s at %d: %w", t.files.pathToShow(t.name), offset, err))
 	}
 	return n, nil
 }

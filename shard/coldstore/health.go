@@ -45,7 +45,7 @@ func (h *health) damaged(err error) error {
 // classify takes an error of Pebble's, or nil. Damage outranks it, whoever has met that.
 func (h *health) classify(err error) error {
 	if err != nil && pebble.IsCorruptionError(err) {
-		return h.damaged(err)
+		_ = h.damaged(err) // usually Pebble has reported it already, with the name of the table
 	}
 	if damage := h.damage(); damage != nil {
 		return damage

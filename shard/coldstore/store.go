@@ -60,7 +60,7 @@ func openStore(owner *Stores, name string, fill func(*files) error) (*store, err
 	s.options.Cache = blocks
 	s.options.FileCache = tables
 	s.options.Logger = s.health
-	s.options.EventListener = s.compactor.listener()
+	s.options.EventListener = s.compactor.listener(s.files)
 	s.options.Experimental.CompactionScheduler = s.compactor
 	s.options.EnsureDefaults()
 	s.db, err = pebble.Open(liveDir, s.options)

@@ -30,7 +30,7 @@ func (v *view) Verify(pace func(bytes int) bool) error {
 			break
 		}
 		if err != nil {
-			return s.health.classify(fmt.Errorf("verify table %s: %w", name, err))
+			return s.health.classify(fmt.Errorf("verify table %s: %w", s.files.pathToShow(name), err))
 		}
 	}
 	return s.health.damage()
@@ -65,7 +65,8 @@ func (s *store) verifyTable(name string, size int64, pace func(bytes int) bool) 
 		return errors.Join(err, file.Close())
 	}
 	if readable.Size() != size {
-		return errors.Join(s.health.damaged(fmt.Errorf("%s has %d bytes, expected %d", name, readable.Size(), size)), file.Close())
+		wrongSize := fmt.Errorf("table %s has %d bytes, expected %d", s.files.pathToShow(name), readable.Size(), size)
+		return errors.Join(s.health.damaged(wrongSize), file.Close())
 	}
 	reader, err := sstable.NewReader(context.Background(), readable, s.options.MakeReaderOptions())
 	if err != nil {

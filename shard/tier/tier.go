@@ -116,9 +116,6 @@ func (t *Tier) Stats() Stats {
 	}
 }
 
-// CountDamage counts a store that was found damaged, by whatever read.
-func (t *Tier) CountDamage() { t.damaged.Add(1) }
-
 // tick is how often the replicas are asked whether there is work. It is well below half of MinHorizon.
 const tick = 250 * time.Millisecond
 
@@ -161,6 +158,8 @@ type Member struct {
 
 	// restored says that the replica has a store from a snapshot, which no scrub has read.
 	restored atomic.Bool
+	// damaged says that damage has been counted.
+	damaged atomic.Bool
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
 	spills  spillSchedule
 	scrubAt time.Time
@@ -186,7 +185,18 @@ func (t *Tier) all() []*Member {
 }
 
 // Restored says that the replica's state was replaced by that of a snapshot.
-func (m *Member) Restored() { m.restored.Store(true) }
+func (m *Member) Restored() {
+	m.restored.Store(true)
+	m.damaged.Store(false)
+}
+
+// CountDamage counts that the replica's store was found damaged, by whatever read. A start tries each snapshot, and
+// they share their files, so it counts once until a snapshot has been restored.
+func (m *Member) CountDamage() {
+	if m.damaged.CompareAndSwap(false, true) {
+		m.tier.damaged.Add(1)
+	}
+}
 
 // Leave takes the replica out, and waits for the work on it. It may be called again.
 func (m *Member) Leave() {

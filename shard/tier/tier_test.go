@@ -277,3 +277,17 @@ func TestLeaveEndsAScrub(t *testing.T) {
 		}
 	})
 }
+
+func TestOneDamageCountsOnce(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		member := n.add().member
+		member.CountDamage()
+		member.CountDamage()
+		first := n.Stats().Damaged
+		member.Restored()
+		member.CountDamage()
+		if first != 1 || n.Stats().Damaged != 2 {
+			t.Errorf("counted %d before the restore and %d after it, want 1 and 2", first, n.Stats().Damaged)
+		}
+	})
+}
