@@ -12,7 +12,7 @@ import (
 // entries, so the growth of the log does not tell. The number of links to each file does.
 
 const (
-	// upkeepEvery is how often a group with attached files looks for what it need not keep any more.
+	// upkeepEvery is how often a group looks for what it need not keep any more.
 	upkeepEvery = 30 * time.Second
 	// Files that the state has dropped may take one part in staleParts of the attached bytes.
 	staleParts = 8
@@ -53,10 +53,7 @@ func (n *snapshots) attachedBytes() int64 {
 
 // upkeep cuts the log that was retained for a follower which has caught up since, and lets go of stale files.
 func (n *snapshots) upkeep(ctx context.Context) {
-	if n.attachedBytes() == 0 {
-		return
-	}
-	if n.r.retention.isHolding() {
+	if n.attachedBytes() > 0 && n.r.retention.isHolding() {
 		n.trimLog(ctx)
 	}
 	n.dropStale()
@@ -65,8 +62,11 @@ func (n *snapshots) upkeep(ctx context.Context) {
 // dropStale removes the older snapshots if they alone keep much on the disk, and asks for a new one if the newest does.
 func (n *snapshots) dropStale() {
 	newest, older := n.staleBytes()
-	limit := max(n.attachedBytes()/staleParts, worthFreeing)
-	if newest > limit {
+	attached := n.attachedBytes()
+	limit := max(attached/staleParts, worthFreeing)
+	if attached == 0 {
+		limit = 0 // the state has given up its files, so that the last of them go too
+	} else if newest > limit {
 		n.r.RequestSnapshot()
 	}
 	if files, ok := n.r.stores.Snapshots.(*snapshotFiles); ok && older > limit {

@@ -41,6 +41,32 @@ func TestIdleGroupLetsGoOfCompactedFiles(t *testing.T) {
 	}
 }
 
+// The state may still be deleting its files when the first snapshot without them is taken.
+func TestOlderSnapshotGoesOnceTheStateHasNoFiles(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.leader()
+		n.shelve("small", "far")
+		n.snapshot()
+		closing := filepath.Join(t.TempDir(), "small")
+		if err := os.Rename(filepath.Join(n.library.dir, "small"), closing); err != nil {
+			t.Fatal(err)
+		}
+		n.write(1)
+		n.snapshot()
+		if kept := n.inSnapshots(attachedDir); len(kept) != 1 {
+			t.Fatalf("got %v, want the files of the older snapshot", kept)
+		}
+		if err := os.Remove(closing); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * upkeepEvery)
+		if left, states := n.inSnapshots(attachedDir), n.inSnapshots(stateFile); len(left) > 0 || len(states) != 1 {
+			t.Errorf("%v and %v are left, want one snapshot without files", left, states)
+		}
+	}, withLibraries)
+}
+
 // copying attaches a file that the state does not have.
 type copying struct{ *library }
 

@@ -34,7 +34,8 @@ type spillSchedule struct {
 	// calmSince is when the reclaimable memory was calmBytes.
 	calmSince time.Time
 	calmBytes int64
-	// snapshotOwed says that the last snapshot has timers that have been spilled since.
+	// snapshotOwed says that the last snapshot has timers that have been spilled since, or the files of a store
+	// that has been discarded.
 	snapshotOwed bool
 	snapshotAt   time.Time
 }
@@ -112,6 +113,8 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 		defer cancel()
 		before := m.table.ColdStats()
 		moved, err := m.table.Spill(ctx, limits, progress{log: m.log})
+		after := m.table.ColdStats()
+		discarded := before.DiskBytes > 0 && after.DiskBytes == 0
 		t.spilled.Add(uint64(moved))
 		switch {
 		case err != nil && errors.Is(err, ctx.Err()):
@@ -120,7 +123,7 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 			t.failures.Add(1)
 			m.spills.notBefore = now.Add(failureRetry)
 			m.log.Warn("failed to move far timers to disk; they stay in memory", "error", err)
-		case moved > 0 || m.table.ColdStats().Tombstones < before.Tombstones:
+		case moved > 0 || after.Tombstones < before.Tombstones || discarded:
 			m.spills.snapshotOwed = true
 		default:
 			m.spills.notBefore = now.Add(idleRetry)

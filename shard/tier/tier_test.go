@@ -226,9 +226,12 @@ func TestOffBringsEverythingBack(t *testing.T) {
 		if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 300 || err != nil {
 			t.Fatalf("%d timers were spilled: %v", moved, err)
 		}
-		n.Add(0, r.FSM, func() {})
+		n.Add(0, r.FSM, func() { r.snapshots.Add(1) })
 		wait(time.Minute)
 		r.expectOnDisk("off", 0)
+		if got := r.snapshots.Load(); got != 1 {
+			t.Errorf("%d snapshots were asked for, want one that frees the store's files", got)
+		}
 		if stores, _ := r.stores.InUse(); stores > 0 || n.Stats().Spilled > 0 {
 			t.Errorf("%d stores are left: %+v", stores, n.Stats())
 		}
