@@ -117,6 +117,18 @@ func storageSummary(s client.ClusterStatus) (inMemory, onDisk string) {
 	return leadersCount(s, s.Storage.InMemory), onDisk
 }
 
+// totalSummary is the sum of the two counts of storageSummary, and says why that is more than the pending timers.
+func totalSummary(s client.ClusterStatus) string {
+	if s.Storage == nil || s.Storage.OnDisk == 0 {
+		return ""
+	}
+	total := s.Storage.InMemory + s.Storage.OnDisk
+	if total <= s.Pending {
+		return leadersCount(s, total)
+	}
+	return fmt.Sprintf("%s (%d pending, %d paused or dead)", leadersCount(s, total), s.Pending, total-s.Pending)
+}
+
 // backupSummary says where the scheduled backups go, and how old the last one is.
 func backupSummary(s client.ClusterStatus) string {
 	b := s.Backups
@@ -153,6 +165,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "shards with a leader", Value: fmt.Sprintf("%d of %d", status.ShardsWithLeader, status.Shards)},
 		{Name: "timers pending", Value: leadersCount(status, status.Pending)},
 		{Name: "timers overdue", Value: leadersCount(status, status.Overdue)},
+		{Name: "timers in total", Value: totalSummary(status)},
 		{Name: "timers in memory", Value: inMemory},
 		{Name: "far timers on disk", Value: onDisk},
 		{Name: "backups", Value: backupSummary(status)},

@@ -81,3 +81,18 @@ func TestStorageIsShownOnceTimersAreOnDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestTotalExplainsTheGapToThePendingTimers(t *testing.T) {
+	t.Parallel()
+	for storage, want := range map[*client.TimerStorage]string{
+		nil:                         "",
+		{InMemory: 903}:             "",
+		{InMemory: 10, OnDisk: 890}: "900",
+		{InMemory: 12, OnDisk: 891}: "903 (900 pending, 3 paused or dead)",
+	} {
+		got := totalSummary(client.ClusterStatus{Shards: 2, ShardsWithLeader: 2, Pending: 900, Storage: storage})
+		if got != want {
+			t.Errorf("%+v: got %q, want %q", storage, got, want)
+		}
+	}
+}

@@ -23,11 +23,16 @@ func Thousands(n int64) string {
 	return text
 }
 
-// Size formats a number of bytes, rounded down to a unit in which it has at most five digits.
+// Size formats a number of bytes, rounded down to a unit in which it has at most five digits. A few MiB have one decimal.
 func Size(bytes int64) string {
 	switch {
-	case bytes > 0 && bytes < 1<<20:
+	case bytes < 1<<10:
+		return Thousands(bytes) + " B"
+	case bytes < 1<<20:
 		return Thousands(bytes>>10) + " KiB"
+	case bytes < 10<<20:
+		tenths := bytes * 10 >> 20
+		return strconv.FormatFloat(float64(tenths)/10, 'f', -1, 64) + " MiB"
 	case bytes < 10<<30:
 		return Thousands(bytes>>20) + " MiB"
 	}

@@ -91,3 +91,19 @@ func TestShellQuote(t *testing.T) {
 		}
 	}
 }
+
+func TestSize(t *testing.T) {
+	for bytes, want := range map[int64]string{
+		0:          "0 B",
+		900:        "900 B",
+		40 << 10:   "40 KiB",
+		1_760_000:  "1.6 MiB",
+		5 << 20:    "5 MiB",
+		1200 << 20: "1,200 MiB",
+		30 << 30:   "30 GiB",
+	} {
+		if got := Size(bytes); got != want {
+			t.Errorf("%d: got %q, want %q", bytes, got, want)
+		}
+	}
+}
