@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -38,7 +39,33 @@ func (t *Tier) loadOnce(ctx context.Context) (more bool) {
 		})
 	}
 	t.noteStall(stalled)
+	if t.c.Budget == Off {
+		t.noteReturn()
+	}
 	return more
+}
+
+// returning follows the timers that come back from disk because the Budget is Off.
+type returning struct {
+	// loaded is the count of loaded timers, which has not changed since loadedAt. logged of them have been logged.
+	loaded, logged uint64
+	loadedAt       time.Time
+}
+
+// noteReturn logs that no timer is on disk any more. It waits for calm, because replicas open one after the other.
+func (t *Tier) noteReturn() {
+	r, now, loaded := &t.returning, t.d.Monotonic(), t.loaded.Load()
+	if loaded != r.loaded {
+		r.loaded, r.loadedAt = loaded, now
+	}
+	if r.logged == loaded || now.Sub(r.loadedAt) < calmTime {
+		return
+	}
+	if slices.ContainsFunc(t.all(), func(m *Member) bool { return m.table.ColdStats().Timers > 0 }) {
+		return
+	}
+	t.d.Logger.Info("all far timers are back in memory", "timers", loaded-r.logged)
+	r.logged = loaded
 }
 
 // noLimit is the tableLimit of a replica while there is memory.

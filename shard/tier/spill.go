@@ -115,7 +115,7 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 		moved, err := m.table.Spill(ctx, limits, progress{log: m.log})
 		after := m.table.ColdStats()
 		discarded := before.DiskBytes > 0 && after.DiskBytes == 0
-		t.spilled.Add(uint64(moved))
+		t.noteSpilled(moved)
 		switch {
 		case err != nil && errors.Is(err, ctx.Err()):
 			m.spills.notBefore = t.d.Monotonic().Add(failureRetry)
@@ -129,6 +129,14 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 			m.spills.notBefore = now.Add(idleRetry)
 		}
 	})
+}
+
+// noteSpilled counts timers, and logs the first since the start.
+func (t *Tier) noteSpilled(timers int) {
+	total := t.spilled.Add(uint64(timers))
+	if timers > 0 && total == uint64(timers) {
+		t.d.Logger.Info("began to move far timers to disk")
+	}
 }
 
 // requestOwedSnapshot asks for a snapshot after a spill. It is small then, and spares the next start the log with the

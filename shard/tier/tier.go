@@ -81,6 +81,8 @@ type Tier struct {
 
 	spilled, loaded, scrubs, failures, damaged atomic.Uint64
 	loadStalled                                atomic.Bool
+	// returning is touched by the goroutine that loads.
+	returning returning
 
 	mu sync.Mutex
 	// members is replaced, never written. Guarded by mu.

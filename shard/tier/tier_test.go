@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,25 @@ type node struct {
 	*Tier
 	t        *testing.T
 	noMemory atomic.Bool
+
+	logMu sync.Mutex
+	log   strings.Builder
+}
+
+// Write takes the lines of the log.
+func (n *node) Write(line []byte) (int, error) {
+	n.logMu.Lock()
+	defer n.logMu.Unlock()
+	return n.log.Write(line)
+}
+
+func (n *node) expectOneLogLine(want string) {
+	n.t.Helper()
+	n.logMu.Lock()
+	defer n.logMu.Unlock()
+	if got := n.log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) {
+		n.t.Errorf("the log is %q, want one line with %q", got, want)
+	}
 }
 
 func inBubble(t *testing.T, c Config, run func(*node)) {
@@ -29,7 +49,7 @@ func inBubble(t *testing.T, c Config, run func(*node)) {
 		n := &node{t: t}
 		n.Tier = New(c, Deps{
 			Now:     time.Now,
-			Logger:  slog.New(slog.DiscardHandler),
+			Logger:  slog.New(slog.NewTextHandler(n, nil)),
 			MayLoad: func() bool { return !n.noMemory.Load() },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -149,6 +169,7 @@ func TestTheLargestSpillsFirstAndTheOthersWhenCalm(t *testing.T) {
 		small.expectOnDisk("within the budget again", 0)
 		wait(calmTime)
 		small.expectOnDisk("calm", 40)
+		n.expectOneLogLine("began to move far timers to disk")
 		wait(time.Minute)
 		if stats := n.Stats(); stats.Spilled != 110 || small.snapshots.Load() != 1 || large.snapshots.Load() != 1 {
 			t.Errorf("%+v, with %d and %d snapshots; want one each", stats, small.snapshots.Load(), large.snapshots.Load())
@@ -229,6 +250,7 @@ func TestOffBringsEverythingBack(t *testing.T) {
 		n.Add(0, r.FSM, func() { r.snapshots.Add(1) })
 		wait(time.Minute)
 		r.expectOnDisk("off", 0)
+		n.expectOneLogLine(`back in memory" timers=300`)
 		if got := r.snapshots.Load(); got != 1 {
 			t.Errorf("%d snapshots were asked for, want one that frees the store's files", got)
 		}
