@@ -12,6 +12,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -23,6 +24,9 @@ func (e *ConfigError) Error() string {
 }
 
 func invalid(field string, value any, limit string) error {
+	if duration, ok := value.(time.Duration); ok {
+		value = input.FormatSpan(duration)
+	}
 	return &ConfigError{field, fmt.Sprint(value), limit}
 }
 

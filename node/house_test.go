@@ -32,7 +32,7 @@ const cli = "cmd/carillon/internal/"
 var mayImport = map[string][]string{
 	// The command: shared packages first, then one for each family of commands. None of those imports another.
 	cli + "exit":     {"client", "proto/carillon/v1"},
-	cli + "render":   {"client"},
+	cli + "render":   {"client", "proto/input"},
 	cli + "textfile": {"proto/input"},
 	cli + "cliflag":  {cli + "exit", cli + "render", "proto/input"},
 	// local times are read by the time-zone rules of recurring timers

@@ -226,7 +226,7 @@ var wrongUsage = map[string]string{
 	"schedule a --in 1s --queue q --max-attempts 0":                 `invalid --max-attempts "0"`,
 	"schedule a --in 1s --queue q --multiplier 0":                   `invalid --multiplier "0"`,
 	"schedule a --in 1s --queue q --expected-revision 3":            "--expected-revision requires --if-exists replace",
-	"schedule a --in 1s --queue q --lease long":                     "expected a duration such as 180s, 1500ms",
+	"schedule a --in 1s --queue q --lease long":                     "expected a duration from 100ms to 1d",
 	"schedule a --in 1s --queue q --if-exists x":                    "--if-exists",
 	"schedule a --in 1s --queue q --header x":                       `invalid --header "x": expected key=value`,
 	"schedule a --in 1s --queue q --label a=b --label a=c":          `--label "a" is given twice`,

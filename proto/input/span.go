@@ -39,6 +39,30 @@ func Span(text string) (time.Duration, error) {
 	return unitDuration(text)
 }
 
+// FormatSpan writes a duration as a user would, such as 1d12h or 30m. Span reads it back.
+func FormatSpan(d time.Duration) string {
+	if d < 0 {
+		return "-" + FormatSpan(d.Abs())
+	}
+	const day = 24 * time.Hour
+	days := ""
+	if d >= day {
+		days = fmt.Sprintf("%dd", d/day)
+		d %= day
+		if d == 0 {
+			return days
+		}
+	}
+	rest := d.String()
+	if strings.HasSuffix(rest, "m0s") {
+		rest = strings.TrimSuffix(rest, "0s")
+	}
+	if strings.HasSuffix(rest, "h0m") {
+		rest = strings.TrimSuffix(rest, "0m")
+	}
+	return days + rest
+}
+
 // Delay rounds a slightly negative delay up to 0. A program that computes "deadline - now" gets one when the deadline has just
 // passed, and means "at once". A second or more is likely a wrong sign: it stays negative, for the caller to refuse.
 func Delay(d time.Duration) time.Duration {

@@ -9,6 +9,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/convert"
 )
@@ -64,7 +65,7 @@ func stateText(job *logv1.Job) string {
 	}
 }
 
-// selectionText says which timers a job selects and where it moves them, as in "prefix order-, queue mail, by 2h0m0s".
+// selectionText says which timers a job selects and where it moves them, as in "prefix order-, queue mail, by 2h".
 func selectionText(job *logv1.Job) string {
 	var parts []string
 	filter := job.Filter
@@ -114,4 +115,6 @@ func selectionText(job *logv1.Job) string {
 
 func timestampText(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339Nano) }
 
-func durationText(millis int64) string { return (time.Duration(millis) * time.Millisecond).String() }
+func durationText(millis int64) string {
+	return input.FormatSpan(time.Duration(millis) * time.Millisecond)
+}

@@ -195,7 +195,7 @@ func TestAJobIsPlannedRunAndUndone(t *testing.T) {
 			t.Errorf("the same request started %s and %s", name, repeated.Name)
 		}
 		job := f.onlyJob()
-		if job.State != "done" || job.Changed != timersPerShard || job.Selection != "prefix t1-, by 1h0m0s" || job.UndoUntil == nil {
+		if job.State != "done" || job.Changed != timersPerShard || job.Selection != "prefix t1-, by 1h" || job.UndoUntil == nil {
 			t.Errorf("the job: %v", job)
 		}
 		if moved := f.timersDueAt(f.due + time.Hour.Milliseconds()); moved != timersPerShard {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/pflag"
 
@@ -83,6 +84,9 @@ func LimitedDurationVar(f *pflag.FlagSet, to *time.Duration, name, limits, usage
 		Show: func() string { return render.Duration(*to) },
 		Parse: func(text string) error {
 			d, err := input.Span(text)
+			if isRange := strings.IndexFunc(limits, unicode.IsDigit) == 0; err != nil && isRange {
+				return exit.Expected("a duration from " + limits) // the examples of Span may lie outside of it
+			}
 			if err != nil {
 				return err
 			}

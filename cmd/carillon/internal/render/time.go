@@ -1,9 +1,9 @@
 package render
 
 import (
-	"fmt"
-	"strings"
 	"time"
+
+	"github.com/carillon-timers/carillon/proto/input"
 )
 
 const timestampLayout = "2006-01-02T15:04:05.000Z07:00"
@@ -44,28 +44,7 @@ func Relative(d time.Duration) string {
 }
 
 // Duration formats a duration as the flags accept it, without trailing units that are zero: 1h30m, 2d, 9d1h.
-func Duration(d time.Duration) string {
-	if d < 0 {
-		return "-" + Duration(d.Abs())
-	}
-	const day = 24 * time.Hour
-	days := ""
-	if d >= day {
-		days = fmt.Sprintf("%dd", d/day)
-		d %= day
-		if d == 0 {
-			return days
-		}
-	}
-	rest := d.String()
-	if strings.HasSuffix(rest, "m0s") {
-		rest = strings.TrimSuffix(rest, "0s")
-	}
-	if strings.HasSuffix(rest, "h0m") {
-		rest = strings.TrimSuffix(rest, "0m")
-	}
-	return days + rest
-}
+func Duration(d time.Duration) string { return input.FormatSpan(d) }
 
 // OptionalDuration is Duration, but empty for 0.
 func OptionalDuration(d time.Duration) string {

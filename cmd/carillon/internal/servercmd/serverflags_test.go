@@ -80,6 +80,8 @@ func TestFarTimerFlags(t *testing.T) {
 		"--far-timer-memory=-1":      "a size such as 128MiB",
 		"--far-timer-memory=lots":    "a size such as 128MiB",
 		"--far-horizon=1s":           `--far-horizon "1s": expected 2s to 365d`,
+		"--far-horizon=off":          "expected a duration from 2s to 365d",
+		"--far-horizon=99999d":       `--far-horizon "99999d": expected 2s to 365d`,
 		"--scrub-every=0":            "expected 1s to 365d",
 	} {
 		c := node.DefaultConfig()
