@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/shard/segment"
@@ -42,6 +43,9 @@ func File(ctx context.Context, w io.Writer, path string, filter Filter) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+	if info, err := f.Stat(); err == nil && info.IsDir() {
+		return directoryError(path)
+	}
 	header := make([]byte, headerBytes)
 	if n, err := io.ReadFull(f, header); n < magicBytes {
 		return fmt.Errorf("%s: read the first %d bytes: %w", path, magicBytes, err)
@@ -68,4 +72,14 @@ func File(ctx context.Context, w io.Writer, path string, filter Filter) (err err
 		err = fmt.Errorf("%s: %w", path, err)
 	}
 	return errors.Join(err, out.Flush())
+}
+
+// directoryError points to the file that is to be given in the place of a directory.
+func directoryError(dir string) error {
+	state := filepath.Join(dir, "state.bin")
+	if _, err := os.Stat(state); err == nil {
+		return fmt.Errorf("%s is a directory: to read this snapshot, inspect %s", dir, state)
+	}
+	return fmt.Errorf("%s is a directory: expected a log (log/0000000001.seg, directory/raft.db) or a snapshot "+
+		"(snapshots/.../state.bin), which also shows its far timers on disk", dir)
 }

@@ -103,3 +103,17 @@ func TestSnapshot(t *testing.T) {
 		t.Errorf("another file: %v", err)
 	}
 }
+
+func TestDirectoryPointsToTheStateFile(t *testing.T) {
+	t.Parallel()
+	snapshot := t.TempDir()
+	state := filepath.Join(snapshot, "state.bin")
+	if err := os.WriteFile(state, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]string{snapshot: "inspect " + state, t.TempDir(): "snapshots/.../state.bin"} {
+		if err := File(t.Context(), &bytes.Buffer{}, dir, Filter{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", dir, err, want)
+		}
+	}
+}
