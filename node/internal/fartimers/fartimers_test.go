@@ -40,7 +40,7 @@ func TestBudgetAndCacheFollowTheMemoryLimit(t *testing.T) {
 	for _, c := range []struct{ option, limit, budget, cache int64 }{
 		{option: AutoBudget, limit: 64 * mib, budget: 8 * mib, cache: 16 * mib},
 		{option: AutoBudget, limit: 512 * mib, budget: 64 * mib, cache: 32 * mib},
-		{option: AutoBudget, limit: 65536 * mib, budget: 128 * mib, cache: 256 * mib},
+		{option: AutoBudget, limit: 65536 * mib, budget: 128 * mib, cache: 4096 * mib},
 		{option: AutoBudget, limit: 0, budget: 128 * mib, cache: 256 * mib},
 		{option: 300 * mib, limit: 512 * mib, budget: 300 * mib, cache: 32 * mib},
 		{option: 0, limit: 512 * mib, budget: 0, cache: 32 * mib},

@@ -20,10 +20,9 @@ const AutoBudget = tier.Off - 1
 const (
 	// By default far timers may take one part in budgetParts of the memory limit, up to the tier's own default.
 	budgetParts = 8
-	// The cache takes one part in cacheParts of the memory limit, within these bounds.
+	// The cache may take one part in cacheParts of the memory limit at most. It grows only with the timers on disk.
 	cacheParts    = 16
 	minCacheBytes = 16 << 20
-	maxCacheBytes = coldstore.DefaultCacheBytes
 	// refusingPercent is the part of the memory limit at which the node refuses new timers.
 	refusingPercent = 70
 	// storesDir is where a replica's directory has its stores.
@@ -55,9 +54,9 @@ func (c Config) budget() int64 {
 // cacheBytes is the most that the stores' cache holds.
 func (c Config) cacheBytes() int64 {
 	if c.MemoryLimit == 0 {
-		return maxCacheBytes
+		return coldstore.DefaultCacheBytes
 	}
-	return min(max(c.MemoryLimit/cacheParts, minCacheBytes), maxCacheBytes)
+	return max(c.MemoryLimit/cacheParts, minCacheBytes)
 }
 
 // announce logs the settings, and warns of a budget that far timers cannot reach.
