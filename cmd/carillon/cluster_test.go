@@ -66,6 +66,7 @@ func TestOperatorsAreToldWhatIsWrong(t *testing.T) {
 		{"cluster status", exit.OK, "unknown"},
 		{"cluster copies 1 --no-wait", exit.Usage, "--fewer-copies"},
 		{"cluster copies 1 --no-wait --fewer-copies", exit.OK, "warning: n2 is down"},
+		{"cluster copies 1 --fewer-copies", exit.OK, "The change is done."},
 	} {
 		got := carillon(t, "", append(strings.Fields(c.args), "--addr", ln.Addr().String())...)
 		if got.code != c.code || !strings.Contains(got.String(), c.want) {

@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -36,8 +37,26 @@ func changeCommand(cmd *cobra.Command, commit commitFunc) *cobra.Command {
 		if err := clusterview.Await(ctx, s, change); err != nil {
 			return err
 		}
-		return showMembers(ctx, s, nil)
+		return showOutcome(ctx, s)
 	})
+}
+
+// showOutcome lists the members after a change. It ends by saying that the change is done, since the list may end with
+// the problems of replicas that have only just been opened.
+func showOutcome(ctx context.Context, s *conn.Session) error {
+	members, err := s.Members(ctx)
+	if err != nil {
+		return err
+	}
+	if err := clusterview.PrintMembers(s, members); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(members, func(m client.Member) bool { return len(m.Troubles) > 0 }) {
+		s.Notef("The change is done. New replicas catch up by themselves; carillon cluster status shows whether a problem remains.")
+	} else {
+		s.Notef("The change is done.")
+	}
+	return nil
 }
 
 // warnOfDownNodes names the members that are down but stay in the cluster, because a change may have to wait for them.
