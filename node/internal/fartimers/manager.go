@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/coldstore"
 	"github.com/carillon-timers/carillon/shard/tier"
@@ -23,8 +24,6 @@ const (
 	// The cache may take one part in cacheParts of the memory limit at most. It grows only with the timers on disk.
 	cacheParts    = 16
 	minCacheBytes = 16 << 20
-	// refusingPercent is the part of the memory limit at which the node refuses new timers.
-	refusingPercent = 70
 	// storesDir is where a replica's directory has its stores.
 	storesDir = "cold"
 )
@@ -67,7 +66,7 @@ func (c Config) announce(log *slog.Logger) {
 		return
 	}
 	log.Info("far timers move to disk beyond their budget", "budget_bytes", budget, "horizon", c.Tier.Horizon)
-	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*refusingPercent {
+	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*memory.LowPercent {
 		log.Warn("memory is full before far timers reach their budget; lower --far-timer-memory",
 			"budget_mib", budget>>20, "limit_mib", c.MemoryLimit>>20)
 	}
