@@ -38,7 +38,11 @@ export function send(method, path, body, signal) {
 export async function call(name, request = {}, end = new AbortController()) {
   const view = location.hash;
   let answered = false;
-  const giveUp = () => (!answered && SCANS.includes(name) && location.hash === view ? setTimeout(giveUp, 1000) : end.abort());
+  const giveUp = () => {
+    const stillWanted = !answered && SCANS.includes(name) && location.hash === view;
+    if (stillWanted) setTimeout(giveUp, 1000);
+    else end.abort();
+  };
   setTimeout(giveUp, TIMEOUT_MS);
   const { token } = session;
   const response = await send("POST", `/v1/${name}`, JSON.stringify(request), end.signal).finally(() => (answered = true));
