@@ -63,7 +63,11 @@ func TestSnapshotIsPaced(t *testing.T) {
 func TestSnapshotIsNotTakenTwice(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := newSnapshots(&replica{c: Config{SnapshotEntries: 100, SnapshotBytes: 1000}, d: Deps{SnapshotSlots: make(chan struct{})}})
+		n := newSnapshots(&replica{
+			c:      Config{SnapshotEntries: 100, SnapshotBytes: 1000},
+			d:      Deps{SnapshotSlots: make(chan struct{})},
+			stores: &Stores{Snapshots: raft.NewInmemSnapshotStore()},
+		})
 		n.grow(100, 0)
 		n.entries = 99
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
