@@ -23,7 +23,8 @@ import (
 func main() {
 	var o Options
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
-	flag.StringVar(&o.Clocked, "clocked", "", "the `program` of jepsen-lite/clocked, for clock, far-crashes and far-transfers; built if empty")
+	flag.StringVar(&o.Clocked, "clocked", "",
+		"the `program` of jepsen-lite/clocked, for clock, far-crashes and far-transfers; built if empty")
 	flag.StringVar(&o.Older, "older", "bin/carillon-first", "the `carillon` of an earlier feature level, for the scenario old-binary")
 	flag.StringVar(&o.Previous, "previous", "bin/carillon-previous", "the `carillon` of the last release, for the scenario upgrade")
 	flag.BoolVar(&o.Mix, "mix", true, "touches, keys, applies, calendars and bulk jobs beside the workload")
