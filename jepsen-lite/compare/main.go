@@ -24,8 +24,8 @@ func main() {
 		return
 	}
 	measure.Main(
-		measure.Subject{Name: "nats", New: func(int) measure.System { return &jetStream{} }},
-		measure.Subject{Name: "postgres", New: func(int) measure.System { return &postgres{} }},
-		measure.Subject{Name: "redis", New: func(int) measure.System { return &redisServer{} }},
+		measure.Subject{Name: "nats", New: func(c measure.Config) measure.System { return &jetStream{config: c} }},
+		measure.Subject{Name: "postgres", New: func(c measure.Config) measure.System { return &postgres{config: c} }},
+		measure.Subject{Name: "redis", New: func(c measure.Config) measure.System { return &redisServer{config: c} }},
 	)
 }

@@ -70,6 +70,7 @@ func runNATS(ctx context.Context, args []string) error {
 // jetStream is three NATS servers and a stream of three replicas with message schedules; what is due is consumed with
 // explicit acks. Each caller publishes and waits for the ack; a batch publishes all and then waits for all acks.
 type jetStream struct {
+	config  measure.Config
 	servers []*local.Process
 	urls    map[string]string // of a server by its name
 	conns   []*nats.Conn
@@ -86,7 +87,7 @@ func (j *jetStream) Start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	ports, err := local.FreePorts(6)
+	ports, err := j.config.Ports(6)
 	if err != nil {
 		return err
 	}
@@ -99,6 +100,7 @@ func (j *jetStream) Start(ctx context.Context, dir string) error {
 		p := &local.Process{Name: fmt.Sprintf("nats%d", i+1), Path: self, Log: filepath.Join(dir, fmt.Sprintf("nats%d.log", i+1))}
 		p.Args = []string{serveNATS, "-name", p.Name, "-port", fmt.Sprint(ports[i]), "-route", fmt.Sprint(ports[3+i]),
 			"-peers", strings.Join(peers, ","), "-dir", filepath.Join(dir, p.Name)}
+		p.FlushDelay = j.config.FlushDelay
 		j.urls[p.Name] = fmt.Sprintf("nats://127.0.0.1:%d", ports[i])
 		if err := p.Start(); err != nil {
 			return err

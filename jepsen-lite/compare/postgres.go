@@ -26,6 +26,7 @@ const (
 // postgres is a primary with two standbys; a commit waits until one of them has it on disk too, so that it is on two of
 // three as with the other systems. A worker polls with SELECT ... FOR UPDATE SKIP LOCKED and deletes what it has handled.
 type postgres struct {
+	config  measure.Config
 	tools   local.PostgresTools
 	version string
 	servers []*local.Process
@@ -43,7 +44,7 @@ func (p *postgres) Start(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	ports, err := local.FreePorts(3)
+	ports, err := p.config.Ports(3)
 	if err != nil {
 		return err
 	}
@@ -73,10 +74,11 @@ func (p *postgres) Start(ctx context.Context, dir string) (err error) {
 
 func (p *postgres) serve(dir, name string, port int) error {
 	s := &local.Process{
-		Name: name,
-		Path: filepath.Join(p.tools.Bin, "postgres"),
-		Log:  filepath.Join(dir, name+".log"),
-		User: p.tools.User,
+		Name:       name,
+		Path:       filepath.Join(p.tools.Bin, "postgres"),
+		Log:        filepath.Join(dir, name+".log"),
+		User:       p.tools.User,
+		FlushDelay: p.config.FlushDelay,
 		Args: []string{
 			"-D", filepath.Join(dir, name),
 			"-p", fmt.Sprint(port),

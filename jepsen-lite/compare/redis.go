@@ -40,6 +40,7 @@ return {ids, redis.call('HMGET', KEYS[2], unpack(ids))}`)
 
 // redisServer is one server that flushes each write before it answers. It has no replica. A worker polls a sorted set.
 type redisServer struct {
+	config  measure.Config
 	version string
 	server  *local.Process
 	client  *redis.Client
@@ -54,13 +55,14 @@ func (r *redisServer) Start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	ports, err := local.FreePorts(1)
+	ports, err := r.config.Ports(1)
 	if err != nil {
 		return err
 	}
 	r.server = &local.Process{Name: "redis", Path: path, Log: filepath.Join(dir, "redis.log"), Args: []string{
 		"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", "",
 	}}
+	r.server.FlushDelay = r.config.FlushDelay
 	if err := r.server.Start(); err != nil {
 		return err
 	}

@@ -28,6 +28,8 @@ type Process struct {
 	Log  string   // path of the log file
 	// User runs the process as another user; nil means as this one. Used by programs that refuse to run as root.
 	User *syscall.Credential
+	// FlushDelay is added to each flush of the process and its children. It needs strace.
+	FlushDelay time.Duration
 
 	waiter sync.WaitGroup // one goroutine while the process is up
 
@@ -48,7 +50,7 @@ func (p *Process) Start() error {
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
 	defer log.Close()
-	cmd := exec.Command(p.Path, p.Args...)
+	cmd := p.command()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Dir = filepath.Dir(p.Log)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Credential: p.User}

@@ -12,6 +12,8 @@ import (
 
 const (
 	carillonQueue = "measure"
+	// carillonPorts is four for each of three nodes.
+	carillonPorts = 12
 	// spreadLimit bounds how long the leaderships may take to be spread.
 	spreadLimit = 20 * time.Second
 )
@@ -21,6 +23,8 @@ type carillon struct {
 	binary  string
 	locked  bool // by TLS and tokens
 	shards  int
+	config  Config
+	flags   []string // further ones of each server
 	cluster *local.Cluster
 	client  *client.Client
 }
@@ -28,8 +32,16 @@ type carillon struct {
 func (c *carillon) Title() string { return "Carillon" }
 
 func (c *carillon) Start(ctx context.Context, dir string) (err error) {
-	if c.cluster, err = local.NewCluster(c.binary, dir, 3, c.shards, "--log-level", "warn"); err != nil {
+	ports, err := c.config.Ports(carillonPorts)
+	if err != nil {
 		return err
+	}
+	c.cluster, err = local.NewClusterOn(c.binary, dir, ports, c.shards, append([]string{"--log-level", "warn"}, c.flags...)...)
+	if err != nil {
+		return err
+	}
+	for _, n := range c.cluster.Nodes {
+		n.FlushDelay = c.config.FlushDelay
 	}
 	config := client.Config{Addrs: c.cluster.Addrs()}
 	if c.locked {
@@ -64,7 +76,15 @@ func (c *carillon) Servers() (all []*local.Process) {
 func (c *carillon) Schedule(ctx context.Context, timers []Timer) error {
 	list := make([]client.Timer, len(timers))
 	for i, t := range timers {
-		list[i] = client.Timer{ID: t.ID, Due: t.Due, Queue: carillonQueue, Payload: t.Payload}
+		list[i] = client.Timer{
+			ID:          t.ID,
+			Due:         t.Due,
+			Queue:       carillonQueue,
+			Payload:     t.Payload,
+			ContentType: t.ContentType,
+			Labels:      t.Labels,
+			Headers:     t.Headers,
+		}
 	}
 	if len(list) == 1 {
 		_, err := c.client.Schedule(ctx, list[0])

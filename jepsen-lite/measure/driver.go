@@ -29,6 +29,8 @@ type driver struct {
 	System
 	*Options
 	note func(format string, args ...any) // what is to stand below the table
+
+	setup setup
 }
 
 // ids are the IDs of a load, 24 bytes each: what is the same in all of them. None comes twice in all runs.
@@ -90,12 +92,11 @@ func (l load) run(ctx context.Context, do func(ctx context.Context, first, n int
 
 // schedule puts a load of schedules on the system; due gives each timer its due time.
 func (d *driver) schedule(ctx context.Context, l load, ids ids, due func(i int64) time.Time) (int64, error) {
-	payload := make([]byte, payloadBytes)
 	return l.run(ctx, func(ctx context.Context, first, n int64) error {
 		timers := make([]Timer, n)
 		for k := range timers {
 			i := first + int64(k)
-			timers[k] = Timer{ids.of(i), due(i), payload}
+			timers[k] = d.timer(ids, i, due(i))
 		}
 		return d.Schedule(ctx, timers)
 	})

@@ -120,6 +120,21 @@ func (d *driver) fireFrom(
 	return f, nil
 }
 
+// steadyLateLimit is the lateness beyond which a run without faults has gone wrong.
+const steadyLateLimit = 2 * time.Second
+
+// judge doubts a run in which timers came early, never, or later than the limit.
+func (d *driver) judge(target string, count int64, f fires, limit time.Duration) {
+	if f.early+f.lost > 0 {
+		d.doubt("%s: of %s timers %d came early and %d never", target, number(float64(count)), f.early, f.lost)
+	}
+	if f.max > float64(limit.Milliseconds()) {
+		d.doubt("%s: a timer was %s ms late", target, number(f.max))
+	}
+}
+
+func (d *driver) doubt(format string, args ...any) { d.note(format+".", args...) }
+
 // wait waits for the last delivery, for at most the limit.
 func (a *arrivals) wait(ctx context.Context, limit time.Duration) error {
 	timer := time.NewTimer(limit)

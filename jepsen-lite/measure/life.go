@@ -49,7 +49,6 @@ func (d *driver) life(ctx context.Context) ([]Row, error) {
 	var watched error
 	var watching sync.WaitGroup
 	watching.Go(func() { rate, c, watched = d.watch(ctx, l, began.Add(lifeWarm)) })
-	payload := make([]byte, payloadBytes)
 	done, err := load{fillCallers, fillBatch, 0, began.Add(lifeWarm + d.duration)}.run(ctx, func(ctx context.Context, first, n int64) error {
 		for first+n-l.came.Load() > lifeOpen {
 			if err := local.Pause(ctx, time.Millisecond); err != nil {
@@ -58,7 +57,7 @@ func (d *driver) life(ctx context.Context) ([]Row, error) {
 		}
 		due, timers := time.Now().Add(lifeAhead), make([]Timer, n)
 		for k := range timers {
-			timers[k] = Timer{l.ids.of(first + int64(k)), due, payload}
+			timers[k] = d.timer(l.ids, first+int64(k), due)
 		}
 		return d.Schedule(ctx, timers)
 	})

@@ -136,7 +136,7 @@ func TestFire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		notes := 0
-		d := driver{&fake{make(chan Timer, 100)}, &Options{}, func(string, ...any) { notes++ }}
+		d := driver{System: &fake{make(chan Timer, 100)}, Options: &Options{}, note: func(string, ...any) { notes++ }}
 		f, err := d.fire(t.Context(), "T9", 30, 100, nil)
 		if err != nil || f.early != 1 || f.twice != 1 || f.lost != 1 || f.p50 != 0 || notes != 1 {
 			t.Errorf("got %+v, %v, %d notes", f, err, notes)
@@ -152,7 +152,7 @@ func TestLife(t *testing.T) {
 		for range 3 {
 			f.timers <- Timer{ID: "cmp-another--000000001"}
 		}
-		rows, err := (&driver{f, &Options{duration: 2 * time.Second}, nil}).life(t.Context())
+		rows, err := (&driver{System: f, Options: &Options{duration: 2 * time.Second}}).life(t.Context())
 		// All that may be on the way falls due each 100 ms.
 		if want := lifeOpen / lifeAhead.Seconds(); err != nil || rows[0].Values[0] < want*0.9 || rows[0].Values[0] > want*1.3 {
 			t.Errorf("got %v, %v, want about %v", rows, err, want)

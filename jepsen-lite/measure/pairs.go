@@ -41,7 +41,7 @@ func (o *Options) pair(ctx context.Context, steps []step, first int, all *[2]col
 	var drivers [2]*driver
 	order := []int{first, 1 - first}
 	for _, i := range order {
-		s := []System{o.carillon().New(o.mainShards), &carillon{binary: o.against, shards: o.mainShards}}[i]
+		s := o.rival(i)
 		defer s.Stop()
 		var err error
 		if drivers[i], err = o.start(ctx, s, &all[i]); err != nil {
@@ -65,6 +65,18 @@ func (o *Options) pair(ctx context.Context, steps []step, first int, all *[2]col
 		}
 	}
 	return nil
+}
+
+// rival is the cluster of -binary for 0, and that of -against for 1.
+func (o *Options) rival(i int) System {
+	config := o.config(o.setup, o.mainShards)
+	if i == 0 {
+		return o.carillon().New(config)
+	}
+	if config.firstPort != 0 {
+		config.firstPort += carillonPorts
+	}
+	return &carillon{binary: o.against, shards: config.Shards, config: config, flags: strings.Fields(o.carillonFlags)}
 }
 
 // ratios is the table of both columns, whose rows have the values of one round after the other. A ratio is the mean of those of two rounds,

@@ -38,6 +38,9 @@ type Options struct {
 	mainShards, rounds  int
 	sizes               []int
 	locked              bool
+	setup               setup
+	carillonFlags       string
+	firstPort           int
 	dir                 string
 	began               time.Time
 }
@@ -62,6 +65,16 @@ func Main(peers ...Subject) {
 	flag.IntVar(&o.mainShards, "shards", 16, "shards of Carillon, but for T1 and T3")
 	flag.StringVar(&o.json, "json", "", "also write the results to this `file`, as JSON")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "gives up after this")
+	flag.StringVar(&o.carillonFlags, "server-flags", "", "further `flags` of carillon server, separated by spaces")
+	flag.IntVar(&o.firstPort, "port", 0, "the first of the servers' 25 ports; 0 takes any that are free")
+	o.setup = plain
+	flag.Func("setups", "the conditions: plain, realistic or slow-disk", func(text string) error {
+		setups, err := parseSetups(text)
+		if err == nil {
+			o.setup = setups[0]
+		}
+		return err
+	})
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -115,7 +128,9 @@ func (o *Options) carillon() Subject {
 	return Subject{
 		Name:    "carillon",
 		Sharded: true,
-		New:     func(shards int) System { return &carillon{binary: o.binary, locked: o.locked, shards: shards} },
+		New: func(c Config) System {
+			return &carillon{binary: o.binary, locked: o.locked, shards: c.Shards, config: c, flags: strings.Fields(o.carillonFlags)}
+		},
 	}
 }
 
@@ -143,7 +158,7 @@ func (o *Options) chosen(all []step) (some []step) {
 
 // measure makes the column of a subject.
 func (o *Options) measure(ctx context.Context, s Subject) (*column, error) {
-	c := &column{Title: s.New(o.mainShards).Title()}
+	c := &column{Title: s.New(Config{}).Title()}
 	for i, stage := range stages {
 		steps := o.chosen(stage)
 		sizes := []int{o.mainShards}
@@ -154,7 +169,7 @@ func (o *Options) measure(ctx context.Context, s Subject) (*column, error) {
 			if len(steps) == 0 {
 				continue
 			}
-			err := o.stage(ctx, s.New(shards), steps, c)
+			err := o.stage(ctx, s.New(o.config(o.setup, shards)), steps, c)
 			if missing := (*exec.Error)(nil); errors.As(err, &missing) && errors.Is(err, exec.ErrNotFound) {
 				c.Title += fmt.Sprintf(" (%s is not installed)", missing.Name)
 				return c, nil
@@ -209,7 +224,8 @@ func (o *Options) start(ctx context.Context, s System, c *column) (*driver, erro
 			return nil, fmt.Errorf("start: %w", err)
 		}
 	}
-	return &driver{s, o, func(format string, args ...any) { c.Notes = append(c.Notes, fmt.Sprintf(format, args...)) }}, nil
+	note := func(format string, args ...any) { c.Notes = append(c.Notes, fmt.Sprintf(format, args...)) }
+	return &driver{System: s, Options: o, note: note, setup: o.setup}, nil
 }
 
 // log tells on standard error how far the run is; the table alone goes to standard output.

@@ -23,11 +23,13 @@ type step struct {
 var stages = [][]step{
 	{{"T1", (*driver).rest}, {"T3", (*driver).pace}},
 	{
+		{"T19 T19a", steady(1000)},
+		{"T19 T19b", steady(5000)},
 		{"T2 T9", (*driver).fires},
 		{"T10", (*driver).burst},
 		{"T8", (*driver).life},
-		{"T4", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 1, 1)},
-		{"T4", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 8, 1)},
+		{"T4 T4a", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 1, 1)},
+		{"T4 T4b", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 8, 1)},
 		{"T5", rate("T5", "schedules/s, 64 callers", "3x NATS", 64, 1)},
 		{"T6", rate("T6", "schedules/s, 512 callers", "4x NATS", 512, 1)},
 		{"T7", rate("T7", "schedules/s, 8 callers with batches of 500", "6x NATS, 1.5x PostgreSQL", 8, 500)},
@@ -75,7 +77,7 @@ func (d *driver) rest(ctx context.Context) ([]Row, error) {
 func (d *driver) pace(ctx context.Context) ([]Row, error) {
 	var mu sync.Mutex
 	var took []time.Duration // guarded by mu
-	ids, due, payload := newIDs(), far(), make([]byte, payloadBytes)
+	ids, due := newIDs(), far()
 	from, err := d.mark()
 	if err != nil {
 		return nil, err
@@ -86,7 +88,7 @@ func (d *driver) pace(ctx context.Context) ([]Row, error) {
 			return err
 		}
 		began := time.Now()
-		err := d.Schedule(ctx, []Timer{{ids.of(i), due(i), payload}})
+		err := d.Schedule(ctx, []Timer{d.timer(ids, i, due(i))})
 		mu.Lock()
 		defer mu.Unlock()
 		took = append(took, time.Since(began))

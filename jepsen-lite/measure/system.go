@@ -41,14 +41,17 @@ type Timer struct {
 	ID      string
 	Due     time.Time
 	Payload []byte
+	// Only a realistic timer has what follows. A system stores it with the timer, and delivers it.
+	ContentType     string
+	Labels, Headers map[string]string
 }
 
 // Subject is a column of the table.
 type Subject struct {
 	// Name is that of -systems.
 	Name string
-	// New makes the system with so many shards.
-	New func(shards int) System
-	// Sharded says that it has any.
+	// New makes the system.
+	New func(Config) System
+	// Sharded says that it has shards.
 	Sharded bool
 }
