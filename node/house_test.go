@@ -163,9 +163,10 @@ var mayImport = map[string][]string{
 		"shard/group", "shard/executor", "shard/recur", "shard/tier", "raftfsm", "raftfsm/cold", "proto/carillonlog/v1",
 	},
 	"shard/tier":               {"raftfsm"},
-	"shard/group":              {"shard/executor"}, // its histograms
+	"shard/group":              {"shard/executor", "shard/fsync"}, // the executor for its histograms
 	"shard/coldstore":          {"raftfsm/cold"},
-	"shard/segment":            {},
+	"shard/segment":            {"shard/fsync"},
+	"shard/fsync":              {},
 	"shard/recur":              {"proto/input"}, // "@every 1d"
 	"shard/ring":               {"proto/carillon/v1"},
 	"shard/executor":           {"raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},

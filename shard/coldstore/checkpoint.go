@@ -113,6 +113,7 @@ func checksumLine(body []byte) []byte {
 	return fmt.Appendf(nil, "%08x\n", crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 }
 
+// syncDir is fsync.Dir on Pebble's file system, where tests inject faults.
 func syncDir(disk vfs.FS, name string) error {
 	dir, err := disk.OpenDir(name)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // A state that is too large to be written again for each snapshot keeps most of itself in files that never change, and
@@ -155,7 +157,7 @@ func writeList(snapshotDir string, list fileList) error {
 		return err
 	}
 	_, err = f.Write(raw)
-	return errors.Join(err, syncAndClose(f), syncDir(filepath.Join(snapshotDir, attachedDir)), syncDir(snapshotDir))
+	return errors.Join(err, syncAndClose(f), fsync.Dir(filepath.Join(snapshotDir, attachedDir)), fsync.Dir(snapshotDir))
 }
 
 // readList returns the files that a snapshot should have; nil if it has none.
@@ -200,11 +202,3 @@ type attachedState struct {
 func (a attachedState) AttachedDir() string { return a.dir }
 
 func syncAndClose(f *os.File) error { return errors.Join(f.Sync(), f.Close()) }
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return syncAndClose(dir)
-}

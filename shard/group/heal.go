@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // A replica whose snapshots are damaged has its log, its term and its vote. It needs no more than the snapshot of
@@ -118,7 +120,7 @@ func storeSnapshot(
 		return err
 	}
 	err = errors.Join(os.RemoveAll(snapshotDir+damagedSuffix), os.Rename(snapshotDir, snapshotDir+damagedSuffix),
-		os.Rename(filepath.Join(received, snapshotsDir), snapshotDir), os.Remove(received), syncDir(dir))
+		os.Rename(filepath.Join(received, snapshotsDir), snapshotDir), os.Remove(received), fsync.Dir(dir))
 	if err != nil {
 		return err
 	}

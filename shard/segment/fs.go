@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // file is an open file of the log.
@@ -39,15 +41,7 @@ func openDir(dir string) (osDir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	return osDir(dir), syncDir(filepath.Dir(dir))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return osDir(dir), fsync.Dir(filepath.Dir(dir))
 }
 
 func (d osDir) path(name string) string { return filepath.Join(string(d), name) }
@@ -90,7 +84,7 @@ func (d osDir) Rename(from, to string) error { return os.Rename(d.path(from), d.
 
 func (d osDir) Remove(name string) error { return os.Remove(d.path(name)) }
 
-func (d osDir) SyncDir() error { return syncDir(string(d)) }
+func (d osDir) SyncDir() error { return fsync.Dir(string(d)) }
 
 // osFile reads through the page cache. A segment is written past it, in whole pages, where the system does that; then
 // no write goes through the cache, for the two do not go together.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -33,7 +35,7 @@ func (d *Dir) TakeKept(name string) (*KeptFile, error) {
 		return nil, nil // most stops leave nothing
 	}
 	raw, err := os.ReadFile(path)
-	err = errors.Join(err, os.Remove(path), syncDir(filepath.Dir(path)))
+	err = errors.Join(err, os.Remove(path), fsync.Dir(filepath.Dir(path)))
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +62,7 @@ func writeFileSync(path string, content []byte) error {
 	if err := os.Rename(path+".new", path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return fsync.Dir(filepath.Dir(path))
 }
 
 // mkdirSync makes a directory, and its parent if need be, so that both survive a crash.
@@ -69,13 +71,5 @@ func mkdirSync(path string) error {
 		return err
 	}
 	parent := filepath.Dir(path)
-	return errors.Join(syncDir(parent), syncDir(filepath.Dir(parent)))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(fsync.Dir(parent), fsync.Dir(filepath.Dir(parent)))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/shard/fsync"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -51,7 +52,7 @@ func (d *Dir) copySteps(from *group.Stores) []func() error {
 	return []func() error{
 		func() error { return copyToBolt(file+".new", from) },
 		func() error { return os.Rename(file+".new", file) },
-		func() error { return syncDir(dir) },
+		func() error { return fsync.Dir(dir) },
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // PrepareReplicas makes the directories of Raft groups and records the new ones, all in one write.
@@ -89,7 +90,7 @@ func (d *Dir) DeleteShard(shard int, version uint64) error {
 		}
 	}
 	path := d.GroupDir(group)
-	if err := errors.Join(os.RemoveAll(path), syncDir(filepath.Dir(path)), d.MarkCurrent(group)); err != nil {
+	if err := errors.Join(os.RemoveAll(path), fsync.Dir(filepath.Dir(path)), d.MarkCurrent(group)); err != nil {
 		return err
 	}
 	return d.update(func(next *Record) { delete(next.Replicas, shard) })
@@ -128,5 +129,5 @@ func (d *Dir) DiscardLog(group uint32) error {
 		return d.segments.Group(group).Forget()
 	}
 	file := d.LogFile(group)
-	return errors.Join(os.Rename(file, file+".damaged"), syncDir(d.GroupDir(group)))
+	return errors.Join(os.Rename(file, file+".damaged"), fsync.Dir(d.GroupDir(group)))
 }
