@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -30,8 +31,11 @@ type farOptions struct {
 	fillLimit   time.Duration
 	readLimit   time.Duration
 	settle      time.Duration
-	fromDisk    bool
+	chosen      []string // of farMeasurements
+	withEmpty   bool
 }
+
+func (o *farOptions) measures(name string) bool { return slices.Contains(o.chosen, name) }
 
 // Far is the command that measures Carillon with many far timers.
 func Far(args []string) {
@@ -66,18 +70,23 @@ func parseFar(args []string) (*farOptions, error) {
 	f.DurationVar(&o.readLimit, "read-limit", 20*time.Second, "give up a count, a list or a forecast after this long")
 	f.DurationVar(&o.settle, "settle", 20*time.Second, "the least time between a fill and the measurements")
 	f.DurationVar(&o.duration, "duration", 5*time.Second, "how long throughput is measured; lateness twice that")
-	f.BoolVar(&o.fromDisk, "from-disk", true, "also measure timers that come from disk, which moves all far timers there")
+	only := f.String("only", strings.Join(farMeasurements, ","), "the `measurements` to make; a fill is always measured")
+	f.BoolVar(&o.withEmpty, "empty", true, "measure an empty cluster first, for the ratios")
 	f.StringVar(&o.json, "json", "", "also write the results to this `file`, as JSON")
 	err := f.Parse(args)
 	if err != nil {
 		return nil, err
 	}
+	o.chosen = strings.Split(*only, ",")
+	isUnknown := func(name string) bool { return !slices.Contains(farMeasurements, name) }
 	o.checkpoints, err = parseCounts(*timers)
 	switch {
 	case err != nil:
 		return nil, err
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q: expected only flags", f.Arg(0))
+	case slices.ContainsFunc(o.chosen, isUnknown):
+		return nil, fmt.Errorf("invalid -only %q: expected some of %s", *only, strings.Join(farMeasurements, ","))
 	case o.duration < time.Second:
 		return nil, fmt.Errorf("invalid -duration %v: expected at least 1s", o.duration)
 	case o.fillLimit < time.Second:
@@ -141,8 +150,11 @@ func (o *farOptions) run(ctx context.Context) (err error) {
 
 // measureEmpty makes the column to which the others are compared. Its fill starts on fresh nodes, too.
 func (o *farOptions) measureEmpty(ctx context.Context) (*column, error) {
-	o.log("measuring an empty cluster")
 	empty := &column{Title: "empty"}
+	if !o.withEmpty {
+		return empty, nil
+	}
+	o.log("measuring an empty cluster")
 	if err := o.onFreshCluster(ctx, empty, (*farCluster).nearSteps); err != nil {
 		return nil, err
 	}
@@ -182,7 +194,7 @@ func (o *farOptions) measureCheckpoints(ctx context.Context, c *farCluster, empt
 		c.column.Title = number(float64(c.progress.Filled))
 		o.log("measuring with %s far timers", c.column.Title)
 		steps := c.nearSteps()
-		if o.fromDisk {
+		if o.measures("disk") {
 			steps = append(steps, c.onDisk)
 		}
 		failed = errors.Join(failed, c.runSteps(ctx, steps...))

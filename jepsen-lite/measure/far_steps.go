@@ -51,18 +51,27 @@ func (c *farCluster) runSteps(ctx context.Context, steps ...farStep) (failed err
 	return failed
 }
 
-// nearSteps are the steps with the usual server flags. Those that leave the nodes with much to do come last.
-func (c *farCluster) nearSteps() []farStep {
-	return []farStep{
-		c.footprint,
-		c.nearLateness,
-		c.churn,
-		c.reads,
-		c.crash("start after kill -9 to the first fire / to fires on all shards, s", "2 s"),
-		c.throughput,
-		c.crash("the same after a kill at the end of that load, s", ""),
-		c.peak,
+// farMeasurements are the names that -only takes, in the order in which they run. Those that leave the nodes with much
+// to do come last.
+var farMeasurements = []string{"memory", "lateness", "churn", "reads", "start", "throughput", "peak", "disk"}
+
+// nearSteps are the chosen steps that have the usual server flags.
+func (c *farCluster) nearSteps() (chosen []farStep) {
+	steps := map[string][]farStep{
+		"memory":     {c.footprint},
+		"lateness":   {c.nearLateness},
+		"churn":      {c.churn},
+		"reads":      {c.reads},
+		"start":      {c.crash("start after kill -9 to the first fire / to fires on all shards, s", "2 s")},
+		"throughput": {c.throughput, c.crash("start after a kill at the end of that load, first / all shards, s", "")},
+		"peak":       {c.peak},
 	}
+	for _, name := range farMeasurements {
+		if c.options.measures(name) {
+			chosen = append(chosen, steps[name]...)
+		}
+	}
+	return chosen
 }
 
 // footprint records the memory and the disk of a node.

@@ -23,7 +23,7 @@ func TestParseFar(t *testing.T) {
 	}
 	for _, args := range []string{
 		"-timers 10M,1M", "-timers 1M,1M", "-timers 5", "-timers M", "-timers 1G",
-		"-shape big", "-due soon", "-nodes 2", "-port 0", "-duration 0s", "-fill-limit 0s",
+		"-shape big", "-due soon", "-nodes 2", "-port 0", "-duration 0s", "-fill-limit 0s", "-only churn,speed",
 	} {
 		fields := strings.Fields(args)
 		if _, err := parseFar(fields); err == nil || !strings.HasPrefix(err.Error(), "invalid "+fields[0]) {
