@@ -162,9 +162,10 @@ var mayImport = map[string][]string{
 	"shard": {
 		"shard/group", "shard/executor", "shard/recur", "shard/tier", "raftfsm", "raftfsm/cold", "proto/carillonlog/v1",
 	},
-	"shard/tier":               {"raftfsm"},
+	"shard/tier":               {"raftfsm", "shard/pace"},
+	"shard/pace":               {},
 	"shard/group":              {"shard/executor", "shard/fsync"}, // the executor for its histograms
-	"shard/coldstore":          {"raftfsm/cold"},
+	"shard/coldstore":          {"raftfsm/cold", "shard/pace"},
 	"shard/segment":            {"shard/fsync"},
 	"shard/fsync":              {},
 	"shard/recur":              {"proto/input"}, // "@every 1d"
@@ -225,6 +226,7 @@ var mayReadClock = map[string]string{
 	"shard/group/group.go":          "the default of Deps",
 	"shard/group/liveness.go":       "hashicorp/raft stamps its last contact by the real clock",
 	"node/internal/memory/guard.go": "it times the garbage collector of the real process",
+	"shard/pace/pace.go":            "it times slices of work in the real process",
 	"shard/executor/options.go":     "the default of LoopOptions",
 	"transport/peer/clock.go":       "deadlines of sockets are kept by the real clock",
 }

@@ -2,11 +2,9 @@ package raftfsm
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
@@ -130,7 +128,7 @@ func (p *spill) inSteps(n int, do func(i int)) {
 // choose takes timers that wake beyond an instant, up to so much memory. It returns the memory of all such timers.
 func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 	v := &p.view
-	var scratch []byte
+	var slots []uint32
 	for slot := range uint32(len(v.pages) * pageSize) {
 		if slot%pageSize == 0 {
 			p.progress.Rest()
@@ -143,12 +141,26 @@ func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 			continue // it could not leave, and would take the place of another in each spill
 		}
 		if far < most {
-			c := v.coldRecordOf(&r)
-			p.timers = append(p.timers, spilled{coldRecord: c, slot: slot, sum: c.sum(&scratch)})
+			slots = append(slots, slot)
 		}
 		far += v.memoryOf(&r)
 	}
+	p.take(slots)
 	return far
+}
+
+// take reads the chosen timers. A spilled is larger than most timers, so their slice is not left to grow.
+func (p *spill) take(slots []uint32) {
+	p.timers = make([]spilled, len(slots))
+	var scratch []byte
+	for i, slot := range slots {
+		if i%moveStep == 0 {
+			p.progress.Rest()
+		}
+		r, t := p.view.at(slot), &p.timers[i]
+		t.coldRecord, t.slot = p.view.coldRecordOf(&r), slot
+		t.sum = t.coldRecord.sum(&scratch)
+	}
 }
 
 func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
@@ -215,7 +227,9 @@ func (p *spill) write() error {
 	if err != nil {
 		return err
 	}
-	var records, summaries, recurring []cold.Change
+	records := make([]cold.Change, 0, len(p.tombstones)) // each timer has one
+	summaries := make([]cold.Change, 0, len(p.tombstones))
+	var recurring []cold.Change
 	var buffer changeBuffer
 	for i := range p.timers {
 		t := &p.timers[i]
@@ -230,9 +244,12 @@ func (p *spill) write() error {
 			p.progress.Rest()
 		}
 	}
-	for _, t := range p.tombstones {
+	for i, t := range p.tombstones {
 		if t.planned {
 			continue
+		}
+		if i%moveStep == 0 {
+			p.progress.Rest()
 		}
 		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
 		records = append(records, cold.Change{Key: key})
@@ -241,7 +258,8 @@ func (p *spill) write() error {
 			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name)})
 		}
 	}
-	return store.Write(p.sorted(records), p.sorted(summaries), p.sorted(recurring))
+	rest := p.progress.Rest
+	return store.Write(rest, sortChanges(records, rest), sortChanges(summaries, rest), sortChanges(recurring, rest))
 }
 
 func (p *spill) openStore() (cold.Store, error) {
@@ -262,37 +280,6 @@ func (p *spill) openStore() (cold.Store, error) {
 	}
 	p.s.cold.store = store
 	return store, nil
-}
-
-// sorted sorts changes by their keys. Where a key is both set and deleted, it is set.
-func (p *spill) sorted(changes []cold.Change) []cold.Change {
-	compared := 0
-	slices.SortFunc(changes, func(a, b cold.Change) int {
-		compared++
-		if compared%sortStep == 0 {
-			p.progress.Rest()
-		}
-		return cmp.Or(bytes.Compare(a.Key, b.Key), len(b.Value)-len(a.Value))
-	})
-	return slices.CompactFunc(changes, func(a, b cold.Change) bool { return bytes.Equal(a.Key, b.Key) })
-}
-
-// changeBuffer holds the keys and values of a write in few allocations.
-type changeBuffer struct{ free []byte }
-
-const changeBufferBytes = 256 << 10
-
-func (c *changeBuffer) add(appendTo func([]byte) []byte) []byte {
-	if cap(c.free) < changeBufferBytes/64 {
-		c.free = make([]byte, 0, changeBufferBytes)
-	}
-	b := appendTo(c.free)
-	c.free = b[len(b):]
-	return slices.Clip(b)
-}
-
-func (c *changeBuffer) key(prefix, name string) []byte {
-	return c.add(func(b []byte) []byte { return append(append(b, prefix...), name...) })
 }
 
 // abandon takes the planned tombstones back after nothing was written, and returns the error of the spill.

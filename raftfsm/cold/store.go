@@ -26,8 +26,9 @@ type Store interface {
 	// View returns the content as it is now. It reads no disk and does not wait for one.
 	View() View
 	// Write makes all changes, or none. Each run is sorted by key and has no key twice; the keys of a run are above
-	// those of the run before. A run may be empty.
-	Write(runs ...[]Change) error
+	// those of the run before. A run may be empty. rest is called after each fraction of a millisecond of work, and may
+	// sleep.
+	Write(rest func(), runs ...[]Change) error
 	// Checkpoint makes the content durable in a directory that does not exist yet. The directory gets plain files only.
 	Checkpoint(dir string) error
 	// DiskBytes is the size of the store's files. It reads no disk and does not wait for one.

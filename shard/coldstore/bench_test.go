@@ -17,7 +17,7 @@ func benchStore(b *testing.B, batches int) cold.Store {
 	stores, _ := newStores(b)
 	store := must(stores.Create())
 	for batch := range batches {
-		check(b, store.Write(timers(batch*benchBatch, benchBatch, benchRecordBytes)))
+		check(b, store.Write(noRest, timers(batch*benchBatch, benchBatch, benchRecordBytes)))
 	}
 	return store
 }
@@ -30,7 +30,7 @@ func BenchmarkWrite(b *testing.B) {
 		b.StopTimer()
 		due, ids := timers(written, benchBatch, benchRecordBytes)
 		b.StartTimer()
-		check(b, store.Write(due, ids))
+		check(b, store.Write(noRest, due, ids))
 		written += benchBatch
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(written), "ns/timer")
@@ -68,7 +68,7 @@ func BenchmarkOpen500Tables(b *testing.B) {
 	stores, _ := newStores(b)
 	store := must(stores.Create())
 	due, _ := timers(0, 500, benchRecordBytes)
-	check(b, store.Write(slices.Collect(slices.Chunk(due, 1))...))
+	check(b, store.Write(noRest, slices.Collect(slices.Chunk(due, 1))...))
 	dir := filepath.Join(b.TempDir(), "checkpoint")
 	check(b, store.Checkpoint(dir))
 	for b.Loop() {

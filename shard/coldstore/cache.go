@@ -2,6 +2,7 @@ package coldstore
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -26,6 +27,8 @@ type Cache struct {
 	openTables int
 	// compacting has an element while a compaction runs. Stores get their turn in the order in which they asked.
 	compacting chan struct{}
+	// storesBehind counts the stores whose compactions are overdue.
+	storesBehind atomic.Int32
 
 	mu sync.Mutex
 	// What follows is guarded by mu.

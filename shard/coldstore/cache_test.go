@@ -27,7 +27,7 @@ func TestCacheFollowsWhatTheStoresWant(t *testing.T) {
 		for i := range records {
 			records[i].Key[0] = 'i'
 		}
-		check(t, large.Write(records))
+		check(t, large.Write(noRest, records))
 		if got, want := cache.Stats().Capacity, int64(minCacheBytes+cacheStep); got != want {
 			t.Errorf("got a capacity of %d with 25 MiB of IDs, want %d", got, want)
 		}
@@ -55,7 +55,7 @@ func TestAbsentIDsAreAnsweredFromTheCacheEvenAfterScans(t *testing.T) {
 		store := must(stores.Create())
 		const count = 4000
 		due, ids := timers(0, count, 8<<10) // twice the cache
-		check(t, store.Write(due, ids))
+		check(t, store.Write(noRest, due, ids))
 		synctest.Wait()
 		view := store.View()
 		defer view.Close()

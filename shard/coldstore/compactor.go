@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // A pause follows each failure of background work. Pebble would try again at once, and spin on a full disk.
@@ -18,11 +19,15 @@ const (
 	longestPause = 5 * time.Minute
 )
 
+// behindDepth is how many tables overlap in level 0 of a store whose compactions are overdue. One is due at 8.
+const behindDepth = 12
+
 // compactor decides when the compactions of one store run: one at a time in the whole node, not soon after a failure,
-// and never after damage. It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
+// and never after damage. They are paced unless a store of the node is behind, since that store waits for the same turn.
+// It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
 // Pebble's own scheduler knows one store only, and polls ten times a second.
 type compactor struct {
-	turn    chan struct{} // Cache.compacting
+	node    *Cache
 	health  *health
 	wanted  chan struct{} // Pebble has a compaction waiting
 	done    chan struct{} // the compaction that was granted has ended
@@ -30,11 +35,17 @@ type compactor struct {
 	running sync.WaitGroup
 	// failure is the error of the last compaction; nil if it has succeeded.
 	failure atomic.Pointer[error]
+	// pacer is that of the compaction that was granted.
+	pacer *pace.Pacer
+
+	mu sync.Mutex
+	// behind says that the store counts in Cache.storesBehind. Guarded by mu.
+	behind bool
 }
 
-func newCompactor(turn chan struct{}, health *health) *compactor {
+func newCompactor(node *Cache, health *health) *compactor {
 	return &compactor{
-		turn:    turn,
+		node:    node,
 		health:  health,
 		wanted:  make(chan struct{}, 1),
 		done:    make(chan struct{}, 1),
@@ -42,7 +53,7 @@ func newCompactor(turn chan struct{}, health *health) *compactor {
 	}
 }
 
-func (c *compactor) start(db pebble.DBForCompaction) {
+func (c *compactor) start(db *pebble.DB) {
 	c.running.Go(func() {
 		for {
 			select {
@@ -59,7 +70,29 @@ func (c *compactor) start(db pebble.DBForCompaction) {
 func (c *compactor) stop() {
 	close(c.stopped)
 	c.running.Wait()
+	c.setBehind(func() bool { return false })
 }
+
+// noteDepth is called after each change to the store's tables.
+func (c *compactor) noteDepth(db *pebble.DB) {
+	c.setBehind(func() bool { return db.Metrics().Levels[0].Sublevels >= behindDepth })
+}
+
+// setBehind asks under the lock, so that an older answer never replaces a newer one.
+func (c *compactor) setBehind(isBehind func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	was := c.behind
+	c.behind = isBehind()
+	switch {
+	case c.behind && !was:
+		c.node.storesBehind.Add(1)
+	case was && !c.behind:
+		c.node.storesBehind.Add(-1)
+	}
+}
+
+func (c *compactor) mustHurry() bool { return c.node.storesBehind.Load() > 0 || c.isStopped() }
 
 func (c *compactor) isStopped() bool {
 	select {
@@ -71,19 +104,21 @@ func (c *compactor) isStopped() bool {
 }
 
 // compactAll grants compactions until Pebble declines one. Only then will Pebble call TrySchedule again.
-func (c *compactor) compactAll(db pebble.DBForCompaction) {
+func (c *compactor) compactAll(db *pebble.DB) {
 	pause := firstPause
 	for !c.isStopped() && c.health.damage() == nil {
 		select {
-		case c.turn <- struct{}{}:
+		case c.node.compacting <- struct{}{}:
 		case <-c.stopped:
 			return
 		}
+		c.pacer = pace.New(c.mustHurry)
 		accepted := db.Schedule(c)
 		if accepted {
 			<-c.done
+			c.noteDepth(db)
 		}
-		<-c.turn
+		<-c.node.compacting
 		if !accepted {
 			return
 		}
@@ -152,11 +187,13 @@ func (c *compactor) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	return false, nil
 }
 
+// CumulativeStats is called by a compaction after every 128 keys, without a lock.
+func (c *compactor) CumulativeStats(pebble.CompactionGrantHandleStats) { c.pacer.Rest() }
+
 func (c *compactor) Done() { c.done <- struct{}{} }
 
-func (*compactor) Register(int, pebble.DBForCompaction)              {}
-func (*compactor) Unregister()                                       {}
-func (*compactor) UpdateGetAllowedWithoutPermission()                {}
-func (*compactor) Started()                                          {}
-func (*compactor) MeasureCPU(pebble.CompactionGoroutineKind)         {}
-func (*compactor) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (*compactor) Register(int, pebble.DBForCompaction)      {}
+func (*compactor) Unregister()                               {}
+func (*compactor) UpdateGetAllowedWithoutPermission()        {}
+func (*compactor) Started()                                  {}
+func (*compactor) MeasureCPU(pebble.CompactionGoroutineKind) {}

@@ -41,7 +41,7 @@ func wantUnusable(t *testing.T, store cold.Store) {
 	_, err := view.Get([]byte("z"))
 	wantDamaged(t, "Get", err)
 	wantDamaged(t, "Scan", view.Scan([]byte("y"), []byte("z"), func(_, _ []byte) bool { return true }))
-	wantDamaged(t, "Write", store.Write([]cold.Change{{Key: []byte("z")}}))
+	wantDamaged(t, "Write", store.Write(noRest, []cold.Change{{Key: []byte("z")}}))
 	wantDamaged(t, "Checkpoint", store.Checkpoint(filepath.Join(t.TempDir(), "checkpoint")))
 }
 
@@ -60,7 +60,7 @@ func smallCheckpoint(t *testing.T, stores *Stores) (dir string, items []cold.Cha
 	store := must(stores.Create())
 	defer store.Close()
 	due, ids := timers(0, 5, 20)
-	check(t, store.Write(due, ids))
+	check(t, store.Write(noRest, due, ids))
 	dir = filepath.Join(t.TempDir(), "checkpoint")
 	check(t, store.Checkpoint(dir))
 	return dir, slices.Concat(due, ids)
@@ -149,7 +149,7 @@ func TestDamageToALiveTableIsReported(t *testing.T) {
 				store := must(stores.Create())
 				synctest.Wait() // or Pebble's first look at the store may open the table before it is removed
 				due, _ := timers(0, 500, 100)
-				check(t, store.Write(due))
+				check(t, store.Write(noRest, due))
 				harm(t, tablesOf(store)[0], disk)
 				_, err := storeContent(store)
 				wantDamaged(t, "Scan", err)
@@ -162,7 +162,7 @@ func TestDamageToALiveTableIsReported(t *testing.T) {
 func TestCheckpointOfAStoreThatHasLostATableFails(t *testing.T) {
 	stores, _ := newStores(t)
 	store := must(stores.Create())
-	check(t, store.Write(timers(0, 5, 20)))
+	check(t, store.Write(noRest, timers(0, 5, 20)))
 	check(t, os.Remove(tablesOf(store)[0]))
 	dir := filepath.Join(t.TempDir(), "checkpoint")
 	wantDamaged(t, "Checkpoint", store.Checkpoint(dir))
@@ -174,10 +174,10 @@ func TestDamageThatACompactionMeetsIsReportedLater(t *testing.T) {
 		stores, disk := newStores(t)
 		store := must(stores.Create())
 		due, _ := timers(0, 500, 100)
-		check(t, store.Write(due))
+		check(t, store.Write(noRest, due))
 		flipByte(t, tablesOf(store)[0], 30_000) // in a block that no write looks at
 		for range overlapsForCompaction - 1 {
-			check(t, store.Write(deletesOf(due[:1])))
+			check(t, store.Write(noRest, deletesOf(due[:1])))
 		}
 		synctest.Wait()
 		wantUnusable(t, store)

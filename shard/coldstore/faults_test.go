@@ -105,10 +105,12 @@ func failEachCall(t *testing.T, cause error, kinds []errorfs.OpKind) {
 	failEachStep(t, disk, cause, kinds, create, func() { wantStores(0) })
 
 	oldDue, oldIDs := timers(0, 20, 100)
-	check(t, store.Write(oldDue, oldIDs))
+	check(t, store.Write(noRest, oldDue, oldIDs))
 	size := store.DiskBytes()
 	due, ids := timers(20, 200, 100)
-	write := func() error { return store.Write(sorted(deletesOf(oldDue), due), sorted(deletesOf(oldIDs), ids)) }
+	write := func() error {
+		return store.Write(noRest, sorted(deletesOf(oldDue), due), sorted(deletesOf(oldIDs), ids))
+	}
 	failEachStep(t, disk, cause, kinds, write, func() {
 		wantStoreContent(t, store, slices.Concat(oldDue, oldIDs))
 		if tables := tablesOf(store); len(tables) != 2 || store.DiskBytes() != size {
@@ -134,7 +136,7 @@ func TestViewRecoversFromALackOfDescriptors(t *testing.T) {
 		store := must(stores.Create())
 		synctest.Wait() // or Pebble's first look at the store may open the tables
 		due, ids := timers(0, 5, 20)
-		check(t, store.Write(due, ids))
+		check(t, store.Write(noRest, due, ids))
 		view := store.View()
 		defer view.Close()
 
@@ -198,7 +200,7 @@ func TestViewSizeAndCloseDoNotWaitForTheDisk(t *testing.T) {
 		stores, disk := newStores(t)
 		store := must(stores.Create())
 		due, _ := timers(0, 5, 20)
-		check(t, store.Write(due))
+		check(t, store.Write(noRest, due))
 		old := store.View()
 		must(old.Get(due[0].Key))
 
@@ -218,7 +220,7 @@ func TestViewSizeAndCloseDoNotWaitForTheDisk(t *testing.T) {
 		var err error
 		writer.Go(func() {
 			defer close(written)
-			err = store.Write(deletesOf(due[:2]))
+			err = store.Write(noRest, deletesOf(due[:2]))
 		})
 		select {
 		case <-hanging:

@@ -50,6 +50,8 @@ func newStoresWith(t testing.TB, cache *Cache) (*Stores, *faults) {
 	return stores, disk
 }
 
+func noRest() {}
+
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -151,7 +153,7 @@ const overlapsForCompaction = 9
 func writeUntilCompaction(t testing.TB, store cold.Store) []cold.Change {
 	due, ids := timers(0, 50, 100)
 	for range overlapsForCompaction {
-		check(t, store.Write(due, ids))
+		check(t, store.Write(noRest, due, ids))
 	}
 	return slices.Concat(due, ids)
 }

@@ -91,8 +91,8 @@ func (r *modelRun) run(prefix byte) []cold.Change {
 
 func (r *modelRun) write() {
 	due, ids := r.run('d'), r.run('i')
-	check(r.t, r.store.real.Write(due, ids))
-	check(r.t, r.store.model.Write(due, ids))
+	check(r.t, r.store.real.Write(noRest, due, ids))
+	check(r.t, r.store.model.Write(noRest, due, ids))
 }
 
 // replaceView takes a view. If there are several already, it checks and closes one, which may be very old.
@@ -163,7 +163,7 @@ func TestViewsAndCheckpointsBesideWritesSeeWholeWrites(t *testing.T) {
 		for i := range due {
 			due[i].Value, ids[i].Value = []byte{generation}, []byte{generation}
 		}
-		return store.Write(due, ids)
+		return store.Write(noRest, due, ids)
 	}
 	wantWhole := func(store cold.Store) {
 		items := must(storeContent(store))

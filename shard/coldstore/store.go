@@ -47,7 +47,7 @@ func openStore(owner *Stores, name string, fill func(*files) error) (*store, err
 
 	s := &store{owner: owner, name: name, health: &health{logger: owner.logger}}
 	s.files = newFiles(owner.disk, filepath.Join(owner.dir, name), s.health)
-	s.compactor = newCompactor(owner.cache.compacting, s.health)
+	s.compactor = newCompactor(owner.cache, s.health)
 	if err := owner.disk.MkdirAll(s.files.dir, dirMode); err != nil {
 		return nil, err
 	}

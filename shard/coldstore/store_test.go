@@ -20,8 +20,8 @@ func TestWriteRefusesKeysOutOfOrder(t *testing.T) {
 	stores, _ := newStores(t)
 	store := must(stores.Create())
 	due, ids := timers(0, 2, 8)
-	wantPassing(t, store.Write(ids, due))
-	wantPassing(t, store.Write([]cold.Change{due[0], due[0]}))
+	wantPassing(t, store.Write(noRest, ids, due))
+	wantPassing(t, store.Write(noRest, []cold.Change{due[0], due[0]}))
 	wantStoreContent(t, store, nil)
 }
 
@@ -39,10 +39,10 @@ func TestClosedStoreIsRemovedAfterItsLastView(t *testing.T) {
 		stores, _ := newStores(t)
 		closed := must(stores.Create())
 		due, ids := timers(0, 5, 20)
-		check(t, closed.Write(due, ids))
+		check(t, closed.Write(noRest, due, ids))
 		view := closed.View()
 		closed.Close()
-		wantPassing(t, closed.Write(due))
+		wantPassing(t, closed.Write(noRest, due))
 		wantPassing(t, closed.Checkpoint(filepath.Join(t.TempDir(), "checkpoint")))
 		pass(time.Hour)
 		wantContent(t, view, slices.Concat(due, ids))
@@ -66,7 +66,7 @@ func TestRemoveStaleNeitherWaitsNorTouchesOpenStores(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(stale, "000001.sst"), nil, 0o600))
 		store := must(stores.Create())
 		due, _ := timers(0, 5, 20)
-		check(t, store.Write(due))
+		check(t, store.Write(noRest, due))
 
 		resume := make(chan struct{})
 		disk.set(func(op errorfs.Op) error {
@@ -124,7 +124,7 @@ func TestDeletesFreeTheDisk(t *testing.T) {
 				stores, _ := newStores(t)
 				store := must(stores.Create())
 				due, _ := timers(0, count, 1024)
-				check(t, store.Write(due))
+				check(t, store.Write(noRest, due))
 				full := store.DiskBytes()
 				var deleted, kept []cold.Change
 				for n, change := range due {
@@ -135,7 +135,7 @@ func TestDeletesFreeTheDisk(t *testing.T) {
 					}
 				}
 				pass(time.Hour)
-				check(t, store.Write(deletesOf(deleted)))
+				check(t, store.Write(noRest, deletesOf(deleted)))
 				pass(2 * reclaimDelay)
 
 				var onDisk int64
@@ -157,7 +157,7 @@ func TestTrickleLeavesFewTables(t *testing.T) {
 		store := must(stores.Create())
 		due, _ := timers(0, 200, 8)
 		for n := range due {
-			check(t, store.Write(due[n:n+1]))
+			check(t, store.Write(noRest, due[n:n+1]))
 			synctest.Wait()
 		}
 		if n := len(tablesOf(store)); n > 70 {
@@ -214,7 +214,7 @@ func TestCheckpointOfAStoreThatWasOnlyOpened(t *testing.T) {
 	}
 
 	store := must(stores.Open(dir))
-	check(t, store.Write(deletesOf(items[:1])))
+	check(t, store.Write(noRest, deletesOf(items[:1])))
 	dir = filepath.Join(t.TempDir(), "checkpoint")
 	check(t, store.Checkpoint(dir))
 	check(t, readCheckpoint(t, stores, dir, items[1:]))

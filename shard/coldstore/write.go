@@ -14,8 +14,11 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
+// keysBetweenRests is how many keys take about 100 µs.
+const keysBetweenRests = 128
+
 // Write implements cold.Store.
-func (s *store) Write(runs ...[]cold.Change) error {
+func (s *store) Write(rest func(), runs ...[]cold.Change) error {
 	if err := s.acquire(); err != nil {
 		return err
 	}
@@ -30,10 +33,11 @@ func (s *store) Write(runs ...[]cold.Change) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	if err := s.writeTables(tables); err != nil {
+	if err := s.writeTables(tables, rest); err != nil {
 		return fmt.Errorf("write to cold store: %w", s.health.classify(err))
 	}
 	s.reclaimer.notify()
+	s.compactor.noteDepth(s.db)
 	s.resizeCache()
 	return nil
 }
@@ -88,7 +92,7 @@ func cutIntoTables(run []cold.Change) (tables [][]cold.Change) {
 	return tables
 }
 
-func (s *store) writeTables(tables [][]cold.Change) (err error) {
+func (s *store) writeTables(tables [][]cold.Change, rest func()) (err error) {
 	var names []string
 	defer func() {
 		if err != nil {
@@ -107,7 +111,7 @@ func (s *store) writeTables(tables [][]cold.Change) (err error) {
 		s.tablesWritten++
 		name := path.Join(liveDir, fmt.Sprintf("new-%d%s", s.tablesWritten, tableSuffix))
 		names = append(names, name)
-		if err := s.writeTable(name, changes); err != nil {
+		if err := s.writeTable(name, changes, rest); err != nil {
 			return err
 		}
 	}
@@ -138,7 +142,7 @@ func (s *store) attachIfSmall(changes []cold.Change, previous []byte) ([]cold.Ch
 	return changes, neighbors.Close()
 }
 
-func (s *store) writeTable(name string, changes []cold.Change) error {
+func (s *store) writeTable(name string, changes []cold.Change, rest func()) error {
 	file, err := s.files.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
@@ -146,7 +150,10 @@ func (s *store) writeTable(name string, changes []cold.Change) error {
 	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: syncBytes})
 	options := s.options.MakeWriterOptions(0, pebbleFormat.MaxTableFormat())
 	table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), options)
-	for _, change := range changes {
+	for i, change := range changes {
+		if i%keysBetweenRests == 0 {
+			rest()
+		}
 		if change.Value == nil {
 			err = table.Delete(change.Key)
 		} else {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // justInTime is how far ahead timers are loaded while memory is nearly gone.
@@ -16,7 +17,7 @@ const justInTime = time.Second
 //
 // While memory is nearly gone, a replica loads only what is about to fire, and only in the place of timers that have left
 // its table since. So queues with workers go on, until the timers of a queue without one have taken all the places.
-func (t *Tier) loadOnce(ctx context.Context) (more bool) {
+func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
 	now, hasMemory, stalled := t.d.Now(), t.d.MayLoad(), false
 	until := now.Add(t.c.Horizon / 2).UnixMilli()
 	switch {
@@ -33,9 +34,13 @@ func (t *Tier) loadOnce(ctx context.Context) (more bool) {
 			continue
 		}
 		m.use(ctx, func(context.Context) {
-			loaded, rest, _ := m.table.Load(until, progress{log: m.log}) // an error has stopped the replica, which logs it
+			// An error has stopped the replica, which logs it.
+			loaded, hasMore, _ := m.table.Load(until, progress{Pacer: pacer, log: m.log})
 			t.loaded.Add(uint64(loaded))
-			more = more || rest
+			more = more || hasMore
+			if loaded > 0 && t.loaderHasTime(m) {
+				pacer.Rest()
+			}
 		})
 	}
 	t.noteStall(stalled)
@@ -43,6 +48,12 @@ func (t *Tier) loadOnce(ctx context.Context) (more bool) {
 		t.noteReturn()
 	}
 	return more
+}
+
+// loaderHasTime says that the loader has used less than half of its lead, which is half the horizon, on a replica.
+func (t *Tier) loaderHasTime(m *Member) bool {
+	next := m.table.ColdStats().NextWake
+	return next == 0 || next > t.d.Now().Add(t.c.Horizon/4).UnixMilli()
 }
 
 // returning follows the timers that come back from disk because the Budget is Off.

@@ -30,7 +30,7 @@ func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
 		return false
 	}
 	next.use(ctx, func(ctx context.Context) {
-		err := next.table.Scrub(pacer(ctx)) // an error has stopped the replica, which logs it
+		err := next.table.Scrub(scrubPace(ctx)) // an error has stopped the replica, which logs it
 		if err == nil && ctx.Err() == nil {
 			t.scrubs.Add(1)
 			progress{log: next.log}.Step("scrub-done")
@@ -40,8 +40,8 @@ func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
 	return true
 }
 
-// pacer returns the pace of a scrub that ends with a context.
-func pacer(ctx context.Context) func(bytes int) bool {
+// scrubPace returns the pace of a scrub that ends with a context.
+func scrubPace(ctx context.Context) func(bytes int) bool {
 	read := 0
 	return func(bytes int) bool {
 		read += bytes

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 const (
@@ -13,6 +14,8 @@ const (
 	spillShare    = 8
 	minSpillBytes = 2 << 20
 	maxSpillBytes = 16 << 20
+	// Spills are behind once the node has 1/behindShare more than its budget, and at least minSpillBytes more.
+	behindShare = 4
 	// checkpointWait is how long a spill waits for the checkpoint of a snapshot. The other replicas wait with it.
 	checkpointWait = 5 * time.Second
 	// Once a node has timers on disk, a replica that is calm spills all but 1/calmShare of the budget: what stays in
@@ -57,20 +60,15 @@ type candidate struct {
 // spillOnce spills the replica that needs it most, if any does.
 func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 	now := t.d.Monotonic()
-	budget := t.c.Budget
-	if budget == Off {
-		budget = DefaultConfig().Budget // for tombstones
-	}
-	var largest, calm, unused candidate
-	var total int64
+	budget := t.spillBudget()
+	var largest, mostTimers, calm, unused candidate
+	var total, far, mostFarBytes int64
 	onDisk := false
 	for _, m := range t.all() {
-		stats := m.table.ColdStats()
-		if t.c.Budget == Off {
-			stats.FarBytes = 0
-		}
+		stats := t.statsOf(m)
 		c := candidate{member: m, bytes: stats.Reclaimable()}
 		total += c.bytes
+		far += stats.FarBytes
 		onDisk = onDisk || stats.Timers > 0
 		m.requestOwedSnapshot(now)
 		isCalm := m.spills.isCalm(now, c.bytes)
@@ -80,6 +78,9 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 		if c.bytes > largest.bytes {
 			largest = c
 		}
+		if stats.FarBytes > mostFarBytes {
+			mostFarBytes, mostTimers = stats.FarBytes, c
+		}
 		if isCalm && c.bytes > max(calm.bytes, budget/calmShare) {
 			calm = c
 		}
@@ -88,8 +89,11 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 		}
 	}
 	switch {
-	case largest.member != nil && total > budget:
+	case largest.member != nil && total > max(budget, minSpillBytes):
 		t.spill(ctx, largest, now)
+	case mostTimers.member != nil && far > budget:
+		// Below minSpillBytes only timers count. Else a small budget would cause a write for each round of the loader.
+		t.spill(ctx, mostTimers, now)
 	case calm.member != nil && onDisk:
 		t.spill(ctx, calm, now)
 	case unused.member != nil:
@@ -98,6 +102,33 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 		return false
 	}
 	return true
+}
+
+// spillBudget is how much the node may have that a spill would free.
+func (t *Tier) spillBudget() int64 {
+	if t.c.Budget == Off {
+		return DefaultConfig().Budget // for tombstones
+	}
+	return t.c.Budget
+}
+
+// statsOf counts as far only what may be spilled.
+func (t *Tier) statsOf(m *Member) raftfsm.ColdStats {
+	stats := m.table.ColdStats()
+	if t.c.Budget == Off {
+		stats.FarBytes = 0
+	}
+	return stats
+}
+
+// spillsAreBehind says that far timers come faster than paced spills take them away, or that memory is nearly gone.
+func (t *Tier) spillsAreBehind() bool {
+	var total int64
+	for _, m := range t.all() {
+		total += t.statsOf(m).Reclaimable()
+	}
+	budget := t.spillBudget()
+	return total-budget > max(budget/behindShare, minSpillBytes) || !t.d.MayLoad()
 }
 
 // spill spills a replica, unless its estimate turns out to be more than twice the truth.
@@ -109,10 +140,10 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 	}
 	m.spills.notBefore = now.Add(tick)
 	m.use(ctx, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // nothing else in a spill waits
+		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // nothing else in a spill looks at it
 		defer cancel()
 		before := m.table.ColdStats()
-		moved, err := m.table.Spill(ctx, limits, progress{log: m.log})
+		moved, err := m.table.Spill(ctx, limits, progress{Pacer: pace.New(t.spillsAreBehind), log: m.log})
 		after := m.table.ColdStats()
 		discarded := before.DiskBytes > 0 && after.DiskBytes == 0
 		t.noteSpilled(moved)

@@ -4,6 +4,8 @@
 // store is opened. Beyond it the replica that has most is spilled, one at a time, which bounds the memory and the
 // processor time that spills take.
 //
+// Spills and loads are paced (shard/pace), unless they are behind.
+//
 // Goroutines: Run starts three and waits for them. They spill, load and scrub; the loader has its own, so that it never
 // waits for the others. Any goroutine may call any method.
 package tier
@@ -11,13 +13,13 @@ package tier
 import (
 	"context"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // Off is the Budget with which nothing is spilled, and what is on disk comes back.
@@ -125,7 +127,10 @@ const tick = 250 * time.Millisecond
 func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { repeat(ctx, tick, t.spillOnce) })
-	loops.Go(func() { repeat(ctx, tick, t.loadOnce) })
+	loops.Go(func() {
+		pacer := pace.New(nil) // of all rounds, since the rounds of a herd follow each other at once
+		repeat(ctx, tick, func(ctx context.Context) bool { return t.loadOnce(ctx, pacer) })
+	})
 	loops.Go(func() { repeat(ctx, MinScrubEvery, t.scrubOnce) })
 	loops.Wait()
 }
@@ -229,8 +234,9 @@ func (m *Member) use(ctx context.Context, work func(context.Context)) {
 }
 
 // progress implements raftfsm.Progress.
-type progress struct{ log *slog.Logger }
-
-func (progress) Rest() { runtime.Gosched() }
+type progress struct {
+	*pace.Pacer
+	log *slog.Logger
+}
 
 func (p progress) Step(name string) { p.log.Debug("cold tier step", "step", name) }

@@ -15,6 +15,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/raftfsm/cold/coldtest"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // node is a running Tier.
@@ -191,6 +192,45 @@ func TestTimersAreLoadedAtHalfTheHorizon(t *testing.T) {
 	})
 }
 
+// With a budget of 0, each round of the loader once caused a write for its tombstones, and compactions without end.
+func TestAFewTombstonesWaitForCalm(t *testing.T) {
+	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(1, 48*time.Hour)
+		for i := range 10 {
+			r.schedule(1, 2*time.Minute+time.Duration(i)*time.Second)
+		}
+		wait(101 * time.Second)
+		if stats := r.ColdStats(); stats.Timers != 1 || stats.Tombstones != 10 {
+			t.Errorf("while timers are loaded: %+v, want 1 timer and 10 tombstones", stats)
+		}
+		wait(calmTime)
+		if stats := r.ColdStats(); stats.Tombstones != 0 {
+			t.Errorf("calm: %+v, want no tombstones", stats)
+		}
+	})
+}
+
+func TestSpillsAreBehindWellOverTheBudgetOrWithoutMemory(t *testing.T) {
+	t.Parallel()
+	n := &node{t: t}
+	n.Tier = New(withBudget(100<<10), Deps{Now: time.Now, MayLoad: func() bool { return !n.noMemory.Load() }})
+	r := n.add()
+	r.schedule(200, 48*time.Hour)
+	if n.spillsAreBehind() {
+		t.Error("spills are behind just over the budget")
+	}
+	n.noMemory.Store(true)
+	if !n.spillsAreBehind() {
+		t.Error("spills are not behind without memory")
+	}
+	n.noMemory.Store(false)
+	r.schedule(minSpillBytes>>10, 48*time.Hour)
+	if !n.spillsAreBehind() {
+		t.Errorf("spills are not behind with %+v", r.ColdStats())
+	}
+}
+
 // Without memory, a backlog must not grow, and timers that workers take must still come.
 func TestWithoutMemoryTheLoaderOnlyReplacesWhatHasGone(t *testing.T) {
 	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
@@ -243,7 +283,7 @@ func TestOffBringsEverythingBack(t *testing.T) {
 	inBubble(t, withBudget(Off), func(n *node) {
 		r := n.newReplica()
 		r.schedule(300, 48*time.Hour)
-		quiet := progress{log: n.d.Logger}
+		quiet := progress{Pacer: pace.New(nil), log: n.d.Logger}
 		if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 300 || err != nil {
 			t.Fatalf("%d timers were spilled: %v", moved, err)
 		}

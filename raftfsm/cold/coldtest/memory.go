@@ -89,7 +89,7 @@ func (s *store) View() cold.View {
 	return &view{owner: s.owner, items: s.items}
 }
 
-func (s *store) Write(runs ...[]cold.Change) error {
+func (s *store) Write(_ func(), runs ...[]cold.Change) error {
 	if err := call(s.owner.BeforeWrite); err != nil {
 		return err
 	}
