@@ -42,9 +42,9 @@ func (c *coldTier) mayHave(namespace, id string) bool {
 	if c.namespaces[namespace] == nil || c.store == nil {
 		return false
 	}
-	var buffer [MaxNamespaceBytes + 1 + MaxIDBytes]byte
-	name := borrow(append(append(append(buffer[:0], namespace...), 0), id...))
-	return !c.absent.has(name) && c.hidden[name] == 0
+	c.key = append(append(append(append(c.key[:0], summaryPrefix...), namespace...), 0), id...)
+	name := nameInKey(c.key)
+	return c.store.MayHave(c.key) && !c.absent.has(name) && c.hidden[name] == 0
 }
 
 // faultIn looks for a target in the store, under the lock.
@@ -79,7 +79,7 @@ func (f *FSM) takeFetched(name string, found *coldRecord) {
 
 // want adds a timer to the names that are to be fetched, if it may be cold.
 func (s *state) want(names []string, namespace, id string) []string {
-	if id == "" || s.cold.timers == 0 || s.findInTable(namespace, id).pending || !s.cold.mayHave(namespace, id) {
+	if id == "" || s.cold.timers == 0 || !s.cold.mayHave(namespace, id) || s.findInTable(namespace, id).pending {
 		return names
 	}
 	return append(names, coldName(namespace, id))

@@ -79,6 +79,8 @@ type coldTier struct {
 	hidden     map[string]int32
 	// absent has names that the store is known not to have.
 	absent recentNames
+	// key is the buffer of mayHave.
+	key []byte
 	// held are the slots that wait for the loader.
 	held positionHeap[uint32]
 

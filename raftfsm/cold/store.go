@@ -25,6 +25,9 @@ type Stores interface {
 type Store interface {
 	// View returns the content as it is now. It reads no disk and does not wait for one.
 	View() View
+	// MayHave is false only if the store has no such key, counting the writes that have returned. It reads no disk and does
+	// not wait for one. It may be true for any key.
+	MayHave(key []byte) bool
 	// Write makes all changes, or none. Each run is sorted by key and has no key twice; the keys of a run are above
 	// those of the run before. A run may be empty. rest is called after each fraction of a millisecond of work, and may
 	// sleep.
@@ -34,7 +37,7 @@ type Store interface {
 	// DiskBytes is the size of the store's files. It reads no disk and does not wait for one.
 	DiskBytes() int64
 	// Close discards the store when its last view is closed and its last call has returned. It does not wait. Later
-	// calls of Write and Checkpoint fail; View must not be called any more.
+	// calls of Write and Checkpoint fail; View and MayHave must not be called any more.
 	Close()
 }
 
@@ -43,7 +46,7 @@ type Change struct{ Key, Value []byte }
 
 // View is the content of a store at one instant. It is for one goroutine at a time.
 type View interface {
-	// Get returns a copy of a key's value; nil if there is none. Most keys that are asked for do not exist.
+	// Get returns a copy of a key's value; nil if there is none. Many keys that are asked for do not exist.
 	Get(key []byte) ([]byte, error)
 	// Scan visits the keys from a key on and below another, in order, until visit returns false. Key and value are
 	// valid until visit returns. visit may call Get.

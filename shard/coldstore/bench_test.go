@@ -17,7 +17,7 @@ func benchStore(b *testing.B, batches int) cold.Store {
 	stores, _ := newStores(b)
 	store := must(stores.Create())
 	for batch := range batches {
-		check(b, store.Write(noRest, timers(batch*benchBatch, benchBatch, benchRecordBytes)))
+		check(b, addTimers(store, batch*benchBatch, benchBatch, benchRecordBytes))
 	}
 	return store
 }

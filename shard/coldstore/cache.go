@@ -14,19 +14,24 @@ const (
 	// minCacheBytes is the capacity that a cache starts with, and cacheStep the unit in which it grows.
 	minCacheBytes = 16 << 20
 	cacheStep     = 1 << 20
+	// filterPercent is how much of that growth the stores' own filters may take.
+	filterPercent = 75
 
 	defaultOpenTables = 2000
 	minOpenTables     = 32
 	fileCacheShards   = 4
 )
 
-// Cache is what the stores of one node share: the cache of blocks, the open files, and the turn to compact.
+// Cache is what the stores of one node share: the cache of blocks, the memory for their filters, the open files, and the
+// turns to compact and to build a filter.
 // It takes no memory until a store is opened, and then grows and shrinks with what the stores hold.
 type Cache struct {
 	maxBytes   int64
 	openTables int
 	// compacting has an element while a compaction runs. Stores get their turn in the order in which they asked.
 	compacting chan struct{}
+	// filtering is the same for building a filter.
+	filtering chan struct{}
 	// storesBehind counts the stores whose compactions are overdue.
 	storesBehind atomic.Int32
 
@@ -35,6 +40,7 @@ type Cache struct {
 	blocks     *pebble.Cache // nil before the first store and after Close
 	tables     *pebble.FileCache
 	wanted     int64 // by all stores together
+	filters    int64 // the size of the stores' own filters, by which the blocks get less
 	growth     int64 // of the capacity, above minCacheBytes
 	undoGrowth func()
 	closed     bool
@@ -44,8 +50,10 @@ type Cache struct {
 type CacheStats struct {
 	Bytes    int64 // held now
 	Capacity int64 // what it may hold now
-	Hits     int64
-	Misses   int64
+	// FilterBytes is the size of the stores' own filters. They are in the Go heap, and do not count in Bytes.
+	FilterBytes int64
+	Hits        int64
+	Misses      int64
 }
 
 // NewCache returns a cache that grows from 16 MiB to at most maxBytes, and keeps at most openTables files open.
@@ -61,6 +69,7 @@ func NewCache(maxBytes int64, openTables int) *Cache {
 		maxBytes:   max(maxBytes, minCacheBytes),
 		openTables: max(openTables, minOpenTables),
 		compacting: make(chan struct{}, 1),
+		filtering:  make(chan struct{}, 1),
 		undoGrowth: func() {},
 	}
 }
@@ -74,10 +83,11 @@ func (c *Cache) Stats() CacheStats {
 	}
 	metrics := c.blocks.Metrics()
 	return CacheStats{
-		Bytes:    metrics.Size,
-		Capacity: minCacheBytes + c.growth,
-		Hits:     metrics.Hits,
-		Misses:   metrics.Misses,
+		Bytes:       metrics.Size,
+		Capacity:    minCacheBytes + c.growth,
+		FilterBytes: c.filters,
+		Hits:        metrics.Hits,
+		Misses:      metrics.Misses,
 	}
 }
 
@@ -112,14 +122,38 @@ func (c *Cache) acquire() (*pebble.Cache, *pebble.FileCache, error) {
 }
 
 // want changes the number of bytes that the stores would like to have cached.
-//
-// The cache grows by a negative reservation. The other way, a large cache of which most is reserved, fails on machines
-// with many cores: Pebble splits it into up to 64 parts, each then too small for the filter of one table.
 func (c *Cache) want(change int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wanted += change
-	growth := min(c.wanted, c.maxBytes-minCacheBytes) / cacheStep * cacheStep
+	c.resize()
+}
+
+// grantFilter returns how many of the bytes that a store asks for its new filter may have. They count until
+// releaseFilter. The filter that it replaces does not count against it, so both exceed the limit while it is built.
+func (c *Cache) grantFilter(asked, replaced int64) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	limit := (c.maxBytes - minCacheBytes) / 100 * filterPercent
+	granted := min(asked, limit-(c.filters-replaced))
+	c.filters += granted
+	c.resize()
+	return granted
+}
+
+func (c *Cache) releaseFilter(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.filters -= bytes
+	c.resize()
+}
+
+// resize is called with mu held.
+//
+// The cache grows by a negative reservation. The other way, a large cache of which most is reserved, fails on machines
+// with many cores: Pebble splits it into up to 64 parts, each then too small for the filter of one table.
+func (c *Cache) resize() {
+	growth := max(0, min(c.wanted, c.maxBytes-minCacheBytes-c.filters)) / cacheStep * cacheStep
 	if c.blocks == nil || growth == c.growth {
 		return
 	}

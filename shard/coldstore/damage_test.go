@@ -162,7 +162,7 @@ func TestDamageToALiveTableIsReported(t *testing.T) {
 func TestCheckpointOfAStoreThatHasLostATableFails(t *testing.T) {
 	stores, _ := newStores(t)
 	store := must(stores.Create())
-	check(t, store.Write(noRest, timers(0, 5, 20)))
+	check(t, addTimers(store, 0, 5, 20))
 	check(t, os.Remove(tablesOf(store)[0]))
 	dir := filepath.Join(t.TempDir(), "checkpoint")
 	wantDamaged(t, "Checkpoint", store.Checkpoint(dir))

@@ -19,7 +19,9 @@
 //
 // # Goroutines
 //
-// Beside Pebble's own, each store has one goroutine that grants its compactions and one that reclaims the space of
-// deleted keys. All are blocked while the store is idle. Closing a view or a store and removing stale files may wait
-// for the disk, so each runs in a short-lived goroutine. Stores.Close waits for all of them.
+// Beside Pebble's own, each store has one goroutine that grants its compactions, one that reclaims the space of deleted
+// keys, and one that builds its filter. All are blocked while the store is idle.
+//
+// Closing a view or a store and removing stale files may wait for the disk, so each runs in a short-lived goroutine.
+// Stores.Close waits for all of them.
 package coldstore

@@ -104,6 +104,11 @@ func timers(first, count, recordBytes int) (due, ids []cold.Change) {
 	return due, sorted(ids)
 }
 
+func addTimers(store cold.Store, first, count, recordBytes int) error {
+	due, ids := timers(first, count, recordBytes)
+	return store.Write(noRest, due, ids)
+}
+
 func idKey(n int) []byte {
 	random := rand.NewPCG(uint64(n), 1)
 	return fmt.Appendf(nil, "idefault/%016x%016x", random.Uint64(), random.Uint64())

@@ -91,8 +91,12 @@ func (r *modelRun) run(prefix byte) []cold.Change {
 
 func (r *modelRun) write() {
 	due, ids := r.run('d'), r.run('i')
+	if r.random.IntN(4) == 0 {
+		missIDs(r.t, r.store.real) // a filter is built beside the write
+	}
 	check(r.t, r.store.real.Write(noRest, due, ids))
 	check(r.t, r.store.model.Write(noRest, due, ids))
+	wantMayHave(r.t, r.store.real, must(storeContent(r.store.model)))
 }
 
 // replaceView takes a view. If there are several already, it checks and closes one, which may be very old.

@@ -14,6 +14,8 @@ const (
 	// duePrefix starts the keys of the records, which raftfsm sorts by due time. They are scanned, and read singly
 	// only when they are known to exist.
 	duePrefix = 'd'
+	// idPrefix starts the keys by which a timer is found. Only they are looked for in vain, so only they are in filters.
+	idPrefix = 'i'
 
 	blockBytes = 8 << 10
 	tableBytes = 16 << 20
@@ -70,14 +72,16 @@ func cutAtNextPrefix(first []byte) (policy pebble.SpanPolicy, end []byte, err er
 
 func isDueKey(key []byte) bool { return len(key) > 0 && key[0] == duePrefix }
 
-// idFilter is a Bloom filter that leaves out the due keys, which halves its cost in CPU and cache.
+func isID(key []byte) bool { return len(key) > 0 && key[0] == idPrefix }
+
+// idFilter is the Bloom filter of a table. It has only the IDs, which halves its cost in CPU and cache.
 type idFilter struct{ pebble.FilterPolicy }
 
 // Name is stored in each table. It must change if the filter does.
-func (idFilter) Name() string { return "carillon.id-bloom.1" }
+func (idFilter) Name() string { return "carillon.id-bloom.2" }
 
 func (f idFilter) MayContain(kind pebble.FilterType, filter, key []byte) bool {
-	return isDueKey(key) || f.FilterPolicy.MayContain(kind, filter, key)
+	return !isID(key) || f.FilterPolicy.MayContain(kind, filter, key)
 }
 
 func (f idFilter) NewWriter(kind pebble.FilterType) pebble.FilterWriter {
@@ -87,7 +91,7 @@ func (f idFilter) NewWriter(kind pebble.FilterType) pebble.FilterWriter {
 type idFilterWriter struct{ pebble.FilterWriter }
 
 func (w idFilterWriter) AddKey(key []byte) {
-	if !isDueKey(key) {
+	if isID(key) {
 		w.FilterWriter.AddKey(key)
 	}
 }

@@ -3,13 +3,19 @@ package coldstore
 import (
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// diskBytesPerCacheByte estimates the cache that a store needs from the size of the tables that have filters.
-// An ID takes about 48 bytes there, and at most 2 bytes of filter and index.
-const diskBytesPerCacheByte = 24
+// The cache that a store needs is estimated from the size of its tables of IDs.
+const (
+	diskBytesPerID = 48
+	// cacheBytesPerID is for the filters and the index blocks of those tables.
+	cacheBytesPerID = 2
+	// A store that has its own filter does not read the filters of the last level, and needs one part in filteredParts.
+	filteredParts = 4
+)
 
 // store implements cold.Store.
 type store struct {
@@ -19,12 +25,14 @@ type store struct {
 	files     *files
 	compactor *compactor
 	reclaimer *reclaimer
+	filter    *storeFilter
 	db        *pebble.DB
 	options   *pebble.Options
 
-	// Opening, Write and destroy use these two, one after the other.
-	cacheWanted   int64 // this store's part of the cache
-	tablesWritten int   // gives each new table a name of its own
+	idBytes     atomic.Int64 // the size of the tables of IDs
+	cacheWanted atomic.Int64 // this store's part of the cache
+	// tablesWritten gives each new table a name of its own. Touched by Write alone.
+	tablesWritten int
 
 	checkpointMu sync.Mutex
 
@@ -47,6 +55,7 @@ func openStore(owner *Stores, name string, fill func(*files) error) (*store, err
 
 	s := &store{owner: owner, name: name, health: &health{logger: owner.logger}}
 	s.files = newFiles(owner.disk, filepath.Join(owner.dir, name), s.health)
+	s.filter = newStoreFilter(s)
 	s.compactor = newCompactor(owner.cache, s.health)
 	if err := owner.disk.MkdirAll(s.files.dir, dirMode); err != nil {
 		return nil, err
@@ -70,18 +79,23 @@ func openStore(owner *Stores, name string, fill func(*files) error) (*store, err
 	s.compactor.start(s.db)
 	s.reclaimer = startReclaimer(s.db)
 	s.resizeCache()
+	s.filter.start()
 	return s, nil
 }
 
 // resizeCache tells the cache how much this store would like to have in it.
 func (s *store) resizeCache() {
-	filtered, err := s.db.EstimateDiskUsage([]byte{duePrefix + 1}, []byte{0xff})
+	idBytes, err := s.db.EstimateDiskUsage(firstID, endOfIDs)
 	if err != nil {
 		return // the last estimate will do
 	}
-	wanted := int64(filtered / diskBytesPerCacheByte)
-	s.owner.cache.want(wanted - s.cacheWanted)
-	s.cacheWanted = wanted
+	s.idBytes.Store(int64(idBytes))
+	wanted := int64(idBytes) * cacheBytesPerID / diskBytesPerID
+	if s.filter.isReady() {
+		wanted /= filteredParts
+	}
+	before := s.cacheWanted.Swap(wanted)
+	s.owner.cache.want(wanted - before)
 }
 
 // DiskBytes implements cold.Store. It includes the tables that only an old view still needs.
@@ -98,6 +112,16 @@ func (s *store) acquire() error {
 		return err
 	}
 	s.users++
+	return nil
+}
+
+// checkOpen lets long work end early, since it keeps a closed store from being destroyed.
+func (s *store) checkOpen() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errClosed
+	}
 	return nil
 }
 
@@ -125,12 +149,13 @@ func (s *store) Close() {
 
 func (s *store) destroy() {
 	s.files.discarded.Store(true)
+	s.filter.stop()
 	// In this order: Pebble panics if it is granted a compaction that the reclaimer has withdrawn.
 	s.compactor.stop()
 	s.reclaimer.stop()
 	if err := s.db.Close(); err != nil {
 		s.owner.logger.Warn("failed to close a cold store", "err", err)
 	}
-	s.owner.cache.want(-s.cacheWanted)
+	s.owner.cache.want(-s.cacheWanted.Load())
 	s.owner.remove(s.name)
 }

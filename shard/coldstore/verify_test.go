@@ -48,7 +48,7 @@ func TestVerifyFindsDamageBehindTheCache(t *testing.T) {
 func TestVerifyThatIsEndedIsNoDamage(t *testing.T) {
 	stores, _ := newStores(t)
 	store := must(stores.Create())
-	check(t, store.Write(noRest, timers(0, 500, 100)))
+	check(t, addTimers(store, 0, 500, 100))
 	for allowed := range 8 { // it ends in the footer, in the index and among the records
 		reads := 0
 		check(t, verify(store, func(int) bool {
@@ -67,7 +67,7 @@ func TestVerifyPassesOverTablesThatACompactionHasReplaced(t *testing.T) {
 		stores, _ := newStores(t)
 		opened := must(stores.Create())
 		for range 3 {
-			check(t, opened.Write(noRest, timers(0, 50, 100)))
+			check(t, addTimers(opened, 0, 50, 100))
 		}
 		before := tablesOf(opened)
 		// The view pins no table, as if all of them had been written after it.

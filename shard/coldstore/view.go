@@ -44,11 +44,12 @@ func (v *view) iterator(options *pebble.IterOptions) (*pebble.Iterator, error) {
 	return v.pinned.Clone(pebble.CloneOptions{IterOptions: options})
 }
 
-// Get implements cold.View. Unlike pebble.DB.Get, a seek by prefix can use the filters of the last level.
+// Get implements cold.View. Unlike pebble.DB.Get, a seek by prefix can use the filters of the last level. They
+// are large, and of no use for a key that the store's own filter has let through.
 func (v *view) Get(key []byte) ([]byte, error) {
 	var err error
 	if v.getter == nil {
-		v.getter, err = v.iterator(&pebble.IterOptions{UseL6Filters: true})
+		v.getter, err = v.iterator(&pebble.IterOptions{UseL6Filters: !v.store.filter.isReady()})
 		if err != nil {
 			return nil, err
 		}
@@ -63,6 +64,9 @@ func (v *view) Get(key []byte) ([]byte, error) {
 		_ = v.getter.Close() // repeats the error
 		v.getter = nil
 		return nil, err
+	}
+	if value == nil && isID(key) {
+		v.store.filter.noteMiss()
 	}
 	return value, nil
 }

@@ -36,6 +36,7 @@ func (s *store) Write(rest func(), runs ...[]cold.Change) error {
 	if err := s.writeTables(tables, rest); err != nil {
 		return fmt.Errorf("write to cold store: %w", s.health.classify(err))
 	}
+	s.filter.add(runs, rest)
 	s.reclaimer.notify()
 	s.compactor.noteDepth(s.db)
 	s.resizeCache()

@@ -123,7 +123,7 @@ func TestAReopenedShardKeepsTheStoreThatIsStillRead(t *testing.T) {
 	must(m.Connect(config, &first))
 	store, err := first.ColdStores.Create()
 	must(err)
-	must(store.Write([]cold.Change{{Key: []byte("key"), Value: []byte("value")}}))
+	must(store.Write(func() {}, []cold.Change{{Key: []byte("key"), Value: []byte("value")}}))
 	backup := store.View()
 	defer backup.Close()
 	store.Close()

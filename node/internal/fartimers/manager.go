@@ -157,10 +157,11 @@ func (m *Manager) Release(id int) {
 
 // CacheInHeap is how much of the Go heap the stores' cache holds.
 func (m *Manager) CacheInHeap() int64 {
+	stats := m.cache.Stats()
 	if !coldstore.CacheInHeap {
-		return 0
+		return stats.FilterBytes
 	}
-	return m.cache.Stats().Bytes
+	return stats.FilterBytes + stats.Bytes
 }
 
 // CacheOutsideHeap is how much memory the cache holds of which the Go runtime does not know.

@@ -32,7 +32,8 @@ type Status struct {
 
 // Status reads it. The replicas are read one after the other.
 func (m *Manager) Status() Status {
-	status := Status{Stats: m.tier.Stats(), Budget: m.budget, CacheBytes: m.cache.Stats().Bytes}
+	cache := m.cache.Stats()
+	status := Status{Stats: m.tier.Stats(), Budget: m.budget, CacheBytes: cache.Bytes + cache.FilterBytes}
 	now := m.deps.Now() // before the replicas are read, so that a slow reader sees no lag that never was
 	for _, replica := range m.deps.Shards {
 		status.add(replica.State.Cold, now)

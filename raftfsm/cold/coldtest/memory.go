@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"sync"
 
@@ -87,6 +88,17 @@ func (s *store) View() cold.View {
 	}
 	s.owner.views++
 	return &view{owner: s.owner, items: s.items}
+}
+
+// MayHave is wrong about every other absent key, so that a caller meets both answers.
+func (s *store) MayHave(key []byte) bool {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	if s.closed {
+		panic("coldtest: a look-up in a closed store")
+	}
+	_, found := s.items.search(key)
+	return found || crc32.ChecksumIEEE(key)%2 == 0
 }
 
 func (s *store) Write(_ func(), runs ...[]cold.Change) error {
