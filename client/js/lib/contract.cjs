@@ -709,6 +709,7 @@ const MESSAGES = {
     cursor: "string",
     filter: "Filter?",
     sort: "Sort",
+    export: "bool",
   },
   Filter: {
     labels: "map",

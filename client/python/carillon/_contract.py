@@ -713,6 +713,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "cursor": "string",
         "filter": "Filter?",
         "sort": "Sort",
+        "export": "bool",
     },
     "Filter": {
         "labels": "map",

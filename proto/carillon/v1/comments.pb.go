@@ -627,6 +627,8 @@ func Comment(name string) string {
 		return "Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB."
 	case "carillon.v1.ListRequest.cursor":
 		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone."
+	case "carillon.v1.ListRequest.export":
+		return "Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds later. Without it, a long list slows down while timers fire."
 	case "carillon.v1.Filter":
 		return "Filter chooses timers; all that is set must fit."
 	case "carillon.v1.Filter.labels":

@@ -546,7 +546,7 @@ const (
 	// Unspecified is ID.
 	Sort_SORT_UNSPECIFIED Sort = 0
 	Sort_SORT_ID          Sort = 1
-	// Due puts the timer first whose next delivery is earliest; frozen timers come last. Each page costs as much as a Count.
+	// Due puts the timer first whose next delivery is earliest; frozen timers come last.
 	// A timer whose due time changes between two pages may be in both, or in neither.
 	Sort_SORT_DUE Sort = 2
 )
@@ -2597,9 +2597,12 @@ type ListRequest struct {
 	// Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB.
 	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone.
-	Cursor        string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Filter        *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
-	Sort          Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
+	Cursor string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Filter *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
+	Sort   Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
+	// Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds
+	// later. Without it, a long list slows down while timers fire.
+	Export        bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2674,6 +2677,13 @@ func (x *ListRequest) GetSort() Sort {
 		return x.Sort
 	}
 	return Sort_SORT_UNSPECIFIED
+}
+
+func (x *ListRequest) GetExport() bool {
+	if x != nil {
+		return x.Export
+	}
+	return false
 }
 
 // Filter chooses timers; all that is set must fit.
@@ -4643,14 +4653,15 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"=\n" +
 	"\vGetResponse\x12.\n" +
-	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\xc5\x01\n" +
+	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\xdd\x01\n" +
 	"\vListRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x05R\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12+\n" +
 	"\x06filter\x18\x05 \x01(\v2\x13.carillon.v1.FilterR\x06filter\x12%\n" +
-	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\"\x98\x03\n" +
+	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\x12\x16\n" +
+	"\x06export\x18$ \x01(\bR\x06export\"\x98\x03\n" +
 	"\x06Filter\x127\n" +
 	"\x06labels\x18\x01 \x03(\v2\x1f.carillon.v1.Filter.LabelsEntryR\x06labels\x12*\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x12.carillon.v1.StateR\x06states\x125\n" +

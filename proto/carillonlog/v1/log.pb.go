@@ -5460,7 +5460,12 @@ type ColdQueue struct {
 	PayloadBytes   int64 `protobuf:"varint,6,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
 	AttributeBytes int64 `protobuf:"varint,7,opt,name=attribute_bytes,json=attributeBytes,proto3" json:"attribute_bytes,omitempty"`
 	// LeadMs bounds how long after its wake time any of the timers is due.
-	LeadMs        int64 `protobuf:"varint,8,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`
+	LeadMs int64 `protobuf:"varint,8,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`
+	// Shifting counts the timers whose true due time only the leader knows, unindexed those with too many labels for the index.
+	Shifting  int64 `protobuf:"varint,9,opt,name=shifting,proto3" json:"shifting,omitempty"`
+	Unindexed int64 `protobuf:"varint,10,opt,name=unindexed,proto3" json:"unindexed,omitempty"`
+	// Counters is not set if the replica has given them up.
+	Counters      *ColdCounters `protobuf:"bytes,11,opt,name=counters,proto3" json:"counters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5551,6 +5556,176 @@ func (x *ColdQueue) GetLeadMs() int64 {
 	return 0
 }
 
+func (x *ColdQueue) GetShifting() int64 {
+	if x != nil {
+		return x.Shifting
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetUnindexed() int64 {
+	if x != nil {
+		return x.Unindexed
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetCounters() *ColdCounters {
+	if x != nil {
+		return x.Counters
+	}
+	return nil
+}
+
+// ColdCounters count the timers of a ColdQueue by due time and by label.
+type ColdCounters struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Hours since 1970, and how many timers are due in each. Paused and shifting timers are left out.
+	Hours      []int64      `protobuf:"zigzag64,1,rep,packed,name=hours,proto3" json:"hours,omitempty"`
+	HourTimers []int64      `protobuf:"varint,2,rep,packed,name=hour_timers,json=hourTimers,proto3" json:"hour_timers,omitempty"`
+	Labels     []*ColdLabel `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty"`
+	// Each value of a complete key is among the labels. A partial key has further values.
+	CompleteKeys  []string `protobuf:"bytes,4,rep,name=complete_keys,json=completeKeys,proto3" json:"complete_keys,omitempty"`
+	PartialKeys   []string `protobuf:"bytes,5,rep,name=partial_keys,json=partialKeys,proto3" json:"partial_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColdCounters) Reset() {
+	*x = ColdCounters{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdCounters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdCounters) ProtoMessage() {}
+
+func (x *ColdCounters) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdCounters.ProtoReflect.Descriptor instead.
+func (*ColdCounters) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *ColdCounters) GetHours() []int64 {
+	if x != nil {
+		return x.Hours
+	}
+	return nil
+}
+
+func (x *ColdCounters) GetHourTimers() []int64 {
+	if x != nil {
+		return x.HourTimers
+	}
+	return nil
+}
+
+func (x *ColdCounters) GetLabels() []*ColdLabel {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *ColdCounters) GetCompleteKeys() []string {
+	if x != nil {
+		return x.CompleteKeys
+	}
+	return nil
+}
+
+func (x *ColdCounters) GetPartialKeys() []string {
+	if x != nil {
+		return x.PartialKeys
+	}
+	return nil
+}
+
+// ColdLabel counts the timers of a ColdQueue that have a label.
+type ColdLabel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// Paused are among the timers.
+	Timers        int64 `protobuf:"varint,3,opt,name=timers,proto3" json:"timers,omitempty"`
+	Paused        int64 `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColdLabel) Reset() {
+	*x = ColdLabel{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdLabel) ProtoMessage() {}
+
+func (x *ColdLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdLabel.ProtoReflect.Descriptor instead.
+func (*ColdLabel) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ColdLabel) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ColdLabel) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *ColdLabel) GetTimers() int64 {
+	if x != nil {
+		return x.Timers
+	}
+	return 0
+}
+
+func (x *ColdLabel) GetPaused() int64 {
+	if x != nil {
+		return x.Paused
+	}
+	return 0
+}
+
 // SnapshotTrailer closes a snapshot.
 type SnapshotTrailer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5564,7 +5739,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5751,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5764,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -5618,7 +5793,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5630,7 +5805,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5643,7 +5818,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -5687,7 +5862,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5874,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5887,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5785,7 +5960,7 @@ type PartialBackup struct {
 
 func (x *PartialBackup) Reset() {
 	*x = PartialBackup{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +5972,7 @@ func (x *PartialBackup) String() string {
 func (*PartialBackup) ProtoMessage() {}
 
 func (x *PartialBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +5985,7 @@ func (x *PartialBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
 func (*PartialBackup) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PartialBackup) GetLeftOut() []uint32 {
@@ -5844,7 +6019,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6031,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6044,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -5898,7 +6073,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6085,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6098,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -5984,7 +6159,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6171,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6184,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -6536,7 +6711,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06strays\x18\x05 \x01(\bR\x06strays\x12\x1e\n" +
 	"\n" +
 	"tombstones\x18\x06 \x01(\x04R\n" +
-	"tombstones\"\xf4\x01\n" +
+	"tombstones\"\xe8\x02\n" +
 	"\tColdQueue\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
@@ -6545,7 +6720,23 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\trecurring\x18\x05 \x01(\x03R\trecurring\x12#\n" +
 	"\rpayload_bytes\x18\x06 \x01(\x03R\fpayloadBytes\x12'\n" +
 	"\x0fattribute_bytes\x18\a \x01(\x03R\x0eattributeBytes\x12\x17\n" +
-	"\alead_ms\x18\b \x01(\x03R\x06leadMs\"L\n" +
+	"\alead_ms\x18\b \x01(\x03R\x06leadMs\x12\x1a\n" +
+	"\bshifting\x18\t \x01(\x03R\bshifting\x12\x1c\n" +
+	"\tunindexed\x18\n" +
+	" \x01(\x03R\tunindexed\x128\n" +
+	"\bcounters\x18\v \x01(\v2\x1c.carillonlog.v1.ColdCountersR\bcounters\"\xc0\x01\n" +
+	"\fColdCounters\x12\x14\n" +
+	"\x05hours\x18\x01 \x03(\x12R\x05hours\x12\x1f\n" +
+	"\vhour_timers\x18\x02 \x03(\x03R\n" +
+	"hourTimers\x121\n" +
+	"\x06labels\x18\x03 \x03(\v2\x19.carillonlog.v1.ColdLabelR\x06labels\x12#\n" +
+	"\rcomplete_keys\x18\x04 \x03(\tR\fcompleteKeys\x12!\n" +
+	"\fpartial_keys\x18\x05 \x03(\tR\vpartialKeys\"c\n" +
+	"\tColdLabel\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
+	"\x06timers\x18\x03 \x01(\x03R\x06timers\x12\x16\n" +
+	"\x06paused\x18\x04 \x01(\x03R\x06paused\"L\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1d\n" +
 	"\n" +
@@ -6595,7 +6786,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -6652,14 +6843,16 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),            // 52: carillonlog.v1.SnapshotHeader
 	(*ColdSummary)(nil),               // 53: carillonlog.v1.ColdSummary
 	(*ColdQueue)(nil),                 // 54: carillonlog.v1.ColdQueue
-	(*SnapshotTrailer)(nil),           // 55: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 56: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 57: carillonlog.v1.BackupHeader
-	(*PartialBackup)(nil),             // 58: carillonlog.v1.PartialBackup
-	(*CommandList)(nil),               // 59: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 60: carillonlog.v1.Result
-	(*ResultList)(nil),                // 61: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 62: google.protobuf.FieldOptions
+	(*ColdCounters)(nil),              // 55: carillonlog.v1.ColdCounters
+	(*ColdLabel)(nil),                 // 56: carillonlog.v1.ColdLabel
+	(*SnapshotTrailer)(nil),           // 57: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 58: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 59: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 60: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 61: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 62: carillonlog.v1.Result
+	(*ResultList)(nil),                // 63: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 64: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -6730,18 +6923,20 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	50, // 65: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
 	47, // 66: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
 	53, // 67: carillonlog.v1.SnapshotHeader.cold:type_name -> carillonlog.v1.ColdSummary
-	57, // 68: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	48, // 69: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	58, // 70: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
-	2,  // 71: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	60, // 72: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	60, // 73: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	62, // 74: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	74, // [74:75] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	55, // 68: carillonlog.v1.ColdQueue.counters:type_name -> carillonlog.v1.ColdCounters
+	56, // 69: carillonlog.v1.ColdCounters.labels:type_name -> carillonlog.v1.ColdLabel
+	59, // 70: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	48, // 71: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	60, // 72: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	2,  // 73: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	62, // 74: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	62, // 75: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	64, // 76: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	76, // [76:77] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -6775,7 +6970,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   62,
+			NumMessages:   64,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -671,6 +671,30 @@ func (m *ColdQueue) HasUnknown() bool {
 	if m == nil {
 		return false
 	}
+	if m.GetCounters().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *ColdCounters) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	for _, x := range m.Labels {
+		if x.HasUnknown() {
+			return true
+		}
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *ColdLabel) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
 	return len(m.unknownFields) > 0
 }
 
