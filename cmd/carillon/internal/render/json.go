@@ -1,14 +1,10 @@
 package render
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"reflect"
 	"strings"
 	"sync"
-	"time"
-	"unicode/utf8"
 
 	"github.com/carillon-timers/carillon/client"
 )
@@ -119,11 +115,8 @@ type jsonFielder interface {
 	JSONFields() string
 }
 
-// jsonForm says how a type becomes a struct that encoding/json can print.
-type jsonForm struct {
-	as     reflect.Type
-	fields []JSONField
-}
+// jsonForm says how a struct is printed.
+type jsonForm struct{ fields []JSONField }
 
 // JSONField is one field of a printed type.
 type JSONField struct {
@@ -164,7 +157,6 @@ func newJSONForm(t reflect.Type) *jsonForm {
 		return nil
 	}
 	form := new(jsonForm)
-	var printed []reflect.StructField
 	for word := range strings.FieldsSeq(list) {
 		name, optional := strings.CutSuffix(word, "?")
 		source, base64 := strings.CutSuffix(name, "_base64")
@@ -174,83 +166,6 @@ func newJSONForm(t reflect.Type) *jsonForm {
 			panic(fmt.Sprintf("%v has no field %s", t, name))
 		}
 		form.fields = append(form.fields, JSONField{Name: name, Index: field.Index, optional: optional, base64: base64})
-		printed = append(printed, reflect.StructField{
-			Name: "X_" + name,
-			Type: reflect.TypeFor[any](),
-			Tag:  reflect.StructTag(fmt.Sprintf(`json:"%s,omitempty"`, name)), // omits only nil
-		})
 	}
-	form.as = reflect.StructOf(printed)
 	return form
-}
-
-// jsonOf returns the value that is encoded in place of v.
-func jsonOf(v reflect.Value) any {
-	value := v.Interface()
-	switch x := value.(type) {
-	case time.Time:
-		return Timestamp(x)
-	case time.Duration:
-		return Duration(x)
-	case *time.Duration:
-		return Duration(*x)
-	case client.Warnings:
-		return x.List()
-	case fmt.Stringer:
-		return x.String()
-	case []byte:
-		return x
-	}
-	switch v.Kind() {
-	case reflect.Slice:
-		list := make([]any, v.Len())
-		for i := range list {
-			list[i] = jsonOf(v.Index(i))
-		}
-		return list
-	case reflect.Pointer:
-		if !v.IsNil() && jsonFormOf(v.Type().Elem()) != nil {
-			return jsonOf(v.Elem())
-		}
-	case reflect.Struct:
-		if form := jsonFormOf(v.Type()); form != nil {
-			return form.object(v)
-		}
-	}
-	return value
-}
-
-// object copies the listed fields of v. A payload goes into exactly one of its two fields: text, or base64.
-func (form *jsonForm) object(v reflect.Value) any {
-	object := reflect.New(form.as).Elem()
-	for i, f := range form.fields {
-		field := v.FieldByIndex(f.Index)
-		if f.optional && field.IsZero() {
-			continue
-		}
-		value := jsonOf(field)
-		if payload, ok := value.([]byte); ok {
-			binary := !utf8.Valid(payload)
-			if len(payload) == 0 || binary != f.base64 {
-				continue
-			}
-			if !binary {
-				value = string(payload)
-			}
-		}
-		object.Field(i).Set(reflect.ValueOf(value))
-	}
-	return object.Interface()
-}
-
-// JSON prints the value on one line.
-func JSON(w io.Writer, value any) error {
-	var line strings.Builder
-	e := json.NewEncoder(&line)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(jsonOf(reflect.ValueOf(value))); err != nil {
-		return err
-	}
-	_, err := io.WriteString(w, escapeControls(line.String()))
-	return err
 }
