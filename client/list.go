@@ -67,8 +67,8 @@ type Sort int32
 const (
 	// SortByID is the zero value.
 	SortByID Sort = 0
-	// SortByDue puts the timer first whose next delivery is earliest, and frozen timers last. Each page costs as much as a
-	// Count. A timer whose due time changes between two pages may be in both, or in neither.
+	// SortByDue puts the timer first whose next delivery is earliest, and frozen timers last. A timer whose due time changes
+	// between two pages may be in both, or in neither.
 	SortByDue = Sort(carillonv1.Sort_SORT_DUE)
 )
 
@@ -90,6 +90,9 @@ type ListQuery struct {
 	// Cursor is Page.Next of the previous page, or empty for the first.
 	Cursor string
 	Sort   Sort
+	// Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds
+	// later. Without it, a long list slows down while timers fire.
+	Export bool
 }
 
 // Page is one page of a list. Next is empty on the last one. A call looks at a limited number of timers, so with a
@@ -114,6 +117,7 @@ func (c *Client) ListPage(ctx context.Context, q ListQuery) (Page, error) {
 		Cursor:    q.Cursor,
 		Filter:    q.Filter.proto(),
 		Sort:      carillonv1.Sort(q.Sort),
+		Export:    q.Export,
 	}
 	pb, err := read(ctx, c, "list", where, (*endpoint).List, request,
 		checkText("prefix", q.Prefix, 0, maxIDBytes),

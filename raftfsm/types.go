@@ -232,6 +232,8 @@ type ListQuery struct {
 	ByTime *logv1.ByTime
 	// Shards is how many the reader knows of: it would miss what has gone to a later one.
 	Shards int
+	// Export asks the router for the pace of a backup. A shard is not told.
+	Export bool
 }
 
 // ListPage is a page; More says that there is another one, and Last is the ID (or key) after which it begins. A page

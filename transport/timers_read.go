@@ -120,6 +120,7 @@ func (t *timerService) listQuery(ctx context.Context, r *carillonv1.ListRequest)
 		Prefix:    r.Prefix,
 		Limit:     cmp.Or(int(r.Limit), defaultPageItems),
 		Filter:    filter,
+		Export:    r.Export,
 	}
 	if r.Sort == carillonv1.Sort_SORT_DUE {
 		query.ByTime = &logv1.ByTime{}

@@ -112,7 +112,8 @@ func (t *tally) add(page raftfsm.ListPage) {
 	}
 }
 
-// readPage reads a page of one shard, for a query whose Shards is set. A page that continues a list is followed by a rest.
+// readPage reads a page of one shard, for a query whose Shards is set. A page that continues a list is followed by a rest,
+// unless it is for an export.
 func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	if err := checkListLevel(r.deps.Cluster.Level(), query); err != nil {
 		return raftfsm.ListPage{}, err
@@ -123,7 +124,7 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 		request: listQueryToProto(query),
 		decode:  pageFromProto,
 	}
-	if query.After != "" {
+	if query.After != "" && !isExport(query) {
 		began := r.deps.Monotonic()
 		defer func() { Rest(ctx, r.deps.Monotonic().Sub(began)) }()
 	}

@@ -1,8 +1,8 @@
 package router
 
 import (
-	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync"
 
@@ -57,16 +57,18 @@ func (r *Router) mergePages(ctx context.Context, layout directory.Layout, query 
 	return merged.page(), nil
 }
 
-// firstShare is what each shard is asked for at first: one and a half times its share of the page. With a filter, or among
-// dead letters, the matches may be spread in any way, so only the bytes are shared.
+// firstShare is what each shard is asked for at first: its share of the page's timers and three standard deviations, and one
+// and a half times its share of the bytes. With a filter, or among dead letters, the matches may be spread in any way, so
+// only the bytes are shared.
 func firstShare(query raftfsm.ListQuery, shards int) raftfsm.ListQuery {
-	const spareItems = 16 // small shares vary the most
+	const spareItems = 4 // for the smallest shares
 	if onOneShard(query) {
 		return query
 	}
 	query.Bytes = 3 * raftfsm.MaxPageBytes / (2 * shards)
 	if query.Filter == nil && !query.Dead {
-		query.Limit = min(query.Limit, 3*query.Limit/(2*shards)+spareItems)
+		share := float64(query.Limit) / float64(shards)
+		query.Limit = min(query.Limit, int(share+3*math.Sqrt(share))+spareItems)
 	}
 	return query
 }
@@ -94,8 +96,7 @@ type pageMerger struct {
 func (m *pageMerger) add(page raftfsm.ListPage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.items = append(m.items, page.Timers...)
-	slices.SortFunc(m.items, func(a, b raftfsm.Status) int { return cmp.Compare(a.Record.ID, b.Record.ID) })
+	m.items = mergeByID(m.items, page.Timers)
 	if page.More {
 		m.endAt(page.Last)
 	}
@@ -116,6 +117,22 @@ func (m *pageMerger) add(page raftfsm.ListPage) {
 	}
 	clear(m.items[keep:])
 	m.items = m.items[:keep]
+}
+
+// mergeByID adds timers to others, in place. Both are sorted by ID, and so is the result.
+func mergeByID(into, added []raftfsm.Status) []raftfsm.Status {
+	old := len(into)
+	into = append(into, added...)
+	for end := len(into) - 1; len(added) > 0; end-- {
+		last := len(added) - 1
+		if old > 0 && into[old-1].Record.ID > added[last].Record.ID {
+			old--
+			into[end] = into[old]
+		} else {
+			into[end], added = added[last], added[:last]
+		}
+	}
+	return into
 }
 
 // endAt notes that nothing behind the ID belongs to this page. The caller holds mu.

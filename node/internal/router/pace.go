@@ -12,7 +12,10 @@ import (
 
 // To build, send and read a page takes processors for milliseconds, so a client that lists in a loop would make due timers
 // late. Two brakes prevent that. Rest follows every further page of one shard, at all times. The listPacer limits what all
-// clients of a node list together, but only while timers fire. The cost: an export is slow on a busy cluster.
+// clients of a node list together, but only while timers fire.
+//
+// An export of millions would take hours that way. It is a rare job that somebody waits for, as a backup is, so it does not
+// rest and has a much higher limit. The cost: it delays timers about as much as a backup does.
 
 const (
 	// restFactor is how many times as long as a piece of work took its rest lasts, up to maxRest.
@@ -21,6 +24,8 @@ const (
 
 	// pacedTimersPerSecond is what all long lists of a node get together while they are paced.
 	pacedTimersPerSecond = 5_000
+	// exportedTimersPerSecond is the same for all its exports.
+	exportedTimersPerSecond = 125_000
 	// pacedFor is how long lists are paced after a timer has fired. It is long, so that the first timers after a pause do
 	// not meet a list at full speed.
 	pacedFor = 10 * time.Second
@@ -50,16 +55,18 @@ func (r *Router) paceList(ctx context.Context, query raftfsm.ListQuery, page raf
 	if query.After == "" && len(page.Timers) <= smallPage {
 		return
 	}
-	cost := len(page.Timers)
-	if !onOneShard(query) {
-		cost *= allShardsCost
-	}
 	now := r.deps.Monotonic()
-	wait := r.lists.reserve(now, cost)
+	wait := r.lists.reserve(now, query, len(page.Timers))
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, deadline.Sub(now)/2)
 	}
 	loop.Sleep(ctx, wait)
+}
+
+// isExport reports whether a query gets the pace of an export. That pace counts the timers of a page, so it is not for a
+// query that may look at many more.
+func isExport(query raftfsm.ListQuery) bool {
+	return query.Export && query.Filter == nil && query.ByTime == nil
 }
 
 // listPacer spaces the pages of long lists. It is no token bucket: a page waits for the cost of the pages before it, not
@@ -69,11 +76,12 @@ type listPacer struct {
 
 	mu         sync.Mutex
 	pacedUntil time.Time // guarded by mu
-	nextPage   time.Time // guarded by mu
+	// nextList and nextExport are when the next page of each kind may go. Guarded by mu.
+	nextList, nextExport time.Time
 }
 
 // reserve books a page of so many timers, and returns how long it must wait.
-func (p *listPacer) reserve(now time.Time, timers int) time.Duration {
+func (p *listPacer) reserve(now time.Time, query raftfsm.ListQuery, timers int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delivered := p.delivered.Swap(false)
@@ -83,7 +91,14 @@ func (p *listPacer) reserve(now time.Time, timers int) time.Duration {
 	if !now.Before(p.pacedUntil) {
 		return 0
 	}
-	wait := min(max(p.nextPage.Sub(now), 0), maxPageWait)
-	p.nextPage = now.Add(wait + time.Duration(timers)*time.Second/pacedTimersPerSecond)
+	next, perTimer := &p.nextList, time.Second/pacedTimersPerSecond
+	switch {
+	case isExport(query):
+		next, perTimer = &p.nextExport, time.Second/exportedTimersPerSecond
+	case !onOneShard(query):
+		perTimer *= allShardsCost
+	}
+	wait := min(max(next.Sub(now), 0), maxPageWait)
+	*next = now.Add(wait + time.Duration(timers)*perTimer)
 	return wait
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -59,9 +60,9 @@ func TestListsGiveWayThroughAPause(t *testing.T) {
 		var p listPacer
 		var fired time.Time
 		p.delivered.Store(true)
-		p.reserve(fired, 1000)
-		p.reserve(fired.Add(pause), 1000)
-		if wait := p.reserve(fired.Add(pause), 1000); (wait > 0) != paced {
+		p.reserve(fired, raftfsm.ListQuery{}, 1000)
+		p.reserve(fired.Add(pause), raftfsm.ListQuery{}, 1000)
+		if wait := p.reserve(fired.Add(pause), raftfsm.ListQuery{}, 1000); (wait > 0) != paced {
 			t.Errorf("%v after the last fire a page waits %v", pause, wait)
 		}
 	}
@@ -94,4 +95,28 @@ func TestListsRest(t *testing.T) {
 			}
 		}
 	})
+}
+
+// While timers fired, an export got the 2,500 timers a second of any other list.
+func TestExportsHaveAPaceOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	const listed, exported = 400 * time.Millisecond, 8 * time.Millisecond
+	var p listPacer
+	var now time.Time
+	p.delivered.Store(true)
+	for i, page := range []struct {
+		query raftfsm.ListQuery
+		wait  time.Duration
+	}{
+		{query: raftfsm.ListQuery{}, wait: 0},
+		{query: raftfsm.ListQuery{Export: true}, wait: 0},
+		{query: raftfsm.ListQuery{Export: true}, wait: exported},
+		{query: raftfsm.ListQuery{Export: true, Prefix: "{a}"}, wait: 2 * exported},
+		{query: raftfsm.ListQuery{Export: true, Filter: &logv1.Filter{Search: "a"}}, wait: listed},
+		{query: raftfsm.ListQuery{Export: true, ByTime: &logv1.ByTime{}}, wait: maxPageWait},
+	} {
+		if wait := p.reserve(now, page.query, 1000); wait != page.wait {
+			t.Errorf("page %d waits %v, want %v", i, wait, page.wait)
+		}
+	}
 }

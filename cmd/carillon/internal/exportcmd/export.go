@@ -3,6 +3,8 @@ package exportcmd
 import (
 	"bufio"
 	"context"
+	"io"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +13,9 @@ import (
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 )
+
+// writeBytes is how much of an export is written at a time.
+const writeBytes = 64 << 10
 
 // NewExportCommand returns the export command.
 func NewExportCommand() *cobra.Command {
@@ -27,16 +32,57 @@ include calendars or the history of runs.`,
 	}
 	prefix := cmd.Flags().String("prefix", "", "only timers whose ID starts with this `text`")
 	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
-		out := bufio.NewWriter(s.Out)
-		for t, err := range s.List(ctx, client.ListQuery{Prefix: *prefix, Limit: batchSize}) {
-			if err != nil {
-				return err
-			}
-			t.Health = client.Health{} // an import does not take it over
-			if err := render.JSON(out, t); err != nil {
+		return export(ctx, s, client.ListQuery{Prefix: *prefix, Limit: batchSize, Export: true})
+	})
+}
+
+// export prints the timers of a query. It reads the next page while it prints one.
+func export(ctx context.Context, s *conn.Session, query client.ListQuery) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pages := make(chan []client.TimerStatus)
+	var readErr error
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer close(pages)
+		readErr = readPages(ctx, s, query, pages)
+	})
+	err := printPages(s.Out, pages)
+	cancel()
+	reader.Wait()
+	if err != nil {
+		return err
+	}
+	return readErr
+}
+
+func readPages(ctx context.Context, s *conn.Session, query client.ListQuery, pages chan<- []client.TimerStatus) error {
+	for {
+		page, err := s.ListPage(ctx, query)
+		if err != nil {
+			return err
+		}
+		select {
+		case pages <- page.Timers:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if page.Next == "" {
+			return nil
+		}
+		query.Cursor = page.Next
+	}
+}
+
+func printPages(to io.Writer, pages <-chan []client.TimerStatus) error {
+	out := bufio.NewWriterSize(to, writeBytes)
+	for page := range pages {
+		for _, timer := range page {
+			timer.Health = client.Health{} // an import does not take it over
+			if err := render.JSON(out, timer); err != nil {
 				return err
 			}
 		}
-		return out.Flush()
-	})
+	}
+	return out.Flush()
 }
