@@ -51,7 +51,7 @@ wait $$clusters && exit $$failed
 endef
 
 .PHONY: alerts lint docs clients openapi outbox bench-outbox proxies page screenshots dist tools shipping
-.PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-far bench-sdks bench-compare model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
+.PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-far bench-sdks bench-compare bench-page model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -145,7 +145,7 @@ bench: ## the benchmarks of the wheel, the queue, the executor and the state; th
 	go test -run '^$$' -bench . -skip '^Benchmark(Sleep|Lateness|Idle)$$' -benchmem ./wheel/... ./raftfsm/... ./shard/... ./transport/...
 	cd wheel/bench && go run .
 
-bench-cluster: build ## measure three real servers (5 min); BENCHFLAGS='-against path/to/carillon' compares with another build (15 min)
+bench-cluster: build ## measure three real servers (7 min); BENCHFLAGS='-against path/to/carillon' compares with another build (15 min)
 	go run ./jepsen-lite/benchcluster -binary $(BIN) -json jepsen-lite/out/bench-cluster.json $(BENCHFLAGS)
 
 bench-far: build ## measure a node with 1 and 10 million far timers (10 min); BENCHFLAGS=-h lists the options
@@ -157,8 +157,11 @@ bench-sdks: build ## measure a worker of the Python and JavaScript SDKs beside C
 bench-outbox: build ## measure the PostgreSQL outbox: rows a second, and the time from commit to scheduled (2 min)
 	go test ./jepsen-lite/outbox -run '^$$' -bench . -benchtime 1x -binary $(abspath $(BIN)) $(OUTBOXFLAGS)
 
-bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, in one table (15 min)
+bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL and Redis, also with timers of 1 KiB and on a slow disk (16 min)
 	cd jepsen-lite/compare && go run . -binary ../../$(BIN) -json ../out/bench-compare.json $(BENCHFLAGS)
+
+bench-page: ## put the results of the last bench-compare on the performance page, as tables and a chart
+	go run ./jepsen-lite/benchcluster page -json jepsen-lite/out/bench-compare.json -write docs/reference/performance.md
 
 model: build ## compare a real cluster with a plain model, on random seeds FOR (30m) so long; MODELFLAGS are in docs/internals/fault-testing.md
 	go test ./jepsen-lite/model -count=1 -v -timeout 0 -binary $(abspath $(BIN)) -for $(FOR) -seed 0 -steps 400 $(MODELFLAGS)

@@ -1,5 +1,5 @@
 // Command benchcluster measures Carillon alone, or two of its binaries at the same time. "benchcluster far" measures it
-// with many far timers.
+// with many far timers, and "benchcluster page" makes the tables and the chart of the performance page.
 package main
 
 import (
@@ -11,6 +11,10 @@ import (
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == "far" {
 		measure.Far(os.Args[2:])
+		return
+	}
+	if len(os.Args) > 1 && os.Args[1] == "page" {
+		measure.Page(os.Args[2:])
 		return
 	}
 	measure.Main()

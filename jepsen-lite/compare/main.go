@@ -6,12 +6,42 @@ package main
 import (
 	"context"
 	"fmt"
+	"iter"
 	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/measure"
 )
+
+// stored is what a system without headers keeps of a timer: its attributes as lines, and then the payload.
+func stored(t measure.Timer) []byte {
+	if t.ContentType == "" {
+		return t.Payload
+	}
+	const attributeBytes = 256
+	value := make([]byte, 0, attributeBytes+len(t.Payload))
+	for name, text := range attributes(t) {
+		value = append(value, name+": "+text+"\n"...)
+	}
+	return append(append(value, '\n'), t.Payload...)
+}
+
+// attributes are the content type, the labels and the headers of a realistic timer.
+func attributes(t measure.Timer) iter.Seq2[string, string] {
+	return func(yield func(name, text string) bool) {
+		if t.ContentType == "" || !yield("Content-Type", t.ContentType) {
+			return
+		}
+		for _, pairs := range []map[string]string{t.Labels, t.Headers} {
+			for name, text := range pairs {
+				if !yield(name, text) {
+					return
+				}
+			}
+		}
+	}
+}
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == serveNATS {

@@ -164,10 +164,14 @@ func (j *jetStream) connect(ctx context.Context, url string) (*nats.Conn, error)
 }
 
 func natsMessage(t measure.Timer) *nats.Msg {
-	return &nats.Msg{Subject: natsSchedules + t.ID, Data: t.Payload, Header: nats.Header{
+	m := &nats.Msg{Subject: natsSchedules + t.ID, Data: t.Payload, Header: nats.Header{
 		"Nats-Schedule":        {"@at " + t.Due.UTC().Format(time.RFC3339Nano)},
 		"Nats-Schedule-Target": {natsDue + t.ID},
 	}}
+	for name, text := range attributes(t) {
+		m.Header.Set(name, text)
+	}
+	return m
 }
 
 func (j *jetStream) Schedule(ctx context.Context, timers []measure.Timer) error {

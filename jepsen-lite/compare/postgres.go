@@ -154,12 +154,12 @@ func (p *postgres) setUp(ctx context.Context) error {
 func (p *postgres) Schedule(ctx context.Context, timers []measure.Timer) error {
 	if len(timers) == 1 {
 		t := timers[0]
-		_, err := p.pool.Exec(ctx, "INSERT INTO timers (id, due, payload) VALUES ($1, $2, $3)", t.ID, t.Due, t.Payload)
+		_, err := p.pool.Exec(ctx, "INSERT INTO timers (id, due, payload) VALUES ($1, $2, $3)", t.ID, t.Due, stored(t))
 		return err
 	}
 	ids, dues, payloads := make([]string, len(timers)), make([]time.Time, len(timers)), make([][]byte, len(timers))
 	for i, t := range timers {
-		ids[i], dues[i], payloads[i] = t.ID, t.Due, t.Payload
+		ids[i], dues[i], payloads[i] = t.ID, t.Due, stored(t)
 	}
 	_, err := p.pool.Exec(ctx, "INSERT INTO timers (id, due, payload) SELECT * FROM unnest($1::text[], $2::timestamptz[], $3::bytea[])",
 		ids, dues, payloads)

@@ -87,7 +87,7 @@ func (r *redisServer) Schedule(ctx context.Context, timers []measure.Timer) erro
 	dues, payloads := make([]redis.Z, len(timers)), make([]any, 0, 2*len(timers))
 	for i, t := range timers {
 		dues[i] = redis.Z{Score: float64(t.Due.UnixMilli()), Member: t.ID}
-		payloads = append(payloads, t.ID, t.Payload)
+		payloads = append(payloads, t.ID, stored(t))
 	}
 	_, err := r.client.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.HSet(ctx, redisPayloads, payloads...)

@@ -11,9 +11,10 @@ import (
 )
 
 const (
+	carillonName  = "carillon"
 	carillonQueue = "measure"
-	// carillonPorts is four for each of three nodes.
-	carillonPorts = 12
+	// carillonPorts is four for each of three nodes, and one for the receiver of webhooks.
+	carillonPorts = 3*4 + 1
 	// spreadLimit bounds how long the leaderships may take to be spread.
 	spreadLimit = 20 * time.Second
 )
@@ -24,9 +25,10 @@ type carillon struct {
 	locked  bool // by TLS and tokens
 	shards  int
 	config  Config
-	flags   []string // further ones of each server
 	cluster *local.Cluster
 	client  *client.Client
+
+	receiverPort int
 }
 
 func (c *carillon) Title() string { return "Carillon" }
@@ -36,7 +38,8 @@ func (c *carillon) Start(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	c.cluster, err = local.NewClusterOn(c.binary, dir, ports, c.shards, append([]string{"--log-level", "warn"}, c.flags...)...)
+	ports, c.receiverPort = ports[:carillonPorts-1], ports[carillonPorts-1]
+	c.cluster, err = local.NewClusterOn(c.binary, dir, ports, c.shards, append([]string{"--log-level", "warn"}, c.config.flags...)...)
 	if err != nil {
 		return err
 	}
@@ -128,6 +131,19 @@ func (c *carillon) Leader(ctx context.Context) (*local.Process, error) {
 		}
 		if err := local.Pause(ctx, 100*time.Millisecond); err != nil {
 			return nil, err
+		}
+	}
+}
+
+// awaitStatus waits until the cluster's status is as wanted.
+func (c *carillon) awaitStatus(ctx context.Context, wanted func(client.ClusterStatus) bool) error {
+	for {
+		status, err := c.client.Status(ctx)
+		if err == nil && wanted(status) {
+			return nil
+		}
+		if waited := local.Pause(ctx, 100*time.Millisecond); waited != nil {
+			return errors.Join(fmt.Errorf("%d of %d replicas are in sync", status.CopiesWhole, status.Copies), err, waited)
 		}
 	}
 }

@@ -30,7 +30,23 @@ type driver struct {
 	*Options
 	note func(format string, args ...any) // what is to stand below the table
 
-	setup setup
+	stage  stage
+	doubts []error // why the figures of the current step do not count; touched by the step's goroutine alone
+}
+
+// doubt says that the current step has gone wrong, though it can go on.
+func (d *driver) doubt(format string, args ...any) {
+	d.doubts = append(d.doubts, fmt.Errorf(format, args...))
+}
+
+// heldShare is the share of a rate that a system must reach to have held it.
+const heldShare = 0.95
+
+// expectRate doubts a load whose rate was not held.
+func (d *driver) expectRate(got, want float64) {
+	if got < heldShare*want {
+		d.doubt("only %s of %s schedules a second were accepted", number(got), number(want))
+	}
 }
 
 // ids are the IDs of a load, 24 bytes each: what is the same in all of them. None comes twice in all runs.
@@ -90,15 +106,18 @@ func (l load) run(ctx context.Context, do func(ctx context.Context, first, n int
 	return finished.Load(), context.Cause(ctx)
 }
 
+// scheduler is System.Schedule, or what takes its place for webhooks.
+type scheduler func(context.Context, []Timer) error
+
 // schedule puts a load of schedules on the system; due gives each timer its due time.
-func (d *driver) schedule(ctx context.Context, l load, ids ids, due func(i int64) time.Time) (int64, error) {
+func (d *driver) schedule(ctx context.Context, by scheduler, l load, ids ids, due func(i int64) time.Time) (int64, error) {
 	return l.run(ctx, func(ctx context.Context, first, n int64) error {
 		timers := make([]Timer, n)
 		for k := range timers {
 			i := first + int64(k)
 			timers[k] = d.timer(ids, i, due(i))
 		}
-		return d.Schedule(ctx, timers)
+		return by(ctx, timers)
 	})
 }
 
@@ -110,7 +129,11 @@ func far() func(i int64) time.Time {
 
 // fill schedules count timers as fast as it can before the end.
 func (d *driver) fill(ctx context.Context, count int64, ids ids, end time.Time, due func(i int64) time.Time) error {
-	done, err := d.schedule(ctx, load{fillCallers, fillBatch, count, end}, ids, due)
+	return d.fillBy(ctx, d.Schedule, count, ids, end, due)
+}
+
+func (d *driver) fillBy(ctx context.Context, by scheduler, count int64, ids ids, end time.Time, due func(i int64) time.Time) error {
+	done, err := d.schedule(ctx, by, load{fillCallers, fillBatch, count, end}, ids, due)
 	if err == nil && done < count {
 		err = fmt.Errorf("only %d of %d timers were accepted in time", done, count)
 	}

@@ -92,7 +92,7 @@ func (d *driver) neighbours(ctx context.Context) ([]Row, error) {
 	if c == nil {
 		return nil, nil
 	}
-	count := int64(2 * steadyRate * d.duration.Seconds())
+	count := d.steadyCount()
 	_, err := c.SetQueue(ctx, carillonQueue, client.QueueSettings{PerKeyRate: new("5/s")})
 	_, failed := load{fillCallers, fillBatch, manyTimers, time.Now().Add(callLimit)}.run(ctx, func(ctx context.Context, first, n int64) error {
 		var timers []client.Timer

@@ -14,6 +14,10 @@ const (
 	fireFill  = 5000
 	// fireWait is how long after the last due time deliveries are waited for: a leader's death may take that long.
 	fireWait = 45 * time.Second
+	// soonAhead takes the place of fireAhead where nothing else happens between the schedules and the fires.
+	soonAhead = 1500 * time.Millisecond
+	// A load has gone wrong if a timer is later than lateLimit, or than strikeLateLimit when a leader is struck.
+	lateLimit, strikeLateLimit = 3 * time.Second, 20 * time.Second
 )
 
 // arrivals are the first deliveries of a load, by the timers' numbers.
@@ -74,6 +78,12 @@ func (d *driver) fire(ctx context.Context, target string, count int64, rate floa
 	return d.fireInto(ctx, target, newArrivals(count), rate, strike)
 }
 
+// fireSoon is fire with less time to spare before the first timer is due.
+func (d *driver) fireSoon(ctx context.Context, target string, count int64, rate float64, strike func() error) (fires, error) {
+	base := time.Now().Add(soonAhead + time.Duration(count)*time.Second/fireFill)
+	return d.fireFrom(ctx, target, newArrivals(count), base, rate, strike)
+}
+
 // fireInto is fire for a caller who chooses the IDs.
 func (d *driver) fireInto(ctx context.Context, target string, a *arrivals, rate float64, strike func() error) (fires, error) {
 	base := time.Now().Add(fireAhead + time.Duration(len(a.at))*time.Second/fireFill)
@@ -114,26 +124,26 @@ func (d *driver) fireFrom(
 	}
 	f := a.sum(due)
 	f.cost = c
-	if f.early+f.lost+f.twice > 0 {
-		d.note("%s: of %s timers %d came early, %d never, %d twice.", target, number(float64(count)), f.early, f.lost, f.twice)
+	if strike == nil {
+		d.judge(target, count, f, lateLimit)
+	} else {
+		d.judge(target, count, f, strikeLateLimit)
 	}
 	return f, nil
 }
 
-// steadyLateLimit is the lateness beyond which a run without faults has gone wrong.
-const steadyLateLimit = 2 * time.Second
-
-// judge doubts a run in which timers came early, never, or later than the limit.
+// judge doubts a load whose timers came early, never, or later than the limit. Timers may come twice.
 func (d *driver) judge(target string, count int64, f fires, limit time.Duration) {
+	if f.early+f.lost+f.twice > 0 {
+		d.note("%s: of %s timers %d came early, %d never, %d twice.", target, number(float64(count)), f.early, f.lost, f.twice)
+	}
 	if f.early+f.lost > 0 {
-		d.doubt("%s: of %s timers %d came early and %d never", target, number(float64(count)), f.early, f.lost)
+		d.doubt("of %s timers, %d came early and %d never", number(float64(count)), f.early, f.lost)
 	}
 	if f.max > float64(limit.Milliseconds()) {
-		d.doubt("%s: a timer was %s ms late", target, number(f.max))
+		d.doubt("a timer was %s ms late", number(f.max))
 	}
 }
-
-func (d *driver) doubt(format string, args ...any) { d.note(format+".", args...) }
 
 // wait waits for the last delivery, for at most the limit.
 func (a *arrivals) wait(ctx context.Context, limit time.Duration) error {

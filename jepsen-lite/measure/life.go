@@ -24,9 +24,10 @@ const (
 
 // lives counts the timers that have come to the worker, each once.
 type lives struct {
-	ids  ids
-	seen [1 << 20]atomic.Uint32 // a bit for each number
-	came atomic.Int64
+	ids        ids
+	seen       [1 << 20]atomic.Uint32 // a bit for each number
+	open       int64                  // how many may be on their way
+	sent, came atomic.Int64
 }
 
 func (l *lives) handle(id string) {
@@ -42,16 +43,26 @@ func (l *lives) handle(id string) {
 // life is T8: how many timers a second a system takes through their whole life, again and again: scheduled on a majority's disks, due
 // lifeAhead later, delivered to a worker and acked.
 func (d *driver) life(ctx context.Context) ([]Row, error) {
-	l, began := &lives{ids: newIDs()}, time.Now()
+	l := &lives{ids: newIDs(), open: lifeOpen}
 	stop := d.working(ctx, l.handle)
-	var rate float64
-	var c cost
+	rate, c, err := d.keepBusy(ctx, l, d.Schedule)
+	if err == nil {
+		err = l.awaitRest(ctx)
+	}
+	row := Row{"T8", "Whole lives per second, in batches", "10x NATS, 1.5x PostgreSQL", []float64{rate}}
+	return withCost(row, c), errors.Join(err, stop())
+}
+
+// keepBusy schedules timers as fast as they are delivered, and returns how many a second that are.
+func (d *driver) keepBusy(ctx context.Context, l *lives, schedule scheduler) (rate float64, c cost, err error) {
+	from := time.Now().Add(lifeWarm)
 	var watched error
 	var watching sync.WaitGroup
-	watching.Go(func() { rate, c, watched = d.watch(ctx, l, began.Add(lifeWarm)) })
-	done, err := load{fillCallers, fillBatch, 0, began.Add(lifeWarm + d.duration)}.run(ctx, func(ctx context.Context, first, n int64) error {
-		for first+n-l.came.Load() > lifeOpen {
-			if err := local.Pause(ctx, time.Millisecond); err != nil {
+	watching.Go(func() { rate, c, watched = d.watch(ctx, l, from) })
+	end := from.Add(d.duration)
+	_, err = load{fillCallers, fillBatch, 0, end}.run(ctx, func(ctx context.Context, first, n int64) error {
+		for first+n-l.came.Load() > l.open {
+			if err := local.Pause(ctx, time.Millisecond); err != nil || time.Now().After(end) {
 				return err
 			}
 		}
@@ -59,16 +70,24 @@ func (d *driver) life(ctx context.Context) ([]Row, error) {
 		for k := range timers {
 			timers[k] = d.timer(l.ids, first+int64(k), due)
 		}
-		return d.Schedule(ctx, timers)
+		l.sent.Add(n)
+		return schedule(ctx, timers)
 	})
 	watching.Wait()
-	for end := time.Now().Add(lifeWait); err == nil && l.came.Load() < done; {
-		if err = local.Pause(ctx, 10*time.Millisecond); time.Now().After(end) {
-			err = fmt.Errorf("%d timers are left", done-l.came.Load())
+	return rate, c, errors.Join(err, watched)
+}
+
+// awaitRest waits until all timers that were sent have come.
+func (l *lives) awaitRest(ctx context.Context) error {
+	for end := time.Now().Add(lifeWait); l.came.Load() < l.sent.Load(); {
+		if time.Now().After(end) {
+			return fmt.Errorf("%d timers never came", l.sent.Load()-l.came.Load())
+		}
+		if err := local.Pause(ctx, 10*time.Millisecond); err != nil {
+			return err
 		}
 	}
-	row := Row{"T8", "timers/s scheduled, fired, worked and acked", "10x NATS, 1.5x PostgreSQL", []float64{rate}}
-	return withCost(row, c), errors.Join(err, watched, stop())
+	return nil
 }
 
 // watch counts lives from an instant on.

@@ -26,28 +26,6 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-func TestMarkdown(t *testing.T) {
-	t.Parallel()
-	a, b := &column{Title: "A", Notes: []string{"a note."}}, &column{Title: "B"}
-	a.add(Row{"T1", "at rest", "0.1", []float64{0.126}}, Row{"T5", "schedules/s", "3x B", []float64{1234.4}})
-	a.add(Row{"T1", "at rest", "0.1", []float64{12.34}})
-	b.add(Row{"T5", "schedules/s", "3x B", []float64{500}}, Row{"T5", "cores", "", []float64{2}})
-	got := markdown("2 CPUs", []*column{a, b})
-	want := `2 CPUs.
-
-| | | aim | A | B |
-|---|---|---|---:|---:|
-| T1 | at rest | 0.1 | 0.13 / 12.3 |  |
-| T5 | schedules/s | 3x B | 1,234 | 500 |
-| T5 | cores |  |  | 2 |
-
-A: a note.
-`
-	if got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
-	}
-}
-
 // Who is first at each instant is a tenth better here: that is not in the ratios.
 func TestRatios(t *testing.T) {
 	t.Parallel()
@@ -61,22 +39,6 @@ func TestRatios(t *testing.T) {
 `
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
-	}
-}
-
-func TestChosen(t *testing.T) {
-	t.Parallel()
-	for only, want := range map[string]int{"": 4, "T9": 1, "T2,T9,T10": 2, "T13": 0} {
-		o := Options{only: only}
-		if err := o.check(); err != nil {
-			t.Error(err)
-		}
-		if got := len(o.chosen([]step{{"T1", nil}, {"T2 T9", nil}, {"T10", nil}, {"T8", nil}})); got != want {
-			t.Errorf("%q: %d steps, want %d", only, got, want)
-		}
-	}
-	if err := (&Options{only: "T1,T99"}).check(); err == nil {
-		t.Error("an unknown target is no error")
 	}
 }
 

@@ -11,72 +11,88 @@ import (
 )
 
 // pairTargets are what two binaries are compared by, if -only does not say.
-const pairTargets = "T1,T3,T9,T5,T7,T8,T12"
+var pairTargets = map[setup]string{
+	plain:     "T1a,T3,T9,T19a,T5,T7,T8,T12",
+	realistic: "T19a,T5,T7,T8",
+	slowDisk:  "T19a,T4,T5,T7,T8",
+}
 
 // pairs puts each load on two clusters at the same time, one of each binary, again and again: what the machine does hits both. The median
 // of the ratios counts.
-func (o *Options) pairs(ctx context.Context) error {
-	if o.only == "" {
-		o.only = pairTargets
-	}
-	o.sizes = []int{o.mainShards}
-	var steps []step
-	for _, stage := range stages {
-		steps = append(steps, o.chosen(stage)...)
-	}
-	var all [2]column
+func (o *Options) pairs(ctx context.Context, stages []stage) error {
+	all := [2]column{{Title: "-binary"}, {Title: "-against"}}
 	for round := range 2 * o.rounds {
 		o.log("round %d of %d", round+1, 2*o.rounds)
-		if err := o.pair(ctx, steps, round%2, &all); err != nil {
-			return err
+		for _, stage := range stages {
+			if err := o.pair(ctx, stage, round%2, &all); err != nil {
+				return err
+			}
 		}
 	}
 	fmt.Printf("\n%s", ratios(&all, o.rounds))
+	for _, c := range all {
+		for _, note := range c.Notes {
+			fmt.Printf("\n%s: %s\n", c.Title, note)
+		}
+	}
 	return o.save(map[string]any{"machine": machine(), "binary": all[0], "against": all[1]})
 }
 
-// pair is a round, with fresh clusters: which node leads what matters. First is which of them is started first, as is its load: who comes
-// first at each instant has an advantage of some percent.
-func (o *Options) pair(ctx context.Context, steps []step, first int, all *[2]column) error {
+// pair is a stage of a round, with fresh clusters: which node leads what matters. First is which of them is started first, as is its load:
+// who comes first at each instant has an advantage of some percent.
+func (o *Options) pair(ctx context.Context, stage stage, first int, all *[2]column) error {
 	var drivers [2]*driver
 	order := []int{first, 1 - first}
 	for _, i := range order {
-		s := o.rival(i)
+		dir, err := o.stageDir()
+		if err != nil {
+			return err
+		}
+		s := o.rival(i, stage)
 		defer s.Stop()
-		var err error
-		if drivers[i], err = o.start(ctx, s, &all[i]); err != nil {
+		if drivers[i], err = o.start(ctx, s, stage, dir); err != nil {
 			return err
 		}
 	}
-	for _, step := range steps {
-		o.log("%s", step.targets)
+	for _, step := range stage.steps {
+		o.log("%s", step.id)
 		var both sync.WaitGroup
 		var failed [2]error
 		for _, i := range order {
 			both.Go(func() {
-				var rows []Row
-				rows, failed[i] = step.run(drivers[i], ctx)
-				all[i].add(rows...)
+				var r *result
+				if r, failed[i] = drivers[i].attempt(ctx, step); r != nil {
+					all[i].addResult(r)
+				}
 			})
 		}
 		both.Wait()
 		if err := errors.Join(failed[:]...); err != nil {
-			return fmt.Errorf("%s: %w", step.targets, err)
+			return fmt.Errorf("%s: %w", step.id, err)
 		}
 	}
 	return nil
 }
 
+// addResult adds the rows of a step even if they are doubted, and says so: two clusters on one machine may not hold a rate.
+func (c *column) addResult(r *result) {
+	c.add(r.Rows...)
+	c.Notes = append(c.Notes, r.Notes...)
+	for _, failure := range r.Failures {
+		c.Notes = append(c.Notes, fmt.Sprintf("%s went wrong: %s.", r.Step, failure))
+	}
+}
+
 // rival is the cluster of -binary for 0, and that of -against for 1.
-func (o *Options) rival(i int) System {
-	config := o.config(o.setup, o.mainShards)
+func (o *Options) rival(i int, stage stage) System {
+	config := o.config(stage)
 	if i == 0 {
 		return o.carillon().New(config)
 	}
 	if config.firstPort != 0 {
 		config.firstPort += carillonPorts
 	}
-	return &carillon{binary: o.against, shards: config.Shards, config: config, flags: strings.Fields(o.carillonFlags)}
+	return &carillon{binary: o.against, shards: config.shards, config: config}
 }
 
 // ratios is the table of both columns, whose rows have the values of one round after the other. A ratio is the mean of those of two rounds,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -19,26 +20,20 @@ import (
 	"time"
 )
 
-const (
-	// loadGC is the GOGC of the load: its heap is a few MiB, which Go would look through some hundred times a second.
-	loadGC = 400
-	// startLimit bounds the start of a system.
-	startLimit = 2 * time.Minute
-)
-
-// restSizes are the numbers of shards with which Carillon is at rest.
-var restSizes = []int{3, 16, 64, 256}
+// loadGC is the GOGC of the load: its heap is a few MiB, which Go would look through some hundred times a second.
+const loadGC = 400
 
 // Options are those of the command line.
 type Options struct {
 	binary, against     string
 	json, only, systems string
+	setups              []setup
+	update              bool
 	duration, timeout   time.Duration
+	repeatUntil         time.Duration
 	pending             int64
 	mainShards, rounds  int
-	sizes               []int
 	locked              bool
-	setup               setup
 	carillonFlags       string
 	firstPort           int
 	dir                 string
@@ -49,8 +44,8 @@ type Options struct {
 func Main(peers ...Subject) {
 	debug.SetGCPercent(loadGC)
 	slog.SetLogLoggerLevel(slog.LevelWarn) // of the SDK
-	o := Options{sizes: restSizes, began: time.Now()}
-	names := []string{"carillon"}
+	o := Options{began: time.Now()}
+	names := []string{carillonName}
 	for _, p := range peers {
 		names = append(names, p.Name)
 	}
@@ -59,22 +54,17 @@ func Main(peers ...Subject) {
 	flag.BoolVar(&o.locked, "locked", false, "run -binary with TLS and tokens")
 	flag.IntVar(&o.rounds, "rounds", 5, "how often they are compared, each time in both orders; the median counts")
 	flag.StringVar(&o.systems, "systems", strings.Join(names, ","), "the `systems` that are measured, separated by commas")
-	flag.StringVar(&o.only, "only", "", "only these `targets`, separated by commas, as T1,T9; -against has some by default")
-	flag.DurationVar(&o.duration, "duration", 5*time.Second, "how long a load lasts; a steady one twice that")
-	flag.Int64Var(&o.pending, "pending", 1_000_000, "how many timers are pending for T12, T13 and T15")
-	flag.IntVar(&o.mainShards, "shards", 16, "shards of Carillon, but for T1 and T3")
-	flag.StringVar(&o.json, "json", "", "also write the results to this `file`, as JSON")
-	flag.DurationVar(&o.timeout, "timeout", time.Hour, "gives up after this")
+	flag.StringVar(&o.only, "only", "", "only these `targets` or steps, separated by commas, as T5,T19a; -against has some by default")
+	flag.Func("setups", "only these `setups` of plain,realistic,slow-disk; -against takes one, plain by default", o.parseSetups)
+	flag.DurationVar(&o.duration, "duration", 3*time.Second, "how long a load lasts; idle time and lateness take twice that")
+	flag.Int64Var(&o.pending, "pending", 1_000_000, "how many timers are pending for T12 to T15")
+	flag.IntVar(&o.mainShards, "shards", 16, "shards of Carillon")
 	flag.StringVar(&o.carillonFlags, "server-flags", "", "further `flags` of carillon server, separated by spaces")
-	flag.IntVar(&o.firstPort, "port", 0, "the first of the servers' 25 ports; 0 takes any that are free")
-	o.setup = plain
-	flag.Func("setups", "the conditions: plain, realistic or slow-disk", func(text string) error {
-		setups, err := parseSetups(text)
-		if err == nil {
-			o.setup = setups[0]
-		}
-		return err
-	})
+	flag.IntVar(&o.firstPort, "port", 0, "the first of 26 ports for the servers; 0 takes any that are free")
+	flag.StringVar(&o.json, "json", "", "also write the results to this `file` after each step; the former file gets the suffix .old")
+	flag.BoolVar(&o.update, "update", false, "add to the results in -json: measure what -only names, or else what lacks a figure")
+	flag.DurationVar(&o.repeatUntil, "repeat-until", 18*time.Minute, "repeat a step that went wrong only until the run is this old")
+	flag.DurationVar(&o.timeout, "timeout", time.Hour, "gives up after this")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -87,7 +77,12 @@ func Main(peers ...Subject) {
 }
 
 func (o *Options) run(ctx context.Context, peers []Subject) (err error) {
-	if err := o.check(); err != nil {
+	if err := o.complete(); err != nil {
+		return err
+	}
+	stages, errStages := o.choose(plan)
+	subjects, errSubjects := o.subjects(peers)
+	if err := errors.Join(errStages, errSubjects); err != nil {
 		return err
 	}
 	if o.dir, err = os.MkdirTemp("", "carillon-measure-"); err != nil {
@@ -96,7 +91,7 @@ func (o *Options) run(ctx context.Context, peers []Subject) (err error) {
 	defer func() {
 		if err == nil {
 			err = os.RemoveAll(o.dir)
-		} else {
+		} else if os.Remove(o.dir) != nil { // it is not empty
 			fmt.Fprintln(os.Stderr, "the logs are in", o.dir)
 		}
 	}()
@@ -104,128 +99,104 @@ func (o *Options) run(ctx context.Context, peers []Subject) (err error) {
 		return err
 	}
 	if o.against != "" {
-		return o.pairs(ctx)
+		return o.pairs(ctx, stages)
 	}
-	all := append([]Subject{o.carillon()}, peers...)
-	var columns []*column
-	for name := range strings.SplitSeq(o.systems, ",") {
-		i := slices.IndexFunc(all, func(s Subject) bool { return s.Name == name })
-		if i < 0 {
-			return fmt.Errorf("-systems %q is none of them", name)
-		}
-		c, failed := o.measure(ctx, all[i])
-		if failed != nil { // the others have their turn all the same
-			err = errors.Join(err, fmt.Errorf("%s: %w", name, failed))
-		}
-		columns = append(columns, c)
-	}
-	machine := machine()
-	fmt.Printf("\n%s", markdown(machine, columns))
-	return errors.Join(err, o.save(map[string]any{"machine": machine, "systems": columns}))
-}
-
-func (o *Options) carillon() Subject {
-	return Subject{
-		Name:    "carillon",
-		Sharded: true,
-		New: func(c Config) System {
-			return &carillon{binary: o.binary, locked: o.locked, shards: c.Shards, config: c, flags: strings.Fields(o.carillonFlags)}
-		},
-	}
-}
-
-// check finds targets that are none.
-func (o *Options) check() error {
-	for target := range strings.SplitSeq(o.only, ",") {
-		if !slices.ContainsFunc(slices.Concat(stages...), func(s step) bool { return target == "" || s.is(target) }) {
-			return fmt.Errorf("-only %q is none of the targets", target)
-		}
-	}
-	return nil
-}
-
-func (s step) is(target string) bool { return slices.Contains(strings.Fields(s.targets), target) }
-
-// chosen are the steps that -only asks for.
-func (o *Options) chosen(all []step) (some []step) {
-	for _, s := range all {
-		if o.only == "" || slices.ContainsFunc(strings.Split(o.only, ","), s.is) {
-			some = append(some, s)
-		}
-	}
-	return some
-}
-
-// measure makes the column of a subject.
-func (o *Options) measure(ctx context.Context, s Subject) (*column, error) {
-	c := &column{Title: s.New(Config{}).Title()}
-	for i, stage := range stages {
-		steps := o.chosen(stage)
-		sizes := []int{o.mainShards}
-		if i == 0 && s.Sharded {
-			sizes = o.sizes
-		}
-		for _, shards := range sizes {
-			if len(steps) == 0 {
-				continue
-			}
-			err := o.stage(ctx, s.New(o.config(o.setup, shards)), steps, c)
-			if missing := (*exec.Error)(nil); errors.As(err, &missing) && errors.Is(err, exec.ErrNotFound) {
-				c.Title += fmt.Sprintf(" (%s is not installed)", missing.Name)
-				return c, nil
-			}
-			if err != nil {
-				c.Notes = append(c.Notes, err.Error())
-				return c, err
-			}
-		}
-	}
-	return c, nil
-}
-
-// stage runs steps on fresh servers.
-func (o *Options) stage(ctx context.Context, s System, steps []step, c *column) error {
-	d, err := o.start(ctx, s, c)
-	defer s.Stop()
+	version, err := o.version(ctx)
 	if err != nil {
 		return err
 	}
-	c.Title = s.Title()
-	for _, step := range steps {
-		o.log("%s: %s", s.Title(), step.targets)
-		rows, err := step.run(d, ctx)
-		if err != nil {
-			return fmt.Errorf("%s: %w", step.targets, err)
-		}
-		for _, r := range rows {
-			o.log("  %s: %s", r.What, numbers(r.Values))
-		}
-		c.add(rows...)
+	r, err := o.newRunner(version)
+	if err != nil {
+		return err
+	}
+	err = r.run(ctx, subjects, stages)
+	o.log("done")
+	fmt.Printf("\n%s", r.report.markdown())
+	return errors.Join(err, o.save(r.report))
+}
+
+// complete fills in the defaults that depend on -against, and checks the options.
+func (o *Options) complete() error {
+	switch {
+	case o.setups == nil && o.against == "":
+		o.setups = allSetups
+	case o.setups == nil:
+		o.setups = []setup{plain}
+	}
+	if o.against != "" && o.only == "" {
+		o.only = pairTargets[o.setups[0]]
+	}
+	switch {
+	case o.against != "" && len(o.setups) > 1:
+		return fmt.Errorf("invalid -setups %v: expected one setup with -against", o.setups)
+	case o.update && (o.json == "" || o.against != ""):
+		return errors.New("invalid -update: expected it with -json and without -against")
+	case o.duration < time.Second:
+		return fmt.Errorf("invalid -duration %v: expected at least 1s", o.duration)
+	case o.pending < 1:
+		return fmt.Errorf("invalid -pending %d: expected at least 1", o.pending)
 	}
 	return nil
 }
 
-// start starts a system in a directory of its own; what is to be said of it becomes a note of the column.
-func (o *Options) start(ctx context.Context, s System, c *column) (*driver, error) {
-	dir, err := os.MkdirTemp(o.dir, "")
+// subjects are those that -systems asks for.
+func (o *Options) subjects(peers []Subject) (chosen []Subject, err error) {
+	all := append([]Subject{o.carillon()}, peers...)
+	for name := range strings.SplitSeq(o.systems, ",") {
+		i := slices.IndexFunc(all, func(s Subject) bool { return s.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("invalid -systems %q: expected some of those that -h lists", name)
+		}
+		chosen = append(chosen, all[i])
+	}
+	return chosen, nil
+}
+
+func (o *Options) carillon() Subject {
+	return Subject{Name: carillonName, New: func(c Config) System {
+		return &carillon{binary: o.binary, locked: o.locked, shards: c.shards, config: c}
+	}}
+}
+
+// version is that of -binary, as in "carillon 3400674".
+func (o *Options) version(ctx context.Context) (string, error) {
+	path, err := filepath.Abs(o.binary)
+	if err != nil {
+		return "", err
+	}
+	out, err := exec.CommandContext(ctx, path, "version").Output()
+	if err != nil {
+		return "", fmt.Errorf("invalid -binary %q: %w", o.binary, err)
+	}
+	version, _, _ := strings.Cut(strings.TrimSpace(string(out)), " (")
+	return version, nil
+}
+
+// newRunner begins a report, or goes on with that in -json.
+func (o *Options) newRunner(version string) (*runner, error) {
+	settings := fmt.Sprintf("-duration %v -pending %d -shards %d", o.duration, o.pending, o.mainShards)
+	if o.locked {
+		settings += " -locked"
+	}
+	if o.carillonFlags != "" {
+		settings += fmt.Sprintf(" -server-flags %q", o.carillonFlags)
+	}
+	if !o.update {
+		if o.json != "" {
+			if err := os.Rename(o.json, o.json+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+		}
+		return &runner{Options: o, report: &report{Machine: machine(), Version: version, Settings: settings}}, nil
+	}
+	before, err := readReport(o.json)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(dir, 0o755); err != nil {
-		return nil, err
+	if before.Settings != settings {
+		return nil, fmt.Errorf("invalid -update with %s: expected the settings of %s, which are %s", settings, o.json, before.Settings)
 	}
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
-	defer cancel()
-	if err := s.Start(ctx, dir); err != nil {
-		return nil, fmt.Errorf("start: %w", err)
-	}
-	if r, ok := s.(Replicated); ok {
-		if _, err := r.Leader(ctx); err != nil { // all take part
-			return nil, fmt.Errorf("start: %w", err)
-		}
-	}
-	note := func(format string, args ...any) { c.Notes = append(c.Notes, fmt.Sprintf(format, args...)) }
-	return &driver{System: s, Options: o, note: note, setup: o.setup}, nil
+	return &runner{Options: o, report: before, later: version}, nil
 }
 
 // log tells on standard error how far the run is; the table alone goes to standard output.
@@ -254,6 +225,6 @@ func machine() string {
 	if fields := strings.Fields(string(load)); err == nil && len(fields) > 0 {
 		average = fields[0]
 	}
-	return fmt.Sprintf("%d CPUs, %s/%s, servers and load on one machine, one system at a time, load average at the end %s, %s",
+	return fmt.Sprintf("%d CPUs, %s/%s, servers and load on one machine, one system at a time, load average %s, %s",
 		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, average, time.Now().UTC().Format(time.DateOnly))
 }

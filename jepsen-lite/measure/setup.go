@@ -26,24 +26,25 @@ var allSetups = []setup{plain, realistic, slowDisk}
 // slowFlush is about what a flush takes on a cloud volume.
 const slowFlush = 2 * time.Millisecond
 
-func parseSetups(text string) (setups []setup, err error) {
+func (o *Options) parseSetups(text string) error {
+	o.setups = nil
 	for name := range strings.SplitSeq(text, ",") {
 		if !slices.Contains(allSetups, setup(name)) {
-			return nil, fmt.Errorf("invalid -setups %q: expected %s, %s or %s", name, plain, realistic, slowDisk)
+			return fmt.Errorf("expected %s, %s or %s", plain, realistic, slowDisk)
 		}
-		setups = append(setups, setup(name))
+		o.setups = append(o.setups, setup(name))
 	}
-	return setups, nil
+	return nil
 }
 
 // Config is what a System is made with.
 type Config struct {
-	// Shards matters only to a system that has any.
-	Shards int
 	// FlushDelay is added to each flush of each server.
 	FlushDelay time.Duration
 
-	firstPort int // 0: any that are free
+	firstPort int      // 0: any that are free
+	shards    int      // of Carillon
+	flags     []string // further ones of carillon server
 }
 
 // Ports returns the ports for the servers. A system calls it once.
@@ -58,9 +59,12 @@ func (c Config) Ports(n int) ([]int, error) {
 	return ports, nil
 }
 
-func (o *Options) config(s setup, shards int) Config {
-	c := Config{Shards: shards, firstPort: o.firstPort}
-	if s == slowDisk {
+func (o *Options) config(s stage) Config {
+	c := Config{firstPort: o.firstPort, shards: o.mainShards, flags: slices.Concat(s.flags, strings.Fields(o.carillonFlags))}
+	if s.shards != 0 {
+		c.shards = s.shards
+	}
+	if s.setup == slowDisk {
 		c.FlushDelay = slowFlush
 	}
 	return c
@@ -81,7 +85,7 @@ var realisticBodies = sync.OnceValue(func() []client.Timer {
 // timer is the timer with a number, in the shape of the setup.
 func (d *driver) timer(ids ids, i int64, due time.Time) Timer {
 	t := Timer{ID: ids.of(i), Due: due, Payload: smallPayload}
-	if d.setup == realistic {
+	if d.stage.setup == realistic {
 		body := &realisticBodies()[i%bodyCount]
 		t.Payload, t.ContentType, t.Labels, t.Headers = body.Payload, body.ContentType, body.Labels, body.Headers
 	}

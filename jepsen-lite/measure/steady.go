@@ -17,8 +17,6 @@ const (
 	steadyCallers = 1000
 	// steadyWait is how long after the last due time deliveries are waited for.
 	steadyWait = 10 * time.Second
-	// heldShare is the share of a rate that a system must reach to have held it.
-	heldShare = 0.95
 )
 
 // flow is a steady flow of single schedules. Each timer has its instant, whatever became of those before it.
@@ -51,7 +49,7 @@ func (f *flow) acceptedRate(from, to time.Time) float64 {
 }
 
 // steady is T19: timers are scheduled singly at a rate, fire a second later, and are acked.
-func steady(rate int64) func(*driver, context.Context) ([]Row, error) {
+func steady(rate int64, aim string) stepFunc {
 	return func(d *driver, ctx context.Context) ([]Row, error) {
 		f := &flow{began: time.Now().Add(100 * time.Millisecond), rate: rate} // the worker connects meanwhile
 		count := f.within(steadyWarm + d.duration)
@@ -73,16 +71,14 @@ func steady(rate int64) func(*driver, context.Context) ([]Row, error) {
 		}
 
 		fired, accepted := f.sum(f.due), f.acceptedRate(from, to)
-		d.judge("T19", count, fired, steadyLateLimit)
-		if accepted < heldShare*float64(rate) {
-			d.doubt("accepted %s of %s schedules a second", number(accepted), number(float64(rate)))
-		}
+		d.judge("T19", count, fired, lateLimit)
+		d.expectRate(accepted, float64(rate))
 		took := slices.Sorted(slices.Values(f.took[f.within(steadyWarm):]))
-		at := "at " + number(float64(rate)) + " whole lives/s: "
+		at := number(float64(rate)) + " whole lives per second: "
 		return []Row{
-			{"T19", at + "cores of all servers", "", []float64{c.cores}},
-			{"T19", at + "schedules/s achieved", "", []float64{accepted}},
-			{"T19", at + "a schedule, p50 / p99, ms", "", []float64{quantile(took, 0.5), quantile(took, 0.99)}},
+			{"T19", at + "cores of all servers", aim, []float64{c.cores}},
+			{"T19", at + "rate achieved", "", []float64{accepted}},
+			{"T19", at + "latency of a schedule, p50 / p99, ms", "", []float64{quantile(took, 0.5), quantile(took, 0.99)}},
 			{"T19", at + "lateness, p50 / p99, ms", "", []float64{fired.p50, fired.p99}},
 		}, nil
 	}

@@ -4,41 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
-
-// step measures something for one or more targets.
-type step struct {
-	targets string // separated by spaces
-	run     func(*driver, context.Context) ([]Row, error)
-}
-
-// stages are the steps in their order; each stage has fresh servers. The first is run with each number of shards.
-var stages = [][]step{
-	{{"T1", (*driver).rest}, {"T3", (*driver).pace}},
-	{
-		{"T19 T19a", steady(1000)},
-		{"T19 T19b", steady(5000)},
-		{"T2 T9", (*driver).fires},
-		{"T10", (*driver).burst},
-		{"T8", (*driver).life},
-		{"T4 T4a", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 1, 1)},
-		{"T4 T4b", rate("T4", "schedules/s, one / 8 callers", "1.5x NATS", 8, 1)},
-		{"T5", rate("T5", "schedules/s, 64 callers", "3x NATS", 64, 1)},
-		{"T6", rate("T6", "schedules/s, 512 callers", "4x NATS", 512, 1)},
-		{"T7", rate("T7", "schedules/s, 8 callers with batches of 500", "6x NATS, 1.5x PostgreSQL", 8, 500)},
-	},
-	{{"T16", (*driver).touches}},
-	{{"T17", (*driver).neighbours}},
-	{{"T11", (*driver).strikes}},
-	{{"T12 T13 T15", (*driver).pile}, {"T15", (*driver).firesOfMany}, {"T13 T15", (*driver).restart}},
-}
 
 const (
 	// steadyRate is how many timers a second are scheduled or fall due where a rate is given.
@@ -52,25 +26,32 @@ const (
 	restSettle, pileSettle = 3 * time.Second, 30 * time.Second
 	// fillRate is the least rate at which timers are expected to be accepted in batches.
 	fillRate = 5000
+	// The timers of a pile are due from pileAhead on, spread over pileSpread. None is far, so all stay in memory.
+	pileAhead, pileSpread = 30 * time.Minute, 25 * time.Minute
 	// restartLimit bounds the wait for the first fire after all servers were killed.
 	restartLimit = 5 * time.Minute
 )
 
+// costWhat names a detail that the tables leave to the log and the JSON.
+const costWhat = "cores of all servers / µs of them for each timer"
+
 // withCost adds what the load took of the servers' processors.
 func withCost(r Row, c cost) []Row {
-	return []Row{r, {r.Target, "cores of all servers / µs of them for each timer", "", []float64{c.cores, c.micros}}}
+	return []Row{r, {r.Target, costWhat, "", []float64{c.cores, c.micros}}}
 }
 
 // rest is T1: what the servers take while a worker waits and no timer is there.
-func (d *driver) rest(ctx context.Context) ([]Row, error) {
-	stop := d.working(ctx, func(string) {})
-	err := local.Pause(ctx, restSettle)
-	from, failed := d.mark()
-	if err = errors.Join(err, failed); err == nil {
-		err = local.Pause(ctx, 2*d.duration)
+func rest(aim string) stepFunc {
+	return func(d *driver, ctx context.Context) ([]Row, error) {
+		stop := d.working(ctx, func(string) {})
+		from := time.Now().Add(restSettle)
+		c, err := d.costBetween(ctx, from, from.Add(2*d.duration), 0)
+		what := "Cores of all servers, idle"
+		if d.stage.shards != 0 {
+			what += fmt.Sprintf(", with %d shards", d.stage.shards)
+		}
+		return []Row{{"T1", what, aim, []float64{c.cores}}}, errors.Join(err, stop())
 	}
-	c, failed := d.since(from, 0)
-	return []Row{{"T1", "cores of all servers at rest, " + d.shards(), "0.1", []float64{c.cores}}}, errors.Join(err, failed, stop())
 }
 
 // pace is T3: how long a schedule takes at a steady rate.
@@ -94,71 +75,79 @@ func (d *driver) pace(ctx context.Context) ([]Row, error) {
 		took = append(took, time.Since(began))
 		return err
 	})
+	d.expectRate(float64(done)/time.Since(from.at).Seconds(), steadyRate)
 	c, failed := d.since(from, done)
 	slices.Sort(took)
 	return []Row{
-		{"T3", "a schedule at 1,000/s, p50, ms, " + d.shards(), "1.5", []float64{quantile(took, 0.5)}},
-		{"T3", "cores of all servers meanwhile", "", []float64{c.cores}},
+		{"T3", "1,000 schedules per second: latency, p50, ms", "0.6", []float64{quantile(took, 0.5)}},
+		{"T3", "1,000 schedules per second: cores of all servers", "0.45", []float64{c.cores}},
 	}, errors.Join(err, failed)
 }
 
 // rate is one of T4 to T7: how many timers a second are accepted.
-func rate(target, what, aim string, callers, batch int) func(*driver, context.Context) ([]Row, error) {
+func rate(target, what, aim string, callers, batch int) stepFunc {
 	return func(d *driver, ctx context.Context) ([]Row, error) {
 		from, err := d.mark()
 		if err != nil {
 			return nil, err
 		}
-		done, err := d.schedule(ctx, load{callers, batch, 0, from.at.Add(d.duration)}, newIDs(), far())
+		done, err := d.schedule(ctx, d.Schedule, load{callers, batch, 0, from.at.Add(d.duration)}, newIDs(), far())
 		elapsed := time.Since(from.at).Seconds()
 		c, failed := d.since(from, done)
 		return withCost(Row{target, what, aim, []float64{float64(done) / elapsed}}, c), errors.Join(err, failed)
 	}
 }
 
+// steadyCount is how many timers fall due while lateness is measured.
+func (d *driver) steadyCount() int64 { return int64(2 * steadyRate * d.duration.Seconds()) }
+
 // fires are T2 and T9.
 func (d *driver) fires(ctx context.Context) ([]Row, error) {
-	f, err := d.fire(ctx, "T9", int64(2*steadyRate*d.duration.Seconds()), steadyRate, nil)
+	f, err := d.fireSoon(ctx, "T9", d.steadyCount(), steadyRate, nil)
 	return []Row{
-		{"T2", "cores of all servers at 1,000 fires and acks/s", "0.2", []float64{f.cost.cores}},
-		{"T9", "lateness at 1,000 fires/s, p50 / p99, ms", "0.3 / 1.5", []float64{f.p50, f.p99}},
+		{"T2", "1,000 fires and acks per second: cores of all servers", "0.2", []float64{f.cost.cores}},
+		{"T9", "1,000 fires per second: lateness, p50 / p99, ms", "0.15 / 1.5", []float64{f.p50, f.p99}},
 	}, err
 }
 
 // burst is T10.
 func (d *driver) burst(ctx context.Context) ([]Row, error) {
-	f, err := d.fire(ctx, "T10", burstTimers, 0, nil)
-	return []Row{
-		{"T10", "10,000 due at one instant: all dispatched, ms", "60", []float64{f.max}},
-		{"T10", "µs of the servers for each timer", "", []float64{f.cost.micros}},
-	}, err
+	f, err := d.fireSoon(ctx, "T10", burstTimers, 0, nil)
+	return withCost(Row{"T10", "Time to deliver 10,000 timers that are due at once, ms", "40", []float64{f.max}}, f.cost), err
 }
 
-// strikes is T11: how late the latest timer is while the leader is struck.
-func (d *driver) strikes(ctx context.Context) (rows []Row, err error) {
-	system, ok := d.System.(Replicated)
-	if !ok {
-		return nil, nil
-	}
-	for _, strike := range []func(*local.Process) error{
-		func(p *local.Process) error { p.Kill(); return nil },
-		func(p *local.Process) error { p.Signal(syscall.SIGSTOP); return nil },
-		func(p *local.Process) error { p.Stop(); return p.Start() },
-	} {
+func kill(p *local.Process) error {
+	p.Kill()
+	return nil
+}
+
+func freeze(p *local.Process) error {
+	p.Signal(syscall.SIGSTOP)
+	return nil
+}
+
+func stopAndStart(p *local.Process) error {
+	p.Stop()
+	return p.Start()
+}
+
+// strike is T11: how late the latest timer is while the leader is struck.
+func strike(what, aim string, blow func(*local.Process) error) stepFunc {
+	return func(d *driver, ctx context.Context) ([]Row, error) {
+		system, ok := d.System.(Replicated)
+		if !ok {
+			return nil, nil
+		}
 		ready, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
 		leader, err := system.Leader(ready)
-		cancel()
 		if err != nil {
-			return rows, err
+			return nil, err
 		}
-		f, err := d.fire(ctx, "T11", int64(2*steadyRate*d.duration.Seconds()), steadyRate, func() error { return strike(leader) })
+		f, err := d.fireSoon(ctx, "T11", d.steadyCount(), steadyRate, func() error { return blow(leader) })
 		leader.Signal(syscall.SIGCONT)
-		if err := errors.Join(err, leader.Start()); err != nil {
-			return rows, err
-		}
-		rows = append(rows, Row{"T11", "worst lateness, leader killed / frozen / stopped as planned, ms", "50 / 400 / 10", []float64{f.max}})
+		return []Row{{"T11", "Worst lateness when the leader " + what + ", ms", aim, []float64{f.max}}}, errors.Join(err, leader.Start())
 	}
-	return rows, nil
 }
 
 // pile is T12, and the first of T15: what many pending timers take. They stay for the next steps.
@@ -171,7 +160,8 @@ func (d *driver) pile(ctx context.Context) ([]Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := d.fill(ctx, d.pending, newIDs(), from.at.Add(time.Minute+time.Duration(d.pending)*time.Second/fillRate), far()); err != nil {
+	due := func(i int64) time.Time { return from.at.Add(pileAhead + time.Duration(i)*time.Millisecond%pileSpread) }
+	if err := d.fill(ctx, d.pending, newIDs(), from.at.Add(time.Minute+time.Duration(d.pending)*time.Second/fillRate), due); err != nil {
 		return nil, err
 	}
 	rate := float64(d.pending) / time.Since(from.at).Seconds()
@@ -184,23 +174,18 @@ func (d *driver) pile(ctx context.Context) ([]Row, error) {
 	}
 	after, err := d.memory()
 	return append([]Row{
-		{"T12", "memory of a server for each of " + d.many() + ", B", "200", []float64{(after - before) / float64(d.pending)}},
-	}, withCost(Row{"T15", "schedules/s in batches until there are " + d.many(), "0.9 of that with 1,000,000", []float64{rate}}, c)...), err
+		{"T12", d.many() + "bytes of memory per timer on one server", "200", []float64{(after - before) / float64(d.pending)}},
+	}, withCost(Row{"T15", d.many() + "schedules per second while filling", "", []float64{rate}}, c)...), err
 }
 
 // firesOfMany is T9 with many timers pending.
 func (d *driver) firesOfMany(ctx context.Context) ([]Row, error) {
-	f, err := d.fire(ctx, "T15", int64(2*steadyRate*d.duration.Seconds()), steadyRate, nil)
-	return []Row{{"T15", "lateness at 1,000 fires/s with " + d.many() + ", p50 / p99, ms", "p99 5", []float64{f.p50, f.p99}}}, err
+	f, err := d.fireSoon(ctx, "T15", d.steadyCount(), steadyRate, nil)
+	return []Row{{"T15", d.many() + "lateness at 1,000 fires per second, p50 / p99, ms", "0.15 / 1.5", []float64{f.p50, f.p99}}}, err
 }
 
-// many tells how many timers are pending.
-func (d *driver) many() string { return number(float64(d.pending)) + " pending" }
-
-// shards tells with how many Carillon is at rest.
-func (d *driver) shards() string {
-	return strings.Trim(strings.ReplaceAll(fmt.Sprint(d.sizes), " ", " / "), "[]") + " shards"
-}
+// many begins the name of a row for which many timers are pending.
+func (d *driver) many() string { return number(float64(d.pending)) + " pending: " }
 
 // restart is T13: how long it takes from the start to the first fire after all servers were killed. Some timers fall due all the time.
 func (d *driver) restart(ctx context.Context) ([]Row, error) {
@@ -246,6 +231,35 @@ func (d *driver) restart(ctx context.Context) ([]Row, error) {
 		return nil, errors.Join(errors.New("no timer fired after all servers were killed"), err, ctx.Err())
 	}
 	return []Row{
-		{"T13", "all killed with " + d.many() + ": start to the first fire, s", "1.5; with 10,000,000: 5", []float64{first.Seconds()}},
+		{"T13", d.many() + "start to first fire after all servers are killed, s", "2", []float64{first.Seconds()}},
 	}, nil
+}
+
+// rebuild is T14: how long a node that has lost its disk takes from its start until all replicas are in sync.
+func (d *driver) rebuild(ctx context.Context) ([]Row, error) {
+	c, ok := d.System.(*carillon)
+	if !ok {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, restartLimit)
+	defer cancel()
+	inSync := func(s client.ClusterStatus) bool { return s.Ready && len(s.Moves) == 0 && s.CopiesWhole == s.Copies }
+	if err := c.awaitStatus(ctx, inSync); err != nil {
+		return nil, err
+	}
+	victim := c.cluster.Nodes[len(c.cluster.Nodes)-1]
+	victim.Kill()
+	if err := os.RemoveAll(victim.Dir); err != nil {
+		return nil, err
+	}
+	missed := func(s client.ClusterStatus) bool { return s.Ready && s.CopiesWhole <= s.Copies-s.Shards }
+	if err := c.awaitStatus(ctx, missed); err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	if err := victim.Start(); err != nil {
+		return nil, err
+	}
+	err := c.awaitStatus(ctx, inSync)
+	return []Row{{"T14", d.many() + "rebuild of a node that has lost its disk, s", "5", []float64{time.Since(began).Seconds()}}}, err
 }

@@ -1,9 +1,9 @@
-// Package measure puts the same loads on Carillon and on what one would use instead, each as real processes on this machine, and prints one
-// table: rates, lateness, and what the servers took of the processors and of the memory.
+// Package measure puts the same loads on Carillon and on what one would use instead, each as real processes on this machine, and prints
+// tables: rates, lateness, and what the servers took of the processors and of the memory.
 //
-// steps.go says what is measured for each target, and system.go what a system has to offer. far.go is the benchmark
-// of far timers, which has a command line of its own. The method and the figures are in
-// docs/reference/performance.md.
+// plan.go says what is measured for each target, system.go what a system has to offer, and runner.go which figures
+// count. page.go makes the performance page from the results. far.go is the benchmark of far timers, which has a
+// command line of its own. The method and the figures are in docs/reference/performance.md.
 package measure
 
 import (
@@ -46,12 +46,10 @@ type Timer struct {
 	Labels, Headers map[string]string
 }
 
-// Subject is a column of the table.
+// Subject is a column of the tables.
 type Subject struct {
 	// Name is that of -systems.
 	Name string
 	// New makes the system.
 	New func(Config) System
-	// Sharded says that it has shards.
-	Sharded bool
 }

@@ -1,7 +1,6 @@
 package measure
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 )
@@ -41,37 +40,6 @@ func (c *column) add(rows ...Row) {
 			c.Rows = append(c.Rows, r)
 		}
 	}
-}
-
-// markdown is one table with a column for each system, and what is to be said below it.
-func markdown(machine string, columns []*column) string {
-	var b, notes strings.Builder
-	fmt.Fprintf(&b, "%s.\n\n| | | aim |", machine)
-	var all column // each row once
-	for _, c := range columns {
-		fmt.Fprintf(&b, " %s |", c.Title)
-		for _, r := range c.Rows {
-			if all.find(r) == nil {
-				all.add(r)
-			}
-		}
-		for _, n := range c.Notes {
-			fmt.Fprintf(&notes, "\n%s: %s\n", c.Title, n)
-		}
-	}
-	b.WriteString("\n|---|---|---|" + strings.Repeat("---:|", len(columns)) + "\n")
-	for _, r := range all.Rows {
-		fmt.Fprintf(&b, "| %s | %s | %s |", r.Target, r.What, r.Aim)
-		for _, c := range columns {
-			text := ""
-			if mine := c.find(r); mine != nil {
-				text = numbers(mine.Values)
-			}
-			fmt.Fprintf(&b, " %s |", text)
-		}
-		b.WriteString("\n")
-	}
-	return b.String() + notes.String()
 }
 
 func numbers(values []float64) string {
