@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// With diskHorizon, a timer that is scheduled diskAhead of its due time goes to disk and comes back.
+	// With diskHorizon, a timer that is scheduled diskAhead of its due time goes to disk and comes back. That leaves
+	// time for the snapshots and compactions that follow the spill, which in real life is hours before the timer fires.
 	diskHorizon = 4 * time.Second
-	diskAhead   = 8 * time.Second
+	diskAhead   = 30 * time.Second
 	// spillLimit bounds the wait until all far timers are on disk.
 	spillLimit = 2 * time.Minute
 	// sampleCalls are made of get, and as many of cancel.

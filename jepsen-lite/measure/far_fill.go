@@ -20,8 +20,8 @@ const (
 	// The run ends below minFree bytes of free disk. The fill ends below minFreeToFill, which leaves room to measure.
 	minFree       = 10e9
 	minFreeToFill = 15e9
-	// settleLimit bounds the wait for snapshots and compactions after a fill, beyond -settle.
-	settleLimit  = time.Minute
+	// settleLimit bounds the wait for snapshots and compactions after a fill, beyond -settle. They are paced.
+	settleLimit  = 5 * time.Minute
 	progressFile = "progress.json"
 )
 

@@ -14,15 +14,6 @@ const (
 	// calmLimit bounds the wait for calm between two steps.
 	calmLimit = 10 * time.Second
 
-	// The churn is churnTimers of jsonBytes on one shard. That is just more log than makes a quiet shard take a
-	// snapshot, so the churn pays for one snapshot, as a light load does in the long run.
-	churnTimers = 6000
-	churnRate   = 2000
-	churnBatch  = 100
-	churnTag    = "{churn}"
-	// snapshotLimit bounds the wait for that snapshot.
-	snapshotLimit = 30 * time.Second
-
 	// probesPerShard timers are overdue when killed nodes start.
 	probesPerShard = 16
 )
@@ -129,67 +120,6 @@ func (c *farCluster) throughput(ctx context.Context) error {
 	}
 	c.record("near timers/s scheduled, fired, worked and acked", "", rows[0].Values...)
 	return nil
-}
-
-// churn records what a node writes for near timers that come and go, up to the end of the snapshot that they cause.
-func (c *farCluster) churn(ctx context.Context) error {
-	if err := c.awaitCalm(ctx, "the churn", calmLimit); err != nil {
-		return err
-	}
-	from, errUsage := c.usage()
-	before, errMetrics := c.metrics(ctx)
-	if err := errors.Join(errUsage, errMetrics); err != nil {
-		return err
-	}
-	shard, err := c.churnShard(ctx)
-	if err != nil {
-		return fmt.Errorf("churn: %w", err)
-	}
-	snapshots := fmt.Sprintf(`carillon_shard_snapshots_total{shard="%d"}`, shard)
-	err = poll(ctx, snapshotLimit, func() (bool, error) {
-		now, err := c.metrics(ctx)
-		return err == nil && leastGrowth(before, now, snapshots) > 0, err
-	})
-	if errors.Is(err, errNotInTime) {
-		c.note("no snapshot followed the churn within %v, so its figure is too low.", snapshotLimit)
-	} else if err != nil {
-		return err
-	}
-	to, err := c.usage()
-	if err == nil {
-		perByte := float64(to.written-from.written) / (churnTimers * jsonBytes)
-		c.record("bytes that a node wrote for each byte of a light churn", "the same at any count", perByte)
-	}
-	return err
-}
-
-// churnShard takes the timers of the churn through their lives, and returns their shard.
-func (c *farCluster) churnShard(ctx context.Context) (shard int, err error) {
-	a, began, payload := newArrivals(churnTimers), time.Now(), make([]byte, jsonBytes)
-	a.ids = churnTag + a.ids
-	sendAt := func(i int64) time.Time { return began.Add(time.Duration(i) * time.Second / churnRate) }
-	due := func(i int64) time.Time { return sendAt(i - i%churnBatch).Add(lifeAhead) }
-	stop := c.driver.working(ctx, a.handle)
-	l := load{callers: 1, batch: churnBatch, count: churnTimers, end: began.Add(callLimit)}
-	_, err = l.run(ctx, func(ctx context.Context, first, n int64) error {
-		if err := pause(ctx, sendAt(first)); err != nil {
-			return err
-		}
-		var timers []client.Timer
-		for i := first; i < first+n; i++ {
-			timers = append(timers, client.Timer{ID: a.ids.of(i), Due: due(i), Queue: carillonQueue, Payload: payload})
-		}
-		results, err := c.client.ScheduleBatch(ctx, timers)
-		shard = results[0].Shard
-		return err
-	})
-	if err == nil {
-		err = a.wait(ctx, fireWait)
-	}
-	if err := errors.Join(err, stop()); err != nil {
-		return 0, err
-	}
-	return shard, a.sum(due).check()
 }
 
 // crash is a step that kills all nodes, and records how long after their start overdue timers fire.
