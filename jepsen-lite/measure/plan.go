@@ -41,7 +41,6 @@ var (
 	stepT8   = step{id: "T8", run: (*driver).life}
 	stepT9   = step{id: "T9", also: "T2", run: (*driver).fires}
 	stepT19a = step{id: "T19a", run: steady(1000, "0.6")}
-	stepT19b = step{id: "T19b", run: steady(5000, "")}
 )
 
 const aimT7 = "6x NATS, 1.5x PostgreSQL"
@@ -59,10 +58,10 @@ var slowDiskAims = map[string]string{
 // plan is all stages in their order. In a stage, the loads that leave timers behind come last.
 var plan = []stage{
 	{setup: plain, steps: []step{
-		{id: "T1a", run: rest("0.03")}, stepT9, {id: "T10", run: (*driver).burst}, stepT19a, stepT19b, stepT8,
+		{id: "T1a", run: rest("0.03")}, stepT9, {id: "T10", run: (*driver).burst}, stepT19a, {id: "T19b", run: steady(5000, "")}, stepT8,
 		{id: "T3", run: (*driver).pace}, stepT4a, stepT4b, stepT5, stepT6, stepT7,
 	}},
-	{setup: slowDisk, steps: []step{stepT9, stepT19a, stepT19b, stepT8, stepT4a, stepT4b, stepT5, stepT6, stepT7}},
+	{setup: slowDisk, steps: []step{stepT9, stepT19a, stepT8, stepT4a, stepT4b, stepT5, stepT6, stepT7}},
 	{setup: realistic, steps: []step{stepT19a, stepT8, stepT5, stepT7}},
 	{setup: plain, steps: []step{
 		{id: "T11a", run: strike("is killed", "25", kill)},
