@@ -15,7 +15,8 @@
 //  3. Nothing is dispatched before it is due, neither by the wall clock as it was read for the dispatch nor by service
 //     time (clock.go). Nothing is dispatched without an epoch that leads and the leader's lease.
 //  4. First deliveries of one priority to one queue of one shard go out in the order of (due, acceptance), also after a
-//     change of leader. At-most-once timers go out when their completion is applied.
+//     change of leader. At-most-once timers go out when their completion is applied. A timer is overtaken only while its
+//     key is at a limit (keyqueues.go), or while a Gate holds it back (routequeues.go).
 //  5. One goroutine at a time takes turns: the one that holds the baton. It calls nothing that may wait.
 //  6. Take, and the decision about a slot that leaves the wheel, read the table under Exec.mu. So an op that comes late
 //     finds a revision to compare (TestSlotUsedAgain).

@@ -296,10 +296,16 @@ func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth)
 // oldest is the due time of what has waited longest in a list; 0 if nothing does. The caller holds mu.
 func (e *Exec) oldest(l *readyList) int64 {
 	first, found := e.first(l, &l.entries)
-	for _, waiting := range l.keyQueues {
-		if head, ok := e.first(l, &waiting.entries); ok && (!found || head.before(first)) {
+	consider := func(waiting *entries) {
+		if head, ok := e.first(l, waiting); ok && (!found || head.before(first)) {
 			first, found = head, true
 		}
+	}
+	for _, waiting := range l.keyQueues {
+		consider(&waiting.entries)
+	}
+	for _, waiting := range l.routeQueues {
+		consider(&waiting.entries)
 	}
 	return first.due
 }
@@ -313,7 +319,7 @@ func (e *Exec) first(l *readyList, of *entries) (readyEntry, bool) {
 		}
 		of.pop()
 		if of != &l.entries {
-			l.inKeyQueues--
+			l.aside--
 		}
 		l.stale--
 		e.stats.dropped.Add(1)

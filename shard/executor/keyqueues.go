@@ -15,7 +15,7 @@ import (
 // The caller of all that is not exported here holds the Exec's mu.
 
 const (
-	// keyQueueSlice is how many entries are put into key queues at once.
+	// keyQueueSlice is how many entries are put into key queues and route queues at once.
 	keyQueueSlice = 4096
 	// lookAgain is the longest that anything waits for a limit without asking: that may have been changed.
 	lookAgain = time.Second
@@ -68,7 +68,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		first, a.hasMore = e.first(l, &waiting.entries)
 		if a.hasMore && first.before(entry) {
 			waiting.push(entry)
-			l.inKeyQueues++
+			l.aside++
 			return keyBlocks
 		}
 	}
@@ -87,7 +87,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		}
 		waiting.throttle = throttle
 		waiting.push(entry)
-		l.inKeyQueues++
+		l.aside++
 		l.keyQueues.set(waiting, now.since+wait)
 	default:
 		if throttle != nil {
@@ -127,7 +127,7 @@ func (e *Exec) wakeKeyQueue(l *readyList, waiting *keyQueue, now reading) {
 		return
 	}
 	waiting.pop()
-	l.inKeyQueues--
+	l.aside--
 	l.push(first)
 	l.keyQueues.set(waiting, now.since+lookAgain) // should the entry go stale
 }

@@ -54,7 +54,8 @@ func (l *leanTable) Dispatch(_ uint64, _ int64, refs []raftfsm.Ref, out []raftfs
 	return out
 }
 
-func (l *leanTable) KeyUsedAt(uint32) int64 { return 0 }
+func (*leanTable) Webhook(uint32) raftfsm.Webhook { return raftfsm.Webhook{} }
+func (l *leanTable) KeyUsedAt(uint32) int64       { return 0 }
 
 func (l *leanTable) KeyUse(*raftfsm.Record, string, int64, int64) *raftfsm.Command { return nil }
 

@@ -55,6 +55,8 @@ type Table interface {
 	Record(slot uint32) *raftfsm.Record
 	// Key is that of the timer in a slot.
 	Key(slot uint32) raftfsm.Key
+	// Webhook is that of the timer in a slot.
+	Webhook(slot uint32) raftfsm.Webhook
 	// KeyUsedAt is when the log says that a delivery of that key last began, Unix milliseconds; 0 if it does not.
 	KeyUsedAt(slot uint32) int64
 	// KeyUse makes the command that records a delivery for a key, or for raftfsm.WholeQueue; nil if the log has none yet.

@@ -19,6 +19,9 @@ type Taken struct {
 	// Limited says that more is ready, but the queue is paused or at a limit that holds all its timers alike. The
 	// Source reports the list as ready again when that may be over, even if the list is empty by then.
 	Limited bool
+	// Refused are the routes for which timers wait because a Gate has refused them. The Source does not know when they
+	// open, so the caller must ask again then.
+	Refused []Route
 }
 
 // Count is how much of the caller's credit was used.

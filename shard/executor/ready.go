@@ -31,10 +31,14 @@ func (a readyEntry) before(b readyEntry) bool {
 type readyList struct {
 	queue Queue
 	entries
-	// keyQueues have the entries whose keys are at a limit, lined of them in all; byKey finds them (keyqueues.go).
-	keyQueues   keyQueueHeap
-	byKey       map[raftfsm.Key]*keyQueue
-	inKeyQueues int
+	// keyQueues have the entries whose keys are at a limit; byKey finds them (keyqueues.go).
+	keyQueues keyQueueHeap
+	byKey     map[raftfsm.Key]*keyQueue
+	// routeQueues have the entries whose routes a Gate has refused; ties finds them by hash tag and key (routequeues.go).
+	routeQueues []*routeQueue
+	ties        map[raftfsm.Key]tie
+	// aside counts the entries in both kinds of queues.
+	aside int
 	// stale counts entries whose slot has moved on; they are dropped when they come up, or all at once when they are
 	// many.
 	stale int
@@ -45,7 +49,7 @@ type readyList struct {
 // staleKept is how many stale entries are put up with in any case.
 const staleKept = 64
 
-func (l *readyList) len() int { return l.entries.len() + l.inKeyQueues }
+func (l *readyList) len() int { return l.entries.len() + l.aside }
 
 // dropStale rebuilds the list without the entries for which live says no, if they are more than half of it. Its cost is
 // that of one step for each entry that became stale since the last time.
@@ -54,10 +58,14 @@ func (l *readyList) dropStale(live func(readyEntry) bool) {
 		return
 	}
 	l.keep(live)
-	l.stale, l.inKeyQueues = 0, 0
+	l.stale, l.aside = 0, 0
 	for _, line := range l.keyQueues {
 		line.keep(live)
-		l.inKeyQueues += line.len()
+		l.aside += line.len()
+	}
+	for _, line := range l.routeQueues {
+		line.keep(live)
+		l.aside += line.len()
 	}
 }
 

@@ -12,6 +12,7 @@ type taken struct {
 	refs      []raftfsm.Ref
 	decisions []raftfsm.Decision
 	asked     []asked
+	refused   []Route
 }
 
 // takeStop says why a Take has ended before it had enough.
@@ -35,7 +36,10 @@ type takeResult struct {
 }
 
 // Take implements Source. Takes of one shard follow one another, so what two subscribers take at once is in order too.
-func (e *Exec) Take(q Queue, max int) Taken {
+func (e *Exec) Take(q Queue, max int) Taken { return e.TakeThrough(nil, q, max) }
+
+// TakeThrough implements GatedSource. A nil gate lets all timers enter.
+func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	if max <= 0 || !e.firing.Load() {
 		return Taken{}
 	}
@@ -51,13 +55,13 @@ func (e *Exec) Take(q Queue, max int) Taken {
 		return Taken{}
 	}
 	rearm := len(e.rearm)
-	r := e.takeAllowed(q, max, now)
+	r := e.takeAllowed(gate, q, max, now)
 	rearm = len(e.rearm) - rearm
 	if r.stop == stoppedAtLimit {
 		e.limited[q] = true
 	}
-	asked := e.taken.asked
-	e.taken.asked = nil
+	asked, refused := e.taken.asked, e.taken.refused
+	e.taken.asked, e.taken.refused = nil, nil
 	if len(asked) > 0 {
 		e.proposing++
 	}
@@ -70,7 +74,7 @@ func (e *Exec) Take(q Queue, max int) Taken {
 	if rearm > 0 {
 		e.wake()
 	}
-	taken := Taken{Deliveries: r.deliveries, Limited: r.stop == stoppedAtLimit}
+	taken := Taken{Deliveries: r.deliveries, Limited: r.stop == stoppedAtLimit, Refused: refused}
 	if len(asked) > 0 {
 		taken.Completion = e.propose(q, asked)
 	}
@@ -79,15 +83,15 @@ func (e *Exec) Take(q Queue, max int) Taken {
 
 // takeAllowed is takeLocked within the limit of the queue's namespace. What that holds back is offered again after a
 // random time, so that no queue is always the first to ask.
-func (e *Exec) takeAllowed(q Queue, max int, now reading) takeResult {
+func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult {
 	allowed, limited := 0, false
 	if e.o.Limiter != nil && e.lists[q] != nil {
 		allowed, limited = e.o.Limiter.Allow(q.Namespace)
 	}
 	if !limited {
-		return e.takeLocked(q, max, now)
+		return e.takeLocked(gate, q, max, now)
 	}
-	r := e.takeLocked(q, min(max, allowed), now)
+	r := e.takeLocked(gate, q, min(max, allowed), now)
 	e.o.Limiter.Spend(q.Namespace, r.count)
 	if allowed < max && e.lists[q] != nil {
 		e.retryIn(now, leaseRetry/2+rand.N(leaseRetry))
@@ -99,7 +103,7 @@ func (e *Exec) takeAllowed(q Queue, max int, now reading) takeResult {
 }
 
 // takeLocked dispatches up to max timers. The caller holds mu.
-func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
+func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResult) {
 	l := e.lists[q]
 	if e.limit == 0 || l == nil {
 		return r
@@ -111,8 +115,9 @@ func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
 	e.countEarly(q.Stream(), throttle)
 	gaps := throttle.gaps()
 	e.wakeKeyQueues(l, now)
+	l.reopenRouteQueues()
 	for r.count < max && r.stop == notStopped && len(t.asked) < dispatchSlice {
-		r.stop = e.pick(l, min(max-r.count, dispatchSlice), throttle, now)
+		r.stop = e.pick(l, min(max-r.count, dispatchSlice), gate, throttle, now)
 		if len(t.refs) == 0 {
 			break
 		}
@@ -145,28 +150,44 @@ func (e *Exec) takeLocked(q Queue, max int, now reading) (r takeResult) {
 	return r
 }
 
-// pick pops up to n entries that are not stale, and that the throttle lets pass, into taken.
-func (e *Exec) pick(l *readyList, n int, throttle *Throttle, now reading) takeStop {
+// pick pops up to n entries that are not stale, and that the gate and the throttle let pass, into taken.
+func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now reading) takeStop {
 	t := &e.taken
 	t.entries, t.refs = t.entries[:0], t.refs[:0]
-	for inKeyQueues := 0; len(t.refs) < n; {
-		head, ok := e.first(l, &l.entries)
+	for aside := 0; len(t.refs) < n; {
+		head, from, ok := e.next(l)
 		switch {
 		case !ok || head.due >= e.limit:
 			return notStopped
 		case head.due > floorMillis(now.nanos):
 			return stoppedEarly
-		case inKeyQueues == keyQueueSlice:
+		case aside == keyQueueSlice:
 			e.retryIn(now, 0)
 			return notStopped
 		}
-		l.pop()
+		var route Route
+		if gate != nil {
+			var verdict passage
+			route, verdict = e.enter(l, head, from, gate)
+			switch verdict {
+			case queueBlocks:
+				return notStopped
+			case keyBlocks:
+				aside++
+				continue
+			}
+		}
+		l.popFrom(from)
 		if throttle != nil || len(l.keyQueues) > 0 {
-			switch e.admit(l, head, throttle, now) {
+			verdict := e.admit(l, head, throttle, now)
+			if verdict != passes && gate != nil {
+				gate.Leave(route)
+			}
+			switch verdict {
 			case queueBlocks:
 				return stoppedAtLimit
 			case keyBlocks:
-				inKeyQueues++
+				aside++
 				continue
 			}
 		}

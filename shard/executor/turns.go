@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -14,6 +15,8 @@ import (
 // Permits go the same way as credit. If lists raced for each permit that becomes free, the quickest would always win.
 // So when a list finds its queue at a limit, all lists of that queue keep their places and none is asked until a source
 // reports ready again.
+//
+// A list whose timers a Gate has all refused is passed over until one of their routes is open, or it reports ready again.
 type Turns struct {
 	// lists holds each list that may have something or is being asked; ring has those that are not being asked, in
 	// turn.
@@ -39,6 +42,23 @@ type turn struct {
 	// asked is true while the list is being asked: it is not in the ring then. again is true if it became ready
 	// meanwhile.
 	asked, again bool
+	// refused are the routes that all its timers wait for; empty if it may have others.
+	refused []Route
+}
+
+// mayGive says whether it is worth asking the list through a gate, which may be nil.
+func (l *turn) mayGive(gate Gate) bool {
+	return gate == nil || len(l.refused) == 0 || slices.ContainsFunc(l.refused, gate.Open)
+}
+
+// take asks the list's source.
+func (l *turn) take(gate Gate, most int) Taken {
+	if gate != nil {
+		if source, ok := l.source.(GatedSource); ok {
+			return source.TakeThrough(gate, l.queue, most)
+		}
+	}
+	return l.source.Take(l.queue, most)
 }
 
 // Ready notes that a list has something, and that its queue may be within its limits again. It says whether a consumer
@@ -61,6 +81,8 @@ func (t *Turns) Ready(src Source, q Queue) bool {
 	case l.asked:
 		l.again = true
 		return wasLimited
+	default:
+		l.refused = nil
 	}
 	return true
 }
@@ -69,13 +91,16 @@ func (t *Turns) isLimited(q Queue) bool { return len(t.limited) > 0 && t.limited
 
 // Waiting says that a list is there to be asked. While a list of a higher priority is being asked, which may have more,
 // the others are not: its taker comes back for them, or wakes another.
-func (t *Turns) Waiting() bool {
+func (t *Turns) Waiting() bool { return t.WaitingAt(nil) }
+
+// WaitingAt is Waiting for the lists that may have something that a gate lets enter.
+func (t *Turns) WaitingAt(gate Gate) bool {
 	least := len(t.asking) - 1
 	for least > 0 && t.asking[least] == 0 {
 		least--
 	}
 	return slices.ContainsFunc(t.ring, func(l *turn) bool {
-		return int(l.queue.Priority) >= least && !t.isLimited(l.queue)
+		return int(l.queue.Priority) >= least && !t.isLimited(l.queue) && l.mayGive(gate)
 	})
 }
 
@@ -84,15 +109,22 @@ func (t *Turns) Idle() bool { return len(t.lists) == 0 }
 
 // Take asks the list whose turn it is for at most so many timers. Waiting must be true. The mutex is held, but not
 // while the list is asked.
-func (t *Turns) Take(mu *sync.Mutex, most int) (taken Taken) {
+func (t *Turns) Take(mu *sync.Mutex, most int) Taken { return t.TakeThrough(nil, mu, most) }
+
+// TakeThrough is Take for the timers that a gate lets enter. WaitingAt must be true.
+func (t *Turns) TakeThrough(gate Gate, mu *sync.Mutex, most int) (taken Taken) {
+	passedOver := false
 	next := t.share.choose(len(t.ring), func(i int) (uint8, bool) {
-		return t.ring[i].queue.Priority, !t.isLimited(t.ring[i].queue)
+		l := t.ring[i]
+		mayGive := l.mayGive(gate)
+		passedOver = passedOver || !mayGive
+		return l.queue.Priority, mayGive && !t.isLimited(l.queue)
 	})
 	most = t.share.allows(next, most)
 	l, events := t.ring[next.index], t.events
-	t.ask(mu, next.index, func() { taken = l.source.Take(l.queue, most) })
+	t.ask(mu, next.index, func() { taken = l.take(gate, most) })
 
-	if next.kind == uncontested {
+	if next.kind == uncontested && !passedOver {
 		t.share = fairShare{}
 	}
 	t.share.count(next, taken.Count())
@@ -102,10 +134,18 @@ func (t *Turns) Take(mu *sync.Mutex, most int) (taken Taken) {
 		}
 		t.limited[l.queue.Stream()] = true
 	}
-	if taken.Limited && taken.Count() == 0 {
+	hasMore := taken.Limited || taken.Count() >= most
+	switch {
+	case taken.Limited && taken.Count() == 0:
 		t.ring = slices.Insert(t.ring, 0, l) // it is still its turn
-	} else {
-		t.requeue(l, taken.Limited || taken.Count() >= most)
+	case len(taken.Refused) > 0:
+		if !hasMore && !l.again {
+			l.refused = taken.Refused
+		}
+		// At the end, a list that is often asked for other routes would never be the first when a refused route opens.
+		t.ring = slices.Insert(t.ring, rand.N(len(t.ring)+1), l)
+	default:
+		t.requeue(l, hasMore)
 	}
 	return taken
 }
@@ -132,7 +172,7 @@ func (t *Turns) Probe(mu *sync.Mutex) {
 func (t *Turns) ask(mu *sync.Mutex, at int, call func()) {
 	l := t.ring[at]
 	t.ring = slices.Delete(t.ring, at, at+1)
-	l.asked, l.again = true, false
+	l.asked, l.again, l.refused = true, false, nil
 	t.asking[l.queue.Priority]++
 	mu.Unlock()
 	call()
