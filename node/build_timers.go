@@ -92,6 +92,7 @@ func (n *Node) buildWebhooks() error {
 	poster.Tracer = n.tracer
 	poster.UserAgent = "Carillon/" + n.config.Version
 	poster.Dial = n.ports.GuardDial(poster.Dial)
+	poster.AutoTotal = min(poster.AutoTotal, n.ports.WebhookDescriptors())
 	// Posts may take all the time of a stop: other nodes lead by then, so they hold up nobody.
 	poster.StopTimeout = n.config.StopTimeout
 	config := delivery.WebhooksConfig{Poster: poster, SecretsFile: n.config.Webhooks.SecretsFile}

@@ -21,6 +21,8 @@ type WebhookConfig struct {
 	SecretsFile string
 	// Concurrency is how many posts one host may have at the same time from this node, 1 to 1,000; 16 by default.
 	Concurrency int
+	// AutoConcurrency adapts that number to what each host sustains, up to 512, and Concurrency is ignored. Default: off.
+	AutoConcurrency bool
 	// Rate is how many posts one host gets in a second from this node, at most 100,000; 0, the default, means no limit.
 	Rate int
 	// Timeout bounds one post, 100 ms to 1 h; 15 s by default. A timer whose lease is shorter gets less.
@@ -57,5 +59,6 @@ func (c WebhookConfig) config() (webhook.Config, error) {
 	var err error
 	wc.Policy, err = webhook.NewPolicy(c.Allow)
 	wc.Concurrency, wc.Rate, wc.Timeout, wc.Redirects = c.Concurrency, c.Rate, c.Timeout, c.Redirects
+	wc.AutoConcurrency = c.AutoConcurrency
 	return wc, err
 }

@@ -4,7 +4,8 @@ import "github.com/carillon-timers/carillon/shard/executor"
 
 // postCompleted posts at-most-once timers once their completion is committed. The host's capacity was reserved when
 // they were taken, so none of them waits in memory afterwards.
-func (p *Poster) postCompleted(h *host, c *executor.Completion) {
+func (p *Poster) postCompleted(g *gate, c *executor.Completion) {
+	h := g.host
 	done := make(chan struct{})
 	c.OnDone(func() { close(done) })
 	<-done
@@ -17,6 +18,7 @@ func (p *Poster) postCompleted(h *host, c *executor.Completion) {
 	unused := c.Count - len(deliveries)
 
 	p.mu.Lock()
+	g.release()
 	h.active -= unused
 	p.active -= unused
 	h.rate.refund(unused)
@@ -25,9 +27,7 @@ func (p *Poster) postCompleted(h *host, c *executor.Completion) {
 	}
 	p.dispatchWaitingHosts()
 	p.mu.Unlock()
-	if unused > 0 {
-		p.dispatch(h)
-	}
+	p.dispatch(h)
 }
 
 // mayPostCompleted returns false if a timer's only attempt would be wasted: the host was paused during the commit, or

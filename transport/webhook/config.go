@@ -28,6 +28,14 @@ const (
 	MaxRedirects = 10
 	// MaxTotal bounds what all hosts together are sent at the same time, their unsettled answers included.
 	MaxTotal = 1024
+	// With AutoConcurrency a host starts with InitialAutoConcurrency posts at the same time, and gets at most
+	// MaxAutoConcurrency.
+	InitialAutoConcurrency = 4
+	MaxAutoConcurrency     = 512
+	// MaxAutoTotal bounds AutoTotal, so that hosts with high limits leave a part of MaxTotal to the others.
+	MaxAutoTotal = MaxTotal * 3 / 4
+
+	defaultConcurrency = 16
 
 	// dialTimeout bounds looking up the name and connecting, tlsTimeout the handshake, bodyTimeout reading the answer's
 	// body.
@@ -47,6 +55,11 @@ type Config struct {
 	Policy *Policy
 	// Concurrency is how many posts one host may have at the same time from this node, 1 to 1,000; 16 by default.
 	Concurrency int
+	// AutoConcurrency adapts the number of posts to what each host sustains, in place of Concurrency.
+	AutoConcurrency bool
+	// AutoTotal is up to how many deliveries of all hosts together AutoConcurrency gives a host more than 16, from 0 to
+	// MaxAutoTotal, which is the default. Each needs a file descriptor.
+	AutoTotal int
 	// Rate is how many posts one host gets in a second from this node, at most 100,000; 0, the default, means no limit.
 	Rate int
 	// Timeout bounds one post up to the head of the answer, 100 ms to 1 h; 15 s by default, and less if the lease is
@@ -71,7 +84,8 @@ func DefaultConfig() Config {
 	var dialer net.Dialer
 	return Config{
 		Logger:      slog.Default(),
-		Concurrency: 16,
+		Concurrency: defaultConcurrency,
+		AutoTotal:   MaxAutoTotal,
 		Timeout:     15 * time.Second,
 		StopTimeout: 5 * time.Second,
 		UserAgent:   "Carillon",
@@ -82,6 +96,14 @@ func DefaultConfig() Config {
 	}
 }
 
+// maxPerHost is the most posts that a host ever has at the same time.
+func (c *Config) maxPerHost() int {
+	if c.AutoConcurrency {
+		return MaxAutoConcurrency
+	}
+	return c.Concurrency
+}
+
 // Validate names the first field that is out of its limits, its value and the limit: a *shard.InvalidError.
 func (c Config) Validate() error {
 	invalid := func(field string, value any, limit string) error {
@@ -90,8 +112,10 @@ func (c Config) Validate() error {
 	switch {
 	case c.Now == nil || c.Monotonic == nil || c.Logger == nil || c.Settle == nil || c.Resolve == nil || c.Dial == nil:
 		return invalid("Now, Monotonic, Logger, Settle, Resolve, Dial", "(unset)", "all must be set")
-	case c.Concurrency < 1 || c.Concurrency > MaxConcurrency:
+	case !c.AutoConcurrency && (c.Concurrency < 1 || c.Concurrency > MaxConcurrency):
 		return invalid("Concurrency", c.Concurrency, fmt.Sprintf("1 to %d", MaxConcurrency))
+	case c.AutoTotal < 0 || c.AutoTotal > MaxAutoTotal:
+		return invalid("AutoTotal", c.AutoTotal, fmt.Sprintf("0 to %d", MaxAutoTotal))
 	case c.Rate < 0 || c.Rate > MaxRate:
 		return invalid("Rate", c.Rate, fmt.Sprintf("1 to %d, or 0 for no limit", MaxRate))
 	case c.Timeout < MinTimeout || c.Timeout > MaxTimeout:

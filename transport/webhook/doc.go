@@ -1,13 +1,17 @@
 // Package webhook delivers the timers whose target is a URL. It takes them from the shards' ready lists when their host
 // has capacity (poster.go, host.go), posts each (post.go), classifies the response (outcome.go), and acks or retries the
-// timer accordingly (settle.go).
+// timer accordingly (settle.go). The paths of a host (routes.go) share its slots (shares.go, gate.go), whose number is
+// fixed or adapts to the host (adaptive.go, window.go, drain.go).
 //
 // # Invariants
 //
 //   - A request goes to an address that was checked after the name was resolved, never to the name (address.go, dial.go).
 //   - A timer is posted as soon as it is taken. No lease runs while it waits, and a waiting timer can be cancelled.
-//   - A host has at most Config.Concurrency posts in flight and Config.Rate a second. All hosts share MaxTotal deliveries
-//     and then take turns. A host that has not responded three times in a row gets one post at a time.
+//   - A host has at most Config.Concurrency posts in flight, or MaxAutoConcurrency, and Config.Rate a second. All hosts
+//     share MaxTotal deliveries and then take turns.
+//   - A host that has not responded three times in a row gets one post at a time. After time-outs, a path that has not
+//     been slow may have one more.
+//   - A path is refused a slot only while the host has a post in flight, whose end dispatches again.
 //   - A post ends before its lease: after Config.Timeout, or a quarter of the lease (at most 1 s) before its end.
 //   - An attempt is one post. A request is sent again only if it never left, or if HTTP/2 says that it was not processed.
 //   - Logs name only the host, because the URL and the headers may hold secrets.
@@ -17,5 +21,5 @@
 // # Goroutines
 //
 // Each post has a goroutine that also settles it, and one that drains the response. Run waits for all of them. No mutex
-// is held while a ready list is asked or a request is sent.
+// is held while a ready list is asked or a request is sent. A ready list calls its gate, which takes the Poster's mutex.
 package webhook

@@ -30,20 +30,29 @@ type source struct {
 
 func (s *source) Shard() uint32 { return s.shard }
 
-func (s *source) Take(q executor.Queue, most int) executor.Taken {
-	got, during := s.take(q, most)
+func (s *source) Take(executor.Queue, int) executor.Taken { panic("a Poster takes through a gate") }
+
+// TakeThrough stops at the first timer that is refused. The tests of slow paths have a real executor, which goes on.
+func (s *source) TakeThrough(gate executor.Gate, q executor.Queue, most int) executor.Taken {
+	taken, during := s.take(gate, q, most)
 	if during != nil {
 		during()
 	}
-	return executor.Taken{Deliveries: got}
+	return taken
 }
 
-func (s *source) take(q executor.Queue, most int) ([]executor.Delivery, func()) {
+func (s *source) take(gate executor.Gate, q executor.Queue, most int) (taken executor.Taken, during func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	during := s.during
+	during = s.during
 	s.during = nil
 	n := min(most, len(s.ready[q]))
+	for i, d := range s.ready[q][:n] {
+		if route := gate.Route(d.Record.Extra.GetWebhook()); !gate.Enter(route) {
+			n, taken.Refused = i, []executor.Route{route}
+			break
+		}
+	}
 	got := s.ready[q][:n:n]
 	s.ready[q] = s.ready[q][n:]
 	for i := range got { // a lease begins with the dispatch
@@ -52,7 +61,8 @@ func (s *source) take(q executor.Queue, most int) ([]executor.Delivery, func()) 
 			d.DispatchedAt, d.Token.DispatchedAt, d.LeaseEnd = now, now, d.LeaseEnd-d.DispatchedAt+now
 		}
 	}
-	return got, during
+	taken.Deliveries = got
+	return taken, during
 }
 
 func (s *source) left() (n int) {

@@ -14,8 +14,14 @@ type host struct {
 	// active counts the posts in flight.
 	active int
 	rate   bucket
-	// failures counts the posts without a response since the last with one.
+	// routes has its paths, and shares how they used its slots at the last dispatch.
+	routes routeTree
+	shares shares
+	// adaptive is nil without Config.AutoConcurrency.
+	adaptive *hostControl
+	// failures counts the posts without a response since the last with one. timedOut says that the last was a time-out.
 	failures int
+	timedOut bool
 	// waiting says that it is in Poster.waitingHosts.
 	waiting bool
 	// timer is set while it waits for its rate or for pausedUntil.
@@ -29,6 +35,30 @@ type host struct {
 	probing bool
 	// lastAccepted is when it last responded without throttling, or when it became known.
 	lastAccepted time.Time
+}
+
+func (p *Poster) newHost(name string) *host {
+	h := &host{name: name, rate: newBucket(p.config.Rate), routes: newRouteTree(), lastAccepted: p.config.Monotonic()}
+	if p.config.AutoConcurrency {
+		h.adaptive = newHostControl()
+	}
+	return h
+}
+
+// countShares brings the shares of a host up to date. The caller holds p.mu.
+func (p *Poster) countShares(h *host, now time.Time) {
+	s := &h.shares
+	s.now, s.limit, s.ceiling = now, p.config.Concurrency, p.config.maxPerHost()
+	if h.adaptive != nil {
+		s.limit = p.autoLimit(h)
+	}
+	switch failing := h.failures >= failingAfter; {
+	case h.probing, failing && !h.timedOut:
+		s.limit, s.ceiling = 1, 1
+	case failing: // perhaps only one route hangs, so another may try a spare slot
+		s.limit = 1
+	}
+	s.count(h.routes.all)
 }
 
 // applyRetryAfter pauses a host for as long as its response asks. It reports whether the attempt is not counted.
@@ -67,7 +97,7 @@ func (p *Poster) dispatchAfter(h *host, wait time.Duration) {
 	})
 }
 
-// sweep forgets hosts that had nothing for a while.
+// sweep forgets hosts and routes that had nothing for a while, and what it has learned about their limits.
 func (p *Poster) sweep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,6 +106,12 @@ func (p *Poster) sweep() {
 		idle := h.active == 0 && h.ready.Idle() && !h.waiting && h.timer == nil
 		if idle && now.After(h.pausedUntil) && now.Sub(h.lastUsed) > hostIdleTimeout {
 			delete(p.hosts, name)
+		}
+		h.routes.sweep(now)
+		for _, r := range h.routes.all {
+			if r.active == 0 && now.Sub(r.lastEnd) > hostIdleTimeout {
+				r.adaptive = routeControl{}
+			}
 		}
 	}
 }
@@ -101,8 +137,17 @@ func (p *Poster) Why(q executor.Queue) string {
 		return fmt.Sprintf("%d posts are under way from this node, the most that it makes", p.active)
 	case h.timer != nil:
 		return fmt.Sprintf("%s gets %d posts a second from this node (--webhook-rate)", h.name, p.config.Rate)
-	case h.active >= p.config.Concurrency:
-		return fmt.Sprintf("%d posts to %s are under way from this node (--webhook-concurrency)", h.active, h.name)
+	case !h.full():
+		return ""
+	case h.adaptive != nil:
+		return fmt.Sprintf("%d posts to %s are under way from this node, as many as the host or the timer's path "+
+			"has been found to sustain (--webhook-concurrency auto)", h.active, h.name)
+	case h.active < p.config.Concurrency:
+		return fmt.Sprintf("%d posts to %s are under way from this node, and the rest of its %d slots "+
+			"is kept for other paths (--webhook-concurrency)", h.active, h.name, p.config.Concurrency)
 	}
-	return ""
+	return fmt.Sprintf("%d posts to %s are under way from this node (--webhook-concurrency)", h.active, h.name)
 }
+
+// full says whether timers wait for a post of the host to end.
+func (h *host) full() bool { return h.active > 0 && h.timer == nil && !h.waiting && h.ready.Waiting() }

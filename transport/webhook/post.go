@@ -29,7 +29,6 @@ const (
 
 // deliver posts a delivery and settles it.
 func (p *Poster) deliver(j *job) {
-	began := p.config.Monotonic()
 	var endSpan func(failure string)
 	j.trace, endSpan = p.config.Tracer.Post(j.Delivery, j.host.name)
 	res, body := p.postRecovering(j)
@@ -38,7 +37,7 @@ func (p *Poster) deliver(j *job) {
 	} else {
 		endSpan(res.text)
 	}
-	took := p.config.Monotonic().Sub(began)
+	took := p.config.Monotonic().Sub(j.began)
 	p.took[res.outcome].Observe(took.Microseconds())
 	res.uncounted = p.applyRetryAfter(j.host, res) || res.outcome == Returned
 	if body != nil && res.outcome != OK {
@@ -52,7 +51,7 @@ func (p *Poster) deliver(j *job) {
 	}
 	if body != nil { // the ack does not wait for the rest of the body, the host does
 		p.goroutines.Go(func() {
-			drain(body)
+			discardBody(body)
 			p.finishPost(j, res.outcome)
 		})
 	} else {
@@ -91,8 +90,8 @@ func (p *Poster) timeoutOf(j *job) time.Duration {
 
 // post sends the delivery to its URL, and on where it is redirected to. The answer's body is still open if there is one.
 func (p *Poster) post(j *job) (result, *openBody) {
-	limit := p.timeoutOf(j)
-	if limit <= 0 {
+	j.timeout = p.timeoutOf(j)
+	if j.timeout <= 0 {
 		return result{outcome: Returned, text: "its lease was over before it could be posted"}, nil
 	}
 	t, rule := p.config.Policy.parse(j.Record.Extra.GetWebhook())
@@ -100,7 +99,7 @@ func (p *Poster) post(j *job) (result, *openBody) {
 		return result{outcome: Forbidden, text: "webhook: " + rule}, nil
 	}
 	ctx, cancelCause := context.WithCancelCause(p.posting)
-	deadline := time.AfterFunc(limit, func() { cancelCause(context.DeadlineExceeded) })
+	deadline := time.AfterFunc(j.timeout, func() { cancelCause(context.DeadlineExceeded) })
 	cancel := func() {
 		deadline.Stop()
 		cancelCause(nil)
@@ -203,8 +202,8 @@ func (p *Poster) redirectTarget(response *http.Response, from target, hop int) (
 	return to, ""
 }
 
-// drain reads the rest of a body, within limits, and closes it.
-func drain(a *openBody) {
+// discardBody reads the rest of a body, within limits, and closes it.
+func discardBody(a *openBody) {
 	_, _ = io.CopyN(io.Discard, a.body, drainBytes) // a body that is longer, or breaks, costs the connection
 	_ = a.body.Close()
 	a.cancel()
@@ -231,6 +230,11 @@ func cleanText(text string) string {
 type job struct {
 	executor.Delivery
 	host *host
+	// route, began and tickets are set when the post gets its slot, and timeout when it is sent.
+	route   *route
+	began   time.Time
+	tickets tickets
+	timeout time.Duration
 	// id names the firing; it stays through all attempts.
 	id string
 	// due is when the firing was due, Unix milliseconds.

@@ -56,6 +56,7 @@ type Poster struct {
 	stopping     bool                     // nothing more is taken
 	hosts        map[string]*host         // that have something, or had a while ago, by scheme, host and port
 	active       int                      // what was taken and is not settled, over all hosts
+	payloadBytes int                      // the moving average of their payloads
 	waitingHosts []*host                  // that could post if active were not at its limit
 	stats        Stats                    // what is counted one by one
 	logLimiters  [outcomes + 1]logLimiter // the last lines about failures; the last class is what could not be settled
@@ -83,7 +84,7 @@ func New(c Config) (*Poster, error) {
 		ForceAttemptHTTP2:      true,
 		DisableCompression:     true, // no answer grows as it is read
 		MaxIdleConns:           maxIdleConns,
-		MaxIdleConnsPerHost:    c.Concurrency,
+		MaxIdleConnsPerHost:    c.maxPerHost(),
 		IdleConnTimeout:        idleConnTimeout,
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		// A proxy would be dialled instead of the address that was checked.
@@ -107,7 +108,7 @@ func (p *Poster) Ready(src executor.Source, q executor.Queue) {
 	}
 	h := p.hosts[name]
 	if h == nil {
-		h = &host{name: name, rate: newBucket(p.config.Rate), lastAccepted: p.config.Monotonic()}
+		h = p.newHost(name)
 		p.hosts[name] = h
 	}
 	h.lastUsed = p.config.Monotonic()
@@ -134,23 +135,25 @@ func (p *Poster) dispatch(h *host) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
-		n := p.capacity(h)
+		n, gate := p.capacity(h)
 		if n == 0 {
 			return
 		}
 		h.active += n
 		p.active += n
 		p.goroutines.Add(1) // a stop waits for what is being taken
-		taken := h.ready.Take(&p.mu, n)
+		taken := h.ready.TakeThrough(gate, &p.mu, n)
 		unused := n - taken.Count()
 		h.active -= unused
 		p.active -= unused
 		h.rate.refund(unused)
+		if c := taken.Completion; c != nil {
+			p.goroutines.Go(func() { p.postCompleted(gate, c) })
+		} else {
+			gate.release()
+		}
 		for _, d := range taken.Deliveries {
 			p.start(h, d)
-		}
-		if c := taken.Completion; c != nil {
-			p.goroutines.Go(func() { p.postCompleted(h, c) })
 		}
 		p.goroutines.Done()
 		if unused > 0 {
@@ -159,38 +162,40 @@ func (p *Poster) dispatch(h *host) {
 	}
 }
 
-// capacity returns how many timers may be taken for a host now, and takes that many tokens from its rate. If it is 0,
-// whatever frees capacity calls dispatch again: a finished post, the host's turn, or its timer. The caller holds p.mu.
-func (p *Poster) capacity(h *host) int {
+// capacity returns how many timers may be taken for a host now, and through which gate. It takes that many tokens from
+// the host's rate. If it is 0, whatever frees capacity calls dispatch again: a finished post, the host's turn, or its
+// timer. The caller holds p.mu.
+func (p *Poster) capacity(h *host) (int, *gate) {
 	if p.stopping || !h.ready.Waiting() {
-		return 0
+		return 0, nil
 	}
 	now := p.config.Monotonic()
 	if wait := h.pausedUntil.Sub(now); wait > 0 {
 		p.dispatchAfter(h, wait)
-		return 0
+		return 0, nil
 	}
-	limit := p.config.Concurrency
-	if h.failures >= failingAfter || h.probing {
-		limit = 1
-	}
-	n := min(limit-h.active, maxTake)
+	p.countShares(h, now)
+	n := min(h.shares.slots()-h.active, maxTake)
 	if n <= 0 {
-		return 0
+		return 0, nil
+	}
+	gate := p.gateFor(h)
+	if gate == nil {
+		return 0, nil
 	}
 	if p.active >= MaxTotal {
 		if !h.waiting {
 			h.waiting = true
 			p.waitingHosts = append(p.waitingHosts, h)
 		}
-		return 0
+		return 0, nil
 	}
 	n = min(n, MaxTotal-p.active)
 	allowed, wait := h.rate.allow(now, n)
 	if allowed == 0 {
 		p.dispatchAfter(h, wait)
 	}
-	return allowed
+	return allowed, gate
 }
 
 // dispatchWaitingHosts dispatches for the hosts that wait for MaxTotal, as long as there is capacity. The caller holds
@@ -217,10 +222,17 @@ func (p *Poster) start(h *host, d executor.Delivery) {
 		id:         messageID(d.Record.Namespace, event),
 		due:        event.DueMs,
 	}
+	p.payloadBytes += (len(d.Record.Payload) - p.payloadBytes) / payloadSmoothing
 	if p.stopping && !j.atMostOnce { // it was taken while the stop began
 		p.goroutines.Go(func() { p.settle(j, result{outcome: Returned, text: errStopping.Error(), uncounted: true}) })
 		h.active--
 		return
+	}
+	j.began = p.config.Monotonic()
+	j.route = h.routes.find(d.Record.Extra.GetWebhook(), j.began)
+	j.route.occupy(j.began)
+	if h.adaptive != nil {
+		j.tickets = h.adaptive.started(j.route, h.active)
 	}
 	p.goroutines.Go(func() { p.deliver(j) })
 }
@@ -229,8 +241,13 @@ func (p *Poster) start(h *host, d executor.Delivery) {
 func (p *Poster) finishPost(j *job, outcome Outcome) {
 	p.mu.Lock()
 	h := j.host
-	h.active--
 	h.lastUsed = p.config.Monotonic()
+	took := h.lastUsed.Sub(j.began)
+	if h.adaptive != nil {
+		h.adaptive.ended(j, outcome, took, &p.stats)
+	}
+	j.route.ended(took, outcome, h.lastUsed)
+	h.active--
 	if outcome.answered() && outcome != Throttled {
 		h.lastAccepted = h.lastUsed
 		h.probing = h.probing && h.lastUsed.Before(h.pausedUntil)
@@ -240,6 +257,7 @@ func (p *Poster) finishPost(j *job, outcome Outcome) {
 		h.failures = 0
 	case outcome.unreachable():
 		h.failures++
+		h.timedOut = outcome == TimedOut
 	}
 	p.mu.Unlock()
 	p.dispatch(h)

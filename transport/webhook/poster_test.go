@@ -147,9 +147,9 @@ func TestFailingHostRecovers(t *testing.T) {
 			r.fire(r.delivery(fmt.Sprint(i), "http://8.8.8.8/"))
 		}
 		time.Sleep(16 * time.Second)
-		// Two of the four places were filled again before the third failure.
-		if s := r.Stats(); r.outcome(TimedOut) != 4 || s.Active != 2 || s.Failing != 1 {
-			t.Errorf("%d timed out, %d active, %d failing; want 4, 2, 1", r.outcome(TimedOut), s.Active, s.Failing)
+		// One of the four places is spare. Two of the others were filled again before the third failure.
+		if s := r.Stats(); r.outcome(TimedOut) != 3 || s.Active != 2 || s.Failing != 1 {
+			t.Errorf("%d timed out, %d active, %d failing; want 3, 2, 1", r.outcome(TimedOut), s.Active, s.Failing)
 		}
 		mu.Lock()
 		hang = false
@@ -279,7 +279,7 @@ func TestStop(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, n *network, r *rig) {
 		n.silent(t, "8.8.8.8:80")
 		n.serve(t, "8.8.4.4:80", func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })
-		for i := range 20 { // four of the hung ones stay in the ready list
+		for i := range 20 { // six of the hung ones stay in the ready list
 			r.fire(r.delivery(fmt.Sprint("hung", i), "http://8.8.8.8/"))
 		}
 		r.fire(r.delivery("slow", "http://8.8.4.4/"), r.delivery("unsent", "http://9.9.9.9/"))
@@ -296,12 +296,12 @@ func TestStop(t *testing.T) {
 		if got := r.wait("unsent").GetRetry(); !got.GetReturned() || got.GetDead() || got.GetHasDelay() {
 			t.Errorf("a post that was not sent: %v", got)
 		}
-		if s := r.Stats(); r.count() != 2 || r.source.left() != 4 || r.outcome(Unanswered) != 16 || s.Unsettled != 16 || s.Active != 0 {
-			t.Errorf("%d settled, %d left, %d unanswered: %+v; want 2, 4, 16", r.count(), r.source.left(), r.outcome(Unanswered), s)
+		if s := r.Stats(); r.count() != 2 || r.source.left() != 6 || r.outcome(Unanswered) != 14 || s.Unsettled != 14 || s.Active != 0 {
+			t.Errorf("%d settled, %d left, %d unanswered: %+v; want 2, 6, 14", r.count(), r.source.left(), r.outcome(Unanswered), s)
 		}
 		r.fire(r.delivery("late", "http://8.8.4.4/"))
 		synctest.Wait()
-		if r.source.left() != 5 {
+		if r.source.left() != 7 {
 			t.Error("it took after the stop")
 		}
 	})
@@ -403,11 +403,13 @@ func TestReservedPlaces(t *testing.T) {
 		n.silent(t, "8.8.8.8:80")
 		n.silent(t, "9.9.9.9:80")
 		n.serve(t, "8.8.4.4:80", func(http.ResponseWriter, *http.Request) {})
-		for i := range MaxConcurrency {
-			r.fire(r.delivery(fmt.Sprint("silent", i), "http://8.8.8.8/"))
+		n.silent(t, "1.1.1.1:80")
+		const nearlyAll = MaxTotal - maxTake + 8
+		for i := range nearlyAll / 2 {
+			r.fire(r.delivery(fmt.Sprint("a", i), "http://8.8.8.8/"), r.delivery(fmt.Sprint("b", i), "http://1.1.1.1/"))
 		}
 		synctest.Wait()
-		if s := r.Stats(); s.Active != MaxConcurrency {
+		if s := r.Stats(); s.Active != nearlyAll {
 			t.Fatalf("%d active", s.Active)
 		}
 		r.atNextTake(func() { r.fire(r.delivery("well", "http://8.8.4.4/")) })

@@ -24,7 +24,7 @@ func TestRetryAfterHoldsTheHost(t *testing.T) {
 				var mu sync.Mutex
 				posts := map[int]int{} // by second; guarded by mu
 				n.serve(t, "8.8.8.8:80", func(w http.ResponseWriter, _ *http.Request) {
-					time.Sleep(time.Millisecond) // so that all 16 posts are under way before the first answer
+					time.Sleep(time.Millisecond) // so that all 14 posts are under way before the first answer
 					mu.Lock()
 					defer mu.Unlock()
 					at := int(time.Since(began).Seconds())
@@ -54,7 +54,7 @@ func TestRetryAfterHoldsTheHost(t *testing.T) {
 				defer r.mu.Unlock()
 				mu.Lock()
 				defer mu.Unlock()
-				if want := map[int]int{0: 16, 40: 1, 80: 1, 120: 20}; fmt.Sprint(posts) != fmt.Sprint(want) {
+				if want := map[int]int{0: 14, 40: 1, 80: 1, 120: 20}; fmt.Sprint(posts) != fmt.Sprint(want) {
 					t.Errorf("posts by second %v, want %v", posts, want)
 				}
 				for id, c := range r.settled {

@@ -13,6 +13,12 @@ type Stats struct {
 	// Hosts are known, Failing ones have not answered three times in a row, Waiting ones wait for others because
 	// MaxTotal is reached, Limited ones because of their rate; Held ones have asked by Retry-After to be left alone.
 	Hosts, Failing, Waiting, Limited, Held int
+	// Full hosts have timers that wait for a slot. SlowRoutes counts the paths that are held to a share of the slots.
+	Full, SlowRoutes int
+	// Concurrency is the highest limit that a host has. With AutoConcurrency, OverloadCuts counts how often a limit was
+	// lowered because a post was refused or got no response, and LatencyCuts how often because posts had queued.
+	Concurrency               int
+	OverloadCuts, LatencyCuts uint64
 	// Active deliveries are being posted or settled.
 	Active int
 }
@@ -34,6 +40,12 @@ func (p *Poster) Stats() Stats {
 	}
 	s.Hosts, s.Waiting, s.Active = len(p.hosts), len(p.waitingHosts), p.active
 	for _, h := range p.hosts {
+		p.countShares(h, p.config.Monotonic())
+		s.Concurrency = max(s.Concurrency, h.shares.limit)
+		s.SlowRoutes += h.shares.slowRoutes
+		if h.full() {
+			s.Full++
+		}
 		if h.failures >= failingAfter {
 			s.Failing++
 		}

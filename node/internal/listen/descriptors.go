@@ -15,6 +15,8 @@ const (
 	minDescriptors   = 192
 	wantDescriptors  = 4096
 	raiseLimitAdvice = "raise ulimit -n (LimitNOFILE) to 65536"
+	// webhookDescriptorShare is the inverse of the share of the free descriptors that webhooks may choose to use.
+	webhookDescriptorShare = 4
 	// descriptorProblemLasts is how long after a refusal the node reports a problem.
 	descriptorProblemLasts = time.Minute
 )
@@ -71,6 +73,11 @@ func (p *Ports) GuardDial(dial DialFunc) DialFunc {
 		_ = conn.Close() // nothing was sent
 		return nil, fmt.Errorf("dial %s: %s", addr, p.nearLimitText())
 	}
+}
+
+// WebhookDescriptors is how many connections webhooks may open by their own choice, so that clients still find room.
+func (p *Ports) WebhookDescriptors() int {
+	return max(0, p.descriptorCeiling-p.config.ReplicaFiles) / webhookDescriptorShare
 }
 
 // DescriptorProblem says that connections were lately refused for lack of descriptors. It is empty if none was.

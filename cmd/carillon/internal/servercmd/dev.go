@@ -113,7 +113,10 @@ func (o *devOptions) register(f *pflag.FlagSet) {
 	logStoreFlag(f, &o.common.LogStore)
 	httpHostsFlag(f, &o.common.HTTPHosts)
 	zoneInfoFlag(f, &o.common.ZoneInfo)
-	cliflag.Section(f, "Webhooks", func(f *pflag.FlagSet) { webhookAccessFlags(f, &o.common.Webhooks) })
+	cliflag.Section(f, "Webhooks", func(f *pflag.FlagSet) {
+		webhookAccessFlags(f, &o.common.Webhooks)
+		webhookConcurrencyFlag(f, &o.common.Webhooks)
+	})
 	o.logs.Register(f, defaultDevLevel)
 	cliflag.Section(f, loggingSection, func(f *pflag.FlagSet) { tracesFlag(f, &o.common.Traces) })
 }

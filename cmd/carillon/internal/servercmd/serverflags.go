@@ -200,8 +200,7 @@ func tuningFlags(f *pflag.FlagSet, c *node.Config) {
 
 func webhookFlags(f *pflag.FlagSet, c *node.WebhookConfig) {
 	webhookAccessFlags(f, c)
-	f.IntVar(&c.Concurrency, "webhook-concurrency", c.Concurrency,
-		"keep at most this `number` of requests in flight from this node to one host")
+	webhookConcurrencyFlag(f, c)
 	f.IntVar(&c.Rate, "webhook-rate", c.Rate,
 		"send at most this `number` of requests per second from this node to one host; 0 is unlimited")
 	cliflag.DurationVar(f, &c.Timeout, "webhook-timeout",
@@ -218,6 +217,33 @@ func webhookAccessFlags(f *pflag.FlagSet, c *node.WebhookConfig) {
 	f.StringVar(&c.SecretsFile, "webhook-secrets", "",
 		"sign webhooks with the secrets in this `file`; each line has a namespace or namespace@host, "+
 			"then one or two secrets (whsec_...), the newer first")
+}
+
+func webhookConcurrencyFlag(f *pflag.FlagSet, c *node.WebhookConfig) {
+	const auto = "auto"
+	value := cliflag.FuncValue{
+		Kind: "concurrency",
+		Show: func() string {
+			if c.AutoConcurrency {
+				return auto
+			}
+			return strconv.Itoa(c.Concurrency)
+		},
+		Parse: func(text string) error {
+			c.AutoConcurrency = text == auto
+			if c.AutoConcurrency {
+				return nil
+			}
+			number, err := strconv.ParseInt(text, 0, 0)
+			if err != nil {
+				return exit.Expected("a whole number, or auto")
+			}
+			c.Concurrency = int(number)
+			return nil
+		},
+	}
+	f.Var(value, "webhook-concurrency",
+		"keep at most this `number` of requests in flight from this node to one host; auto adapts it to what the host sustains")
 }
 
 func httpHostsFlag(f *pflag.FlagSet, hosts *[]string) {

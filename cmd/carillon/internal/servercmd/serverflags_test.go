@@ -45,6 +45,20 @@ func TestWebhookFlags(t *testing.T) {
 	}
 }
 
+func TestAutoWebhookConcurrency(t *testing.T) {
+	t.Parallel()
+	c := node.DefaultConfig().Webhooks
+	f := pflag.NewFlagSet("server", pflag.ContinueOnError)
+	webhookFlags(f, &c)
+	for _, value := range []string{"auto", "8"} {
+		err := f.Set("webhook-concurrency", value)
+		shown := f.Lookup("webhook-concurrency").Value.String()
+		if err != nil || c.Validate() != nil || c.AutoConcurrency != (value == "auto") || shown != value {
+			t.Errorf("%s: %+v, shown as %s, %v", value, c, shown, err)
+		}
+	}
+}
+
 func TestClusterFlags(t *testing.T) {
 	t.Parallel()
 	for arg, want := range map[string]string{
