@@ -47,7 +47,8 @@ type Config struct {
 	// InFlight is the window: the log entries that wait for a majority at once. Default 2, at most MaxInFlight. While
 	// it is full what comes is joined.
 	InFlight int
-	// DeferLimit is how long a call of ProposeDeferrable waits at most for others to travel with. Default 25 ms.
+	// DeferLimit is how long a call of ProposeDeferrable waits at most for others to travel with, and so does an entry
+	// for a follower that the majority does not need. Default 25 ms.
 	DeferLimit time.Duration
 	// EntryCommands and EntryBytes bound what is joined to one entry; a larger command travels alone. Default 1,000 and
 	// 256 KiB.

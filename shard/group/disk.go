@@ -205,8 +205,12 @@ func (d *disk) closeGap(next uint64) error {
 // itself puts into the log (configurations, the first entry of a term) acts as soon as it is committed. Raft's loop
 // alone writes entries and changes the state, so the state cannot change meanwhile.
 func (d *disk) mayBeEarly(entries []*raft.Log) bool {
-	return d.log != nil && d.leads != nil && d.leads() &&
-		!slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
+	return d.log != nil && d.leads != nil && d.leads() && onlyCommands(entries)
+}
+
+// onlyCommands says that none of the entries is Raft's own.
+func onlyCommands(entries []*raft.Log) bool {
+	return !slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
 }
 
 // flushed waits until the early writes up to an entry are flushed, or never will be, or until quit is closed.

@@ -31,7 +31,8 @@
 //	liveness        starts an election in place of a leader that a majority misses
 //	snapshots       takes snapshots, in turn with the node's other groups, and drops what is not needed any more
 //
-// The node runs Heartbeats.Run once for all its groups; that starts a goroutine for each heartbeat in flight.
+// The node runs Heartbeats.Run once for all its groups; that starts a goroutine for each heartbeat in flight. A
+// pipeline's timer sends the entries that were deferred for a spare follower (pipeline.go).
 //
 // A call's done function runs on the goroutine that ends the call, mostly the one that applies, so it must not wait.
 // Each mutex guards its own type. liveness.mu is taken before the others, and the Machine's lock and Raft's after them.

@@ -120,6 +120,7 @@ type replica struct {
 	disk        *disk
 	transport   *contactTransport
 	lease       *lease
+	ranking     ranking
 	liveness    *liveness
 	proposals   proposals
 	leadership  *leadership
@@ -199,7 +200,10 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	}
 	r.lease = newLease(raft.ServerID(c.Node), c.LeaseTimeout, d.Monotonic, r.servers)
 	if t, ok := d.Transport.(breaking); ok {
-		t.OnBroken(r.lease.forget)
+		t.OnBroken(func(node raft.ServerAddress) {
+			r.lease.forget(node)
+			r.ranking.forget(raft.ServerID(node))
+		})
 	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}

@@ -61,8 +61,7 @@ func (p *proposer[C, R]) wakeSender() {
 		signal(p.wake)
 	case p.deferral == noneDeferred && p.queues[settling].deferrable > 0 && p.open():
 		p.deferral = deferring
-		grid := p.r.c.DeferLimit
-		p.alarm.Reset(grid - time.Duration(p.r.d.Monotonic().UnixNano())%grid)
+		p.alarm.Reset(untilGrid(p.r.d.Monotonic(), p.r.c.DeferLimit))
 	}
 }
 

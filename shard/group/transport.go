@@ -87,7 +87,9 @@ func (t *contactTransport) answered(
 	case resp.Success:
 		t.r.lease.note(id, args.Term, sent)
 		if !isHeartbeat(args) {
-			t.r.retention.note(id, progress{term: args.Term, index: args.PrevLogEntry + uint64(len(args.Entries))})
+			reached := progress{term: args.Term, index: args.PrevLogEntry + uint64(len(args.Entries))}
+			t.r.retention.note(id, reached)
+			t.r.ranking.note(id, reached)
 		}
 	}
 }
@@ -100,69 +102,4 @@ func (t *contactTransport) TimeoutNow(
 		t.r.leadership.refused.Store(&err)
 	}
 	return err
-}
-
-// AppendEntriesPipeline makes none for a follower that lacks what came after its snapshot: it gets that without one,
-// all at once.
-func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if _, behind := t.restored.LoadAndDelete(id); behind {
-		return nil, raft.ErrPipelineReplicationNotSupported
-	}
-	inner, err := t.Transport.AppendEntriesPipeline(id, target)
-	if err != nil {
-		return nil, err
-	}
-	o, ok := inner.(observable)
-	if !ok {
-		_ = inner.Close() // nothing was sent
-		return nil, raft.ErrPipelineReplicationNotSupported
-	}
-	o.Observe(func(f raft.AppendFuture) { t.answered(id, f.Request(), f.Response(), f.Start()) })
-	return &boundPipeline{inner, t, target, t.r.lease.now()}, nil
-}
-
-// observable is a pipeline that tells of each request that was answered before it passes the answer on. Observe is
-// called before the first request.
-type observable interface {
-	Observe(answered func(raft.AppendFuture))
-}
-
-// connected is a pipeline that knows whether its connection still takes requests.
-type connected interface{ Connected() bool }
-
-// errBehind ends a pipeline.
-var errBehind = errors.New("the follower is behind; replicating without a pipeline")
-
-// idlePipeline is how long no message was sent when a pipeline counts as idle.
-const idlePipeline = 50 * time.Millisecond
-
-type boundPipeline struct {
-	raft.AppendPipeline
-	t  *contactTransport
-	to raft.ServerAddress
-	// sent is when the last message was sent, at first when the pipeline began. Touched by the sender alone.
-	sent time.Time
-}
-
-// AppendEntries ends an idle pipeline with the first message that leaves another full one to be sent: without a
-// pipeline Raft goes on until the follower has all (docs/internals/replication.md). During a leadership transfer, which Raft would give up
-// with it, it stays.
-func (p *boundPipeline) AppendEntries(
-	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-) (raft.AppendFuture, error) {
-	if p.t.r.leadership.silent.Load() {
-		return nil, errSilent
-	}
-	if c, ok := p.AppendPipeline.(connected); ok && p.t.r.liveness.needless(p.to, args) && c.Connected() {
-		return nil, nil // Raft v1.8.0 does not look at the future
-	}
-	n, most := len(args.Entries), p.t.r.c.MaxAppendEntries
-	behind := n >= most && args.Entries[n-1].Index+uint64(most) <= p.t.r.raft.Load().LastIndex()
-	if behind && p.t.r.lease.now().Sub(p.sent) > idlePipeline && !p.t.r.leadership.transferring.Load() {
-		return nil, errBehind
-	}
-	p.t.boundCommit(args)
-	f, err := p.AppendPipeline.AppendEntries(args, resp)
-	p.sent = p.t.r.lease.now()
-	return f, err
 }
