@@ -15,6 +15,9 @@ func (f *FSM) Check() error {
 	if err := f.s.check(); err != nil {
 		return fmt.Errorf("shard %d at index %d: %w", f.o.Shard, f.s.index, err)
 	}
+	if err := f.checkReadIndexes(); err != nil {
+		return fmt.Errorf("shard %d at index %d: indexes of readers: %w", f.o.Shard, f.s.index, err)
+	}
 	if err := f.lead.check(f.s); err != nil {
 		return fmt.Errorf("shard %d at index %d: leader's notes: %w", f.o.Shard, f.s.index, err)
 	}

@@ -113,8 +113,10 @@ func (r *coldRun) disturb(string) {
 	switch n := r.rng.IntN(100); {
 	case n < 30:
 		r.step()
+		r.compareReads(r.c, r.b)
 	case n < 33:
 		r.c.looksLike(r.b, r.now)
+		r.compareReads(r.c, r.b)
 	case n < 38:
 		r.loaded += r.c.load(r.now+r.rng.Int64N(100), at(StepLoadRead, r.step))
 	case n < 41:

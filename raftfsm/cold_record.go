@@ -12,10 +12,11 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
-// The cold store has two keys for each timer, and a third for one that recurs:
+// The cold store has two keys for each timer, one for each of its tags, and one more if it recurs:
 //
 //	d position name   the record    for the loader, a forecast and a backup
 //	i name            its summary   to find a timer by its ID, and for lists
+//	l tag name        a zero byte   to find timers by label (cold_tags.go)
 //	r name            its summary   for the pass that re-arms recurring timers
 //
 // A name is the namespace, a zero byte and the ID. A position is two numbers of 8 bytes that sort as bytes. A value is
@@ -29,6 +30,7 @@ import (
 const (
 	recordPrefix    = "d"
 	summaryPrefix   = "i"
+	tagPrefix       = "l"
 	recurringPrefix = "r"
 
 	positionBytes = 16
@@ -149,7 +151,7 @@ func (c *body) appendBlob(b []byte, r *record) []byte {
 	return b
 }
 
-// read reads a key and its value, of any kind.
+// read reads the key and the value of a record or a summary.
 func (c *coldRecord) read(key, value []byte) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -183,8 +185,11 @@ func (c *coldRecord) read(key, value []byte) (err error) {
 }
 
 func nameInKey(key []byte) string {
-	if key[0] == recordPrefix[0] {
+	switch key[0] {
+	case recordPrefix[0]:
 		return borrow(key[1+positionBytes:])
+	case tagPrefix[0]:
+		return borrow(key[1+tagBytes:])
 	}
 	return borrow(key[1:])
 }

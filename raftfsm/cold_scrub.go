@@ -46,6 +46,9 @@ func (f *FSM) Scrub(pace func(bytes int) bool) error {
 			return err
 		}
 	}
+	if wanted, err := s.readTags(pace); err != nil || !wanted {
+		return err
+	}
 	if s.strays == 0 {
 		v.foundNoStrays()
 	}
@@ -61,7 +64,9 @@ type scrub struct {
 	sum                    uint64
 	// summaries and recurring are the hashes of the summaries that the records call for, less those that were found.
 	summaries, recurring uint64
-	scratch              []byte
+	// tags is the same for the keys of tags.
+	tags    uint64
+	scratch []byte
 }
 
 func (s *scrub) record(c *coldRecord) {
@@ -78,6 +83,26 @@ func (s *scrub) record(c *coldRecord) {
 	if c.recurs() {
 		s.recurring += summary
 	}
+	for tag := range c.tags().each() {
+		var key [1 + tagBytes + MaxNamespaceBytes + 1 + MaxIDBytes]byte
+		s.tags += xxhash.Sum64(appendTagKey(key[:0], tag, c.name))
+	}
+}
+
+// readTags reads the keys of the tags, without the summaries that they stand for.
+func (s *scrub) readTags(pace func(bytes int) bool) (wanted bool, err error) {
+	v, wanted := s.view, true
+	if v.store == nil {
+		return true, nil
+	}
+	err = v.store.Scan([]byte(tagPrefix), prefixEnd(tagPrefix), func(key, _ []byte) bool {
+		if len(key) <= 1+tagBytes || !v.hides(nameInKey(key)) {
+			s.tags -= xxhash.Sum64(key)
+		}
+		wanted = pace(len(key))
+		return wanted
+	})
+	return wanted, v.fail(err)
 }
 
 func (s *scrub) hash(c *coldRecord, appendValue func([]byte) []byte) uint64 {
@@ -91,7 +116,7 @@ func (s *scrub) verdict() error {
 		return fmt.Errorf("the store has %d timers, expected %d: %w", s.timers, v.timers, cold.ErrDamaged)
 	case s.sum != v.sum:
 		return fmt.Errorf("the hash of the store's timers is %016x, expected %016x: %w", s.sum, v.sum, cold.ErrDamaged)
-	case s.summaries != 0 || s.recurring != 0:
+	case s.summaries != 0 || s.recurring != 0 || s.tags != 0:
 		return fmt.Errorf("the store's index does not match its timers: %w", cold.ErrDamaged)
 	case s.passed > 0:
 		return fmt.Errorf("the loader has passed %d timers: %w", s.passed, cold.ErrDamaged)

@@ -201,7 +201,7 @@ func (p *spill) hide(ctx context.Context) error {
 	c := &p.s.cold
 	p.inSteps(len(p.timers), func(i int) {
 		t := &p.timers[i]
-		c.hide(tombstone{name: t.name, at: t.at, recurs: t.recurs(), planned: true})
+		c.hide(tombstone{name: t.name, at: t.at, recurs: t.recurs(), tags: t.tags(), planned: true})
 	})
 	for {
 		p.f.mu.Lock()
@@ -229,7 +229,7 @@ func (p *spill) write() error {
 	}
 	records := make([]cold.Change, 0, len(p.tombstones)) // each timer has one
 	summaries := make([]cold.Change, 0, len(p.tombstones))
-	var recurring []cold.Change
+	var tagged, recurring []cold.Change
 	var buffer changeBuffer
 	for i := range p.timers {
 		t := &p.timers[i]
@@ -245,11 +245,12 @@ func (p *spill) write() error {
 		}
 	}
 	for i, t := range p.tombstones {
+		if i%moveStep == 0 && (!t.planned || len(tagged) > 0) {
+			p.progress.Rest()
+		}
+		tagged = appendTagChanges(tagged, &t, &buffer)
 		if t.planned {
 			continue
-		}
-		if i%moveStep == 0 {
-			p.progress.Rest()
 		}
 		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
 		records = append(records, cold.Change{Key: key})
@@ -259,7 +260,11 @@ func (p *spill) write() error {
 		}
 	}
 	rest := p.progress.Rest
-	return store.Write(rest, sortChanges(records, rest), sortChanges(summaries, rest), sortChanges(recurring, rest))
+	runs := [][]cold.Change{records, summaries, tagged, recurring}
+	for i, run := range runs {
+		runs[i] = sortChanges(run, rest)
+	}
+	return store.Write(rest, runs...)
 }
 
 func (p *spill) openStore() (cold.Store, error) {

@@ -64,11 +64,12 @@ type coldTier struct {
 	// generation counts the writes to the store. What was read without the lock is good while it stays the same.
 	generation uint64
 
-	// timers, paused and sum are about the visible records, and so are namespaces and queues.
+	// timers, paused and sum are about the visible records, and so are namespaces, queues and counters.
 	timers, paused int
 	sum            uint64
 	namespaces     map[string]*int
 	queues         map[queueKey]*coldCounts
+	counters       coldCounters
 	// strays says that some of them may belong to another shard since a split.
 	strays bool
 	// next is at or before the first of them.
@@ -98,6 +99,8 @@ type coldTier struct {
 // coldCounts are about the cold timers of one queue.
 type coldCounts struct {
 	timers, paused, recurring, payloadBytes, attributeBytes int64
+	// shifting and unindexed count the timers that shift, and those with too many labels (cold_tags.go).
+	shifting, unindexed int64
 	// lead is the largest coldRecord.lead since the queue last had no cold timer.
 	lead int64
 }
@@ -116,6 +119,12 @@ func (c *coldRecord) counts(sign int64) coldCounts {
 	if c.recurs() {
 		counts.recurring = sign
 	}
+	if c.shifts() {
+		counts.shifting = sign
+	}
+	if c.hasTooManyLabels() {
+		counts.unindexed = sign
+	}
 	return counts
 }
 
@@ -123,6 +132,8 @@ func (c *coldCounts) add(more coldCounts) {
 	c.timers += more.timers
 	c.paused += more.paused
 	c.recurring += more.recurring
+	c.shifting += more.shifting
+	c.unindexed += more.unindexed
 	c.payloadBytes += more.payloadBytes
 	c.attributeBytes += more.attributeBytes
 	c.lead = max(c.lead, more.lead)
@@ -132,6 +143,7 @@ func (c *coldCounts) add(more coldCounts) {
 type tombstone struct {
 	name   string
 	at     position
+	tags   tagList
 	recurs bool
 	// planned says that the keys are those which the spill under way is about to write.
 	planned bool
@@ -173,6 +185,7 @@ func (c *coldTier) dropFirstTombstone() tombstone {
 // count counts a timer into the store or, with a sign of -1, out of it.
 func (c *coldTier) count(r *coldRecord, sum uint64, sign int64) {
 	c.add(r.queue(), r.counts(sign))
+	c.counters.count(r, sign)
 	c.sum += uint64(sign) * sum
 	for _, snapshot := range c.watchers {
 		snapshot.moved = append(snapshot.moved, strings.Clone(r.name))
@@ -181,15 +194,15 @@ func (c *coldTier) count(r *coldRecord, sum uint64, sign int64) {
 
 // add adds to the counts of a queue.
 func (c *coldTier) add(key queueKey, more coldCounts) {
-	if c.queues[key] == nil {
-		key = queueKey{namespace: strings.Clone(key.namespace), queue: strings.Clone(key.queue)}
-		c.queues[key] = new(coldCounts)
+	counts := c.queues[key]
+	if counts == nil {
+		key, counts = key.clone(), new(coldCounts)
+		c.queues[key] = counts
 		if c.namespaces[key.namespace] == nil {
 			c.namespaces[key.namespace] = new(int)
 		}
 		*c.namespaces[key.namespace]++
 	}
-	counts := c.queues[key]
 	counts.add(more)
 	c.timers += int(more.timers)
 	c.paused += int(more.paused)
@@ -250,9 +263,9 @@ func (f *FSM) bringIn(c *coldRecord) record {
 	s.table.set(slot, &r, &c.body)
 	s.byKey.put(s.hash(c.profile.namespace, c.body.id), slot)
 	s.order.put(slot)
-	s.count(&r, 1)
+	s.count(&r, &c.body, 1)
 	s.cold.count(c, c.sum(&s.scratch), -1)
-	s.cold.hide(tombstone{name: strings.Clone(c.name), at: c.at, recurs: c.recurs()})
+	s.cold.hide(tombstone{name: strings.Clone(c.name), at: c.at, recurs: c.recurs(), tags: c.tags()})
 	f.arm(slot, &r)
 	return r
 }
@@ -261,7 +274,7 @@ func (f *FSM) bringIn(c *coldRecord) record {
 func (f *FSM) takeOut(slot uint32, c *coldRecord, sum uint64) {
 	s := f.s
 	r := s.table.at(slot)
-	s.count(&r, -1)
+	s.count(&r, &c.body, -1)
 	s.order.remove(slot)
 	s.byKey.remove(s.hash(c.profile.namespace, c.body.id), slot)
 	s.table.free(slot)

@@ -21,6 +21,8 @@ type coldView struct {
 	sum    uint64
 	queues map[queueKey]coldCounts
 	next   position
+	// counters are those of the queues, in the view of a snapshot only.
+	counters map[queueKey]*queueCounters
 	// part is what the shard owned; strays is that of coldTier.
 	part   Part
 	strays bool
@@ -112,7 +114,11 @@ func scanCold(store cold.View, from, below []byte, visit func(*coldRecord) bool)
 	var c coldRecord
 	var unreadable error
 	err := store.Scan(from, below, func(key, value []byte) bool {
-		unreadable = c.read(key, value)
+		if key[0] == tagPrefix[0] {
+			unreadable = c.readTagged(store, key)
+		} else {
+			unreadable = c.read(key, value)
+		}
 		return unreadable == nil && visit(&c)
 	})
 	if unreadable != nil {

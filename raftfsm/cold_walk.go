@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -70,6 +72,8 @@ type walk struct {
 	f                 *FSM
 	query             ListQuery
 	namespace, prefix string
+	// byLabel says that the walk may leave out timers without a label of the filter.
+	byLabel bool
 	// stretch has the cold timers that are being visited.
 	stretch *stretch
 	// summaries counts those that were read. From rangeAfter on, the query's range of due times is tried once; 0 for never.
@@ -90,7 +94,7 @@ type visited struct {
 }
 
 func (f *FSM) newWalk(q ListQuery) *walk {
-	w := &walk{f: f, query: q}
+	w := &walk{f: f, query: q, byLabel: len(q.Filter.GetLabels()) > 0 && q.isOfTimers()}
 	w.namespace, w.prefix = q.indexRange()
 	return w
 }
@@ -175,7 +179,7 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 		}
 	}
 	table := &f.s.table
-	f.s.order.from(w.namespace, start, func(slot uint32) bool {
+	w.tableFrom(start, func(slot uint32) bool {
 		hot.slot, hot.record = slot, table.at(slot)
 		hot.id = borrow(table.id(&hot.record))
 		inRange := table.namespace(&hot.record) == w.namespace && strings.HasPrefix(hot.id, w.prefix)
@@ -190,6 +194,42 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	return last + "\x00", w.stretch.more && !stopped
 }
 
+// tableFrom visits the slots of the table in order, from an ID on, until visit returns false. Called with mu held.
+func (w *walk) tableFrom(start string, visit func(slot uint32) bool) {
+	slots, ok := w.withRareLabel(start)
+	if !ok {
+		w.f.s.order.from(w.namespace, start, visit)
+		return
+	}
+	for _, slot := range slots {
+		if !visit(slot) {
+			return
+		}
+	}
+}
+
+// withRareLabel lists the slots with one label of the filter in order, from an ID on; false if no label is rare.
+func (w *walk) withRareLabel(start string) (slots []uint32, ok bool) {
+	if !w.byLabel {
+		return nil, false
+	}
+	s := w.f.s
+	profiles, ok := s.table.profilesOf(w.namespace, w.query.Filter.Queue)
+	if !ok {
+		return nil, false
+	}
+	found := s.withRarestLabel(profiles, w.query.Filter.Labels)
+	if found.count > maxRareLabel {
+		return nil, false
+	}
+	slots = slices.DeleteFunc(found.slots(), func(slot uint32) bool {
+		_, id := s.table.key(slot)
+		return borrow(id) < start
+	})
+	slices.SortFunc(slots, s.order.compare)
+	return slots, true
+}
+
 // read returns a stretch that has all cold timers which may fit, from an ID on. It is called as readStretch is.
 func (w *walk) read(start string, most int) *stretch {
 	if w.rangeAfter > 0 && w.summaries >= w.rangeAfter {
@@ -201,9 +241,37 @@ func (w *walk) read(start string, most int) *stretch {
 	if !w.f.s.cold.mayFit(w.namespace, w.query.Filter) {
 		return &stretch{}
 	}
-	summaries := summariesFor(w.query.Filter) + coldName(w.namespace, "")
-	st := w.f.readStretch([]byte(summaries+start), prefixEnd(summaries+w.prefix), most)
+	if w.byLabel {
+		if st := w.readTagged(start, most); st != nil {
+			return st
+		}
+	}
+	return w.readFrom(summariesFor(w.query.Filter)+coldName(w.namespace, ""), start, most)
+}
+
+// readFrom reads a stretch of the summaries or tags of the namespace, which have a prefix.
+func (w *walk) readFrom(keys, start string, most int) *stretch {
+	st := w.f.readStretch([]byte(keys+start), prefixEnd(keys+w.prefix), most)
 	w.summaries += len(st.timers)
+	return st
+}
+
+// readTagged makes a stretch of the timers with one label of the filter; nil if the tags do not help.
+func (w *walk) readTagged(start string, most int) *stretch {
+	f, filter := w.f, w.query.Filter
+	selection := f.describeCold().selection(w.namespace, filter)
+	f.s.cold.narrowByLabels(selection, w.namespace, filter)
+	if selection.most == 0 {
+		return &stretch{}
+	}
+	if !strings.HasPrefix(selection.summaries, tagPrefix) {
+		return nil
+	}
+	st := w.readFrom(selection.summaries, start, most)
+	if !f.s.cold.tagsAllLabels(w.namespace) { // a spill has come between
+		st.close()
+		return nil
+	}
 	return st
 }
 
@@ -237,7 +305,9 @@ func (w *walk) readDueRange(start string) *stretch {
 // fill reads what the summaries of the last stretch have left out. It is called without the lock.
 func (w *walk) fill() {
 	defer clear(w.unfilled)
-	for shown, t := range w.unfilled {
+	inStoreOrder := func(a, b *Record) int { return cmp.Compare(w.unfilled[a].at.wake, w.unfilled[b].at.wake) }
+	for _, shown := range slices.SortedFunc(maps.Keys(w.unfilled), inStoreOrder) { // neighbours share blocks
+		t := w.unfilled[shown]
 		c, err := getColdAt(w.stretch.store, t.at, t.name)
 		if err != nil {
 			w.f.locked(func() { _ = w.f.failCold(w.stretch.s, err) }) // the caller asks for Err

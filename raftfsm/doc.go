@@ -13,7 +13,7 @@
 //	leader_*    what only the leader computes or remembers
 //	table*      how timers, finished timers and request IDs are stored and indexed
 //	cold_*      how far timers move between the table and a store on disk (package cold)
-//	read*       get, list and forecast
+//	read*       get, list, count and forecast
 //	snapshot*   write and read snapshots, and export timers for a backup or a split
 //
 // Invariants (check_test.go verifies those that are about data):

@@ -51,8 +51,7 @@ type TestClockScan struct {
 // finds to an outlook. None is due before its queue opens, and the clock does not wait for runs that the capacity left by
 // the quotas has no place for. It takes as long as the namespace is large.
 func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, quotaLeft Usage, o *TestClockScan) {
-	for f.orderStep() {
-	}
+	f.needOrder()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t, now := &f.s.table, f.o.TestClock(namespace)

@@ -59,6 +59,7 @@ func runModel(t *testing.T, seed uint64) {
 		}
 		r.step()
 		r.compare()
+		r.compareReads(r.a, r.a)
 	}
 	for i, s := range r.snapshots {
 		r.frozenIsSame(i, s)
@@ -250,6 +251,7 @@ func (r *modelRun) schedule(id string, request []byte, expected uint64) *Command
 		c.IsDelay, c.DelayMs = true, int64(r.rng.IntN(300))
 	}
 	c.Payload = make([]byte, r.rng.IntN(20))
+	c.Labels = labelsFor(len(c.Payload) % modelLabels)
 	if r.rng.IntN(2) == 0 {
 		c.Retry = &logv1.RetryPolicy{MaxAttempts: r.rng.Uint32N(4), InitialBackoffMs: 20}
 	}

@@ -122,7 +122,13 @@ func (f *FSM) stateOf(slot uint32, r *record) State {
 	return Pending
 }
 
-// orderStep brings the timers of a snapshot into order, a step under the lock at a time. It says whether more wait.
+// needOrder brings the timers of a snapshot into order, a step under the lock at a time.
+func (f *FSM) needOrder() {
+	for f.orderStep() {
+	}
+}
+
+// orderStep says whether more timers wait.
 func (f *FSM) orderStep() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,8 +139,8 @@ func (f *FSM) orderStep() bool {
 // MaxPageItems; a page holds at least one timer, if one is found among those that the call looks at.
 func (f *FSM) List(q ListQuery) ListPage { return f.ListAtPace(q, nil) }
 
-// ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers
-// if some are cold (read_survey.go).
+// ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers,
+// to answer in one call (read_survey.go).
 func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 	if q.Limit <= 0 || q.Limit > MaxPageItems {
 		q.Limit = MaxPageItems
@@ -142,13 +148,12 @@ func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 	if q.ScanLimit <= 0 || q.ScanLimit > MaxScan {
 		q.ScanLimit = MaxScan
 	}
-	for f.orderStep() {
-	}
 	if q.After == "" && (q.Count || q.ByTime != nil) {
 		if page, ok := f.survey(q, pace); ok {
 			return page
 		}
 	}
+	f.needOrder()
 	if q.ByTime != nil {
 		return f.listByTime(q)
 	}
@@ -169,7 +174,11 @@ func (f *FSM) listByID(q ListQuery) (page ListPage) {
 	if !q.Count {
 		page.Timers = []Status{}
 	}
-	w.from(start, coldStretch, func(t *visited) bool {
+	stretch := coldStretch
+	if q.Filter == nil && !q.Count {
+		stretch = min(stretch, q.Limit+1)
+	}
+	w.from(start, stretch, func(t *visited) bool {
 		looked++
 		switch {
 		case looked > q.ScanLimit:
@@ -219,6 +228,12 @@ func (q ListQuery) indexRange() (namespace, prefix string) {
 		return receiptMark + space(q.Namespace), q.Prefix
 	}
 	return space(q.Namespace), q.Prefix
+}
+
+// isOfTimers says that the query is not for dead letters, receipts or the copies of a job.
+func (q ListQuery) isOfTimers() bool {
+	namespace, _ := q.indexRange()
+	return (&profile{namespace: namespace}).isTimer()
 }
 
 // noSlot is no number of a slot.

@@ -8,10 +8,9 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// The table is indexed by ID alone: an index by time would cost every timer memory, and every write time. So a list by
-// time walks the index as a count does, and keeps the positions of the timers that come first. The router merges the
-// results of all calls to all shards. The cost: each page looks at all timers of its namespace and prefix.
-// For cold timers there is a shorter way (read_survey.go).
+// A survey answers most lists by time from indexes (read_survey.go). Dead letters, receipts, a prefix and a text to search for
+// have no index by time. Such a list walks the IDs, and keeps the positions of the timers that come first. The router merges
+// the results of all calls to all shards. The cost: each page looks at all records of its namespace and prefix.
 
 // scanStep is how many records a list by time looks at before it lets go of the lock.
 const scanStep = 256
@@ -157,6 +156,7 @@ func (s *timeScan) trim() {
 // fillPage reads the candidates, and leaves the cold ones where they are. It leaves out those that have gone, moved or
 // ceased to fit since they were seen.
 func (s *timeScan) fillPage() {
+	s.byLabel = false // their IDs find them sooner
 	size, full := 0, false
 	for i, c := range s.candidates {
 		s.at(c.key, func(t *visited) {

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -26,7 +25,15 @@ type pacer struct {
 // next counts a timer, and says whether the read goes on.
 func (p *pacer) next() bool {
 	p.timers++
-	if p.pace != nil && p.timers%scanStep == 0 && !p.stopped {
+	if p.timers%scanStep == 0 {
+		return p.rest()
+	}
+	return !p.stopped
+}
+
+// rest ends a step, and says whether the read goes on.
+func (p *pacer) rest() bool {
+	if p.pace != nil && !p.stopped {
 		p.stopped = !p.pace()
 	}
 	return !p.stopped
@@ -60,11 +67,10 @@ func (c coldCounts) fitting(filter *logv1.Filter) (most int64, exact bool) {
 	if filter.GetFailing() || filter.GetMissed() {
 		return 0, true
 	}
-	states := filter.GetStates()
-	if len(states) == 0 || slices.Contains(states, uint32(Pending)) {
+	if wantsState(filter, Pending) {
 		most += c.timers - c.paused
 	}
-	if len(states) == 0 || slices.Contains(states, uint32(Paused)) {
+	if wantsState(filter, Paused) {
 		most += c.paused
 	}
 	exact = len(filter.GetLabels()) == 0 && filter.GetSearch() == ""
@@ -110,7 +116,7 @@ func summariesFor(filter *logv1.Filter) string {
 type coldSelection struct {
 	// They wake from one instant on, and before another. A read may bring before forward as it goes.
 	from, before int64
-	// They are among the summaries with a prefix, of which there are so many.
+	// They are among the summaries or tags with a prefix, which cost as much to read as so many summaries.
 	summaries string
 	listed    int64
 	// most and exact are those of coldCounts.fitting, and lead is the largest of their queues.
@@ -205,7 +211,7 @@ func (v *coldView) uncountStrays(namespace string, pace *pacer) error {
 	err := v.each(s.summaries, func(c *coldRecord) bool {
 		if !v.part.has(c) {
 			found = true
-			key := queueKey{namespace: strings.Clone(c.profile.namespace), queue: strings.Clone(c.profile.queue)}
+			key := c.queue().clone()
 			counts := v.queues[key]
 			counts.add(c.counts(-1))
 			v.queues[key] = counts

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
 // RangeError names the field of a query that is out of range.
@@ -20,11 +18,10 @@ func (e *RangeError) Error() string {
 }
 
 // Forecast counts, exactly, what falls due when. The rows are sorted by namespace and queue; if there are more than
-// q.Rows, the rest is in the last one, without names. It looks at all timers in memory and at those on disk
-// that wake in its range, but not under the lock. A query that is out of range gets a *RangeError.
+// q.Rows, the rest is in the last one, without names. A query that is out of range gets a *RangeError.
 func (f *FSM) Forecast(q ForecastQuery) ([]*ForecastRow, error) { return f.ForecastAtPace(q, nil) }
 
-// ForecastAtPace is Forecast with a say in how fast it reads the disk.
+// ForecastAtPace is Forecast with a say in how fast it goes.
 func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error) {
 	switch {
 	case q.Step < 1:
@@ -34,95 +31,152 @@ func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error)
 	case q.From < minDueMillis || q.From > maxDueMillis:
 		return nil, &RangeError{Field: "from", Value: q.From, Allowed: "the years 1 to 9999"}
 	}
-	f.mu.Lock()
-	if f.poison != nil {
-		defer f.mu.Unlock()
-		return nil, f.poison
+	q.Step = min(q.Step, maxForecastStep)
+	c, p := &forecast{f: f, query: q}, &pacer{pace: pace}
+	f.lookForStrays(p)
+	f.needDueIndex(p)
+	f.needMinutes(&q, p)
+	if err := c.begin(); err != nil {
+		return nil, err
 	}
-	owner := &f.s.table
-	v, onDisk := owner.share(), f.viewCold()
-	f.mu.Unlock()
-	defer f.locked(owner.release)
-	defer onDisk.close()
-
-	rows, rowOf := forecastRows(&v, onDisk, &q)
-	rowOfProfile := make([]*ForecastRow, len(v.profiles))
-	for n := range v.profiles {
-		if p := &v.profiles[n]; p.fits(q.Namespace, q.Queue) {
-			rowOfProfile[n] = rowOf[queueKey{namespace: p.namespace, queue: p.queue}]
-		}
-	}
-	v.each(func(r *record) {
-		if row := rowOfProfile[r.profile]; row != nil && onDisk.part.contains(&v, r) {
-			countDue(row, &q, f.sharedDue(&v, r), v.profiles[r.profile].parked)
-		}
-	})
-	return rows, f.forecastCold(onDisk, &q, rowOf, &pacer{pace: pace})
+	defer f.locked(c.onDisk.s.table.release)
+	defer c.onDisk.close()
+	c.readTable(p)
+	return c.rows, c.readCold(p)
 }
 
-// forecastRows makes the empty rows of the queues that have timers, and says in which row each queue counts.
-func forecastRows(v *view, onDisk *coldView, q *ForecastQuery) (rows []*ForecastRow, rowOf map[queueKey]*ForecastRow) {
-	rowOf = map[queueKey]*ForecastRow{}
-	used := make([]bool, len(v.profiles))
-	v.each(func(r *record) { used[r.profile] = true })
-	for n := range v.profiles {
-		if p := &v.profiles[n]; used[n] && p.fits(q.Namespace, q.Queue) {
-			rowOf[queueKey{namespace: p.namespace, queue: p.queue}] = nil
+// maxForecastStep is longer than all time, and short enough that the end of a forecast does not overflow.
+const maxForecastStep = 2 * (maxDueMillis - minDueMillis)
+
+// end is the instant behind the last step.
+func (q *ForecastQuery) end() int64 { return q.From + q.Step*int64(q.Steps) }
+
+// hasWhole says that each step consists of whole units of time.
+func (q *ForecastQuery) hasWhole(unitMillis int64) bool {
+	return q.From%unitMillis == 0 && q.Step%unitMillis == 0
+}
+
+// forecast is one under way. Like a survey, it takes views of table and store at one instant, and asks the indexes and
+// counters at that instant. What those cannot tell it reads from the views, without the lock.
+type forecast struct {
+	f      *FSM
+	query  ForecastQuery
+	table  view
+	onDisk *coldView
+
+	rows []*ForecastRow
+	// rowOf says in which row each queue counts.
+	rowOf map[queueKey]*ForecastRow
+	// tableCounted says that the rows have the timers of the table but for the uncounted ones, coldCounted that those on disk
+	// with a fixed due time are in their steps.
+	tableCounted, coldCounted bool
+	uncounted                 []uint32
+}
+
+func (c *forecast) begin() error {
+	f := c.f
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.poison != nil {
+		return f.poison
+	}
+	c.table, c.onDisk = f.s.table.share(), f.viewCold()
+	profiles, few := f.s.table.profilesOf(c.query.Namespace, c.query.Queue)
+	c.makeRows(profiles)
+	c.tableCounted = few && f.s.ownsAll() && f.s.hasDueIndex()
+	if c.tableCounted {
+		for _, n := range profiles {
+			c.countProfile(n)
 		}
 	}
-	for key := range onDisk.queues {
+	c.coldCounted = !c.onDisk.strays && c.countCold()
+	return nil
+}
+
+// makeRows makes the empty rows of the queues that have timers.
+func (c *forecast) makeRows(profiles []uint32) {
+	q := &c.query
+	c.rowOf = map[queueKey]*ForecastRow{}
+	for _, n := range profiles {
+		c.rowOf[c.table.profiles[n].queueKey()] = nil
+	}
+	for key := range c.onDisk.queues {
 		if p := (profile{namespace: key.namespace, queue: key.queue}); p.fits(q.Namespace, q.Queue) {
-			rowOf[key] = nil
+			c.rowOf[key] = nil
 		}
 	}
 	limit := q.Rows
 	if limit <= 0 || limit > MaxForecastRows {
 		limit = MaxForecastRows
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(rowOf), queueKey.compare) {
-		if len(rows) == limit {
-			rows[limit-1].Namespace, rows[limit-1].Queue = "", ""
+	for _, key := range slices.SortedFunc(maps.Keys(c.rowOf), queueKey.compare) {
+		if len(c.rows) == limit {
+			c.rows[limit-1].Namespace, c.rows[limit-1].Queue = "", ""
 		} else {
-			rows = append(rows, &ForecastRow{Namespace: key.namespace, Queue: key.queue, Counts: make([]int64, q.Steps)})
+			c.rows = append(c.rows, &ForecastRow{Namespace: key.namespace, Queue: key.queue, Counts: make([]int64, q.Steps)})
 		}
-		rowOf[key] = rows[len(rows)-1]
+		c.rowOf[key] = c.rows[len(c.rows)-1]
 	}
-	return rows, rowOf
 }
 
-// forecastCold adds the cold timers. It counts all as paused or as due after the range, and then reads and corrects those
-// that wake before its end.
-func (f *FSM) forecastCold(v *coldView, q *ForecastQuery, rowOf map[queueKey]*ForecastRow, pace *pacer) error {
-	if err := v.uncountStrays(q.Namespace, pace); err != nil {
-		return err
+// countProfile adds the timers of a profile from the index. Called with mu held.
+func (c *forecast) countProfile(n uint32) {
+	s, q, p := c.f.s, &c.query, &c.table.profiles[n]
+	row := c.rowOf[p.queueKey()]
+	if p.parked {
+		row.Paused += int64(s.table.index.refs[n])
+		return
 	}
-	for key, counts := range v.queues {
-		if row := rowOf[key]; row != nil {
-			row.Paused += counts.paused
-			row.After += counts.timers - counts.paused
+	for _, g := range s.due.groupsOf(n) {
+		cursor := s.due.seek(g.begin())
+		if g.is(groupShifting) {
+			for e := range s.due.between(g.begin(), q.end()) {
+				c.uncounted = append(c.uncounted, e.slot)
+			}
+			cursor.skipTo(g.at(q.end()))
 		}
-	}
-	selection := v.selection(q.Namespace, &logv1.Filter{Queue: q.Queue, States: []uint32{uint32(Pending)}})
-	if q.Step <= (maxDueMillis-q.From)/int64(q.Steps) {
-		selection.before = q.From + q.Step*int64(q.Steps)
-	}
-	return v.eachSelected(selection, pace, func(c *coldRecord) {
-		if row := rowOf[c.queue()]; row != nil && !c.profile.parked && (!v.strays || v.part.has(c)) {
-			row.After--
-			countDue(row, q, f.coldDue(c), false)
+		row.Before += cursor.skipTo(g.at(q.From))
+		for e, ok := cursor.entry(); ok && e.group == g && e.due < q.end(); e, ok = cursor.entry() {
+			step := (e.due - q.From) / q.Step
+			row.Counts[step] += cursor.skipTo(g.at(q.From + (step+1)*q.Step))
 		}
-	})
+		row.After += cursor.skipTo(g.end())
+	}
 }
 
-func countDue(row *ForecastRow, q *ForecastQuery, due int64, parked bool) {
-	switch step := (due - q.From) / q.Step; {
-	case parked:
-		row.Paused++
+// readTable adds the timers of the table that the index has not.
+func (c *forecast) readTable(pace *pacer) {
+	v := &c.table
+	rowOfProfile := make([]*ForecastRow, len(v.profiles))
+	slots := v.allSlots()
+	if c.tableCounted {
+		slots = slices.Values(c.uncounted)
+	}
+	for n := range v.profiles {
+		rowOfProfile[n] = c.rowOf[v.profiles[n].queueKey()]
+	}
+	for slot := range slots {
+		r := v.at(slot)
+		switch row := rowOfProfile[r.profile]; {
+		case !pace.next():
+			return
+		case row == nil || !c.onDisk.part.contains(v, &r):
+		case v.profiles[r.profile].parked:
+			row.Paused++
+		default:
+			c.add(row, c.f.sharedDue(v, &r), 1)
+		}
+	}
+}
+
+// add adds timers that are armed and due at one instant.
+func (c *forecast) add(row *ForecastRow, due, timers int64) {
+	switch q := &c.query; {
 	case due < q.From:
-		row.Before++
-	case step >= int64(q.Steps):
-		row.After++
+		row.Before += timers
+	case due >= q.end():
+		row.After += timers
 	default:
-		row.Counts[step]++
+		row.Counts[(due-q.From)/q.Step] += timers
 	}
 }

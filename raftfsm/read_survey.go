@@ -1,25 +1,40 @@
 package raftfsm
 
-// A count or a list by time walks the IDs in many calls, which would read every summary of the store. A survey answers in
-// one call instead, from the counts of the queues and a range of records. Timers move between table and store meanwhile,
-// so it looks at views of both from one instant: each timer is in exactly one of them.
+import (
+	"iter"
+	"slices"
+)
+
+// A survey answers a count or a list by time in one call, and looks at as few timers as it can. For the table it asks the
+// indexes (read_lookup.go). For the store it has counters, and reads a range of records or of tags (read_cold.go). Timers
+// move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one of them.
 
 // survey is one under way. It gathers what it finds as a list by time does.
 type survey struct {
 	*timeScan
-	table  view
-	onDisk *coldView
-	pace   *pacer
+	pace *pacer
+	// All of these are of one instant.
+	table     view
+	lookup    lookup
+	onDisk    *coldView
+	selection *coldSelection
 }
 
-// survey answers a count or a list by time for the whole shard. It declines if a walk reads no more of the store.
+// survey answers a count or a list by time for the whole shard. It declines if a walk reads no more.
 func (f *FSM) survey(q ListQuery, pace Pace) (page ListPage, ok bool) {
+	if q.Prefix != "" || !q.isOfTimers() {
+		return ListPage{}, false
+	}
 	if q.ByTime == nil {
 		q.Limit = 1 // the first timer
 	}
 	s := &survey{
 		timeScan: &timeScan{walk: f.newWalk(q), until: q.ByTime.GetUntil()},
 		pace:     &pacer{pace: pace},
+	}
+	s.prepare()
+	if s.pace.stopped {
+		return ListPage{}, true
 	}
 	f.locked(s.begin)
 	if s.onDisk == nil {
@@ -30,6 +45,9 @@ func (f *FSM) survey(q ListQuery, pace Pace) (page ListPage, ok bool) {
 	if s.readStore() != nil || s.pace.stopped {
 		return ListPage{}, true // the caller asks for Err, and knows that it has ended the read
 	}
+	if len(s.candidates) > 0 {
+		f.needOrder()
+	}
 	s.fillPage()
 	if q.ByTime == nil {
 		s.page.End = nil
@@ -37,18 +55,39 @@ func (f *FSM) survey(q ListQuery, pace Pace) (page ListPage, ok bool) {
 	return s.page, true
 }
 
-// begin takes the views, if the survey is worth it. Called with mu held.
+// prepare makes the indexes ready that the survey can use.
+func (s *survey) prepare() {
+	s.f.lookForStrays(s.pace)
+	needed := false
+	s.f.locked(func() {
+		plan := s.planLookup()
+		needed = s.needsDueIndex(&plan)
+	})
+	if needed {
+		s.f.needDueIndex(s.pace)
+	}
+}
+
+// begin takes the views and asks the indexes, if the survey is worth it. Called with mu held.
 func (s *survey) begin() {
-	f := s.f
-	if f.poison != nil || s.prefix != "" || !f.s.cold.mayFit(s.namespace, s.query.Filter) {
+	f, filter := s.f, s.query.Filter
+	if f.poison != nil {
 		return
 	}
+	s.lookup = s.planLookup()
+	if s.needsDueIndex(&s.lookup) && !f.s.hasDueIndex() {
+		s.lookup = lookup{way: lookAtAll}
+	}
 	onDisk := f.viewCold()
-	if !s.hasDueRange(onDisk) && !onDisk.selection(s.namespace, s.query.Filter).exact {
+	s.selection = onDisk.selection(s.namespace, filter)
+	f.s.cold.narrowByLabels(s.selection, s.namespace, filter)
+	storeHelps := f.s.cold.mayFit(s.namespace, filter) && (s.hasDueRange(onDisk) || s.selection.exact)
+	if s.lookup.way == lookAtAll && !storeHelps {
 		onDisk.close()
 		return
 	}
 	s.table, s.onDisk = f.s.table.share(), onDisk
+	s.lookUp(&s.lookup)
 }
 
 // end gives the views up. Called with mu held.
@@ -64,25 +103,45 @@ func (s *survey) hasDueRange(onDisk *coldView) bool {
 	return filter.GetHasBefore() || filter.GetHasFrom() && filter.FromMs > onDisk.next.wake
 }
 
-// readTable considers the timers that were in memory.
+// readTable considers the timers in memory that the indexes have left to it.
 func (s *survey) readTable() {
+	l := &s.lookup
+	s.considerEach(func(yield func(uint32) bool) {
+		for _, e := range l.unseen {
+			if (s.until == nil || e.due <= s.until.Ms) && !yield(e.slot) {
+				return
+			}
+		}
+	})
+	s.page.Count = l.counted
+	if l.way == lookAtAll {
+		s.considerEach(s.table.allSlots())
+	} else {
+		s.considerEach(slices.Values(l.uncounted))
+	}
+	s.trim()
+}
+
+// considerEach considers timers of the table's view, a batch under the lock at a time.
+func (s *survey) considerEach(slots iter.Seq[uint32]) {
 	v := &s.table
-	slots := make([]uint32, 0, scanStep)
-	for slot := range uint32(len(v.pages) * pageSize) {
-		if r := v.at(slot); r.where == 0 || !v.profiles[r.profile].fits(s.namespace, s.query.Filter.GetQueue()) {
+	var batch []uint32
+	for slot := range slots {
+		if r := v.at(slot); !v.profiles[r.profile].fits(s.namespace, s.query.Filter.GetQueue()) {
 			continue
 		}
-		slots = append(slots, slot)
-		if len(slots) == scanStep {
-			s.considerSlots(slots)
-			slots = slots[:0]
+		batch = append(batch, slot)
+		if len(batch) == scanStep {
+			s.considerSlots(batch)
+			batch = batch[:0]
 		}
 		if !s.pace.next() {
 			return
 		}
 	}
-	s.considerSlots(slots)
-	s.trim()
+	if len(batch) > 0 {
+		s.considerSlots(batch)
+	}
 }
 
 // considerSlots considers timers of the table's view. What the leader remembers of a slot counts as long as the timer is
@@ -111,14 +170,19 @@ func (s *survey) considerSlots(slots []uint32) {
 
 // readStore considers the timers that were cold. If the counts tell how many fit, it reads only those for the page.
 func (s *survey) readStore() error {
-	v := s.onDisk
-	if s.hasDueRange(v) {
-		return s.readSelection(v.selection(s.namespace, s.query.Filter), false)
+	v, selection := s.onDisk, s.selection
+	if selection.most == 0 {
+		return nil
 	}
-	if err := v.uncountStrays(s.namespace, s.pace); err != nil {
-		return err
+	if s.hasDueRange(v) || !selection.exact {
+		return s.readSelection(selection, false)
 	}
-	selection := v.selection(s.namespace, s.query.Filter)
+	if v.strays {
+		if err := v.uncountStrays(s.namespace, s.pace); err != nil {
+			return err
+		}
+		selection = v.selection(s.namespace, s.query.Filter)
+	}
 	total := s.page.Count + selection.most
 	var err error
 	if s.wantsTimers() {

@@ -106,6 +106,7 @@ func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
 		requests: s.requests.share(),
 		cold:     takeCold(),
 	}
+	snap.cold.counters = s.cold.counters.share()
 	h := &snap.header
 	h.Cold = snap.cold.summary()
 	h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted = s.index, s.epoch, s.clock, s.epochClock, s.accepted

@@ -20,9 +20,15 @@ import (
 // ColdSummary, and these messages come next:
 //
 //	cold queues   one ColdQueue each, by namespace and queue
-//	tombstones    runs of: position, 1 byte that says whether the timer recurs, name behind its length
+//	tombstones    runs of: position, 1 byte of flags, name behind its length, and with tombstoneHasTags its tags likewise
 //
 // The state hash in the trailer is that of both tiers. Two replicas write equal bytes only if they have spilled alike.
+
+// Flags of a tombstone.
+const (
+	tombstoneRecurs = 1 << iota
+	tombstoneHasTags
+)
 
 // SnapshotToPersist is Snapshot for one that is to be restored. No spill writes to the store until Attach or Release has
 // been called. Its cold timers cannot be exported.
@@ -98,6 +104,9 @@ func (v *coldView) write(w *snapshotWriter) error {
 			PayloadBytes:   counts.payloadBytes,
 			AttributeBytes: counts.attributeBytes,
 			LeadMs:         counts.lead,
+			Shifting:       counts.shifting,
+			Unindexed:      counts.unindexed,
+			Counters:       v.counters[key].message(),
 		})
 		if err != nil {
 			return err
@@ -105,16 +114,27 @@ func (v *coldView) write(w *snapshotWriter) error {
 	}
 	tombstones := run{w: w, kind: kindTombstones}
 	for _, t := range v.tombstones {
-		if err := tombstones.begin(positionBytes + 3 + len(t.name)); err != nil {
+		if err := tombstones.begin(positionBytes + 5 + len(t.name) + len(t.tags)); err != nil {
 			return err
 		}
-		recurs := byte(0)
-		if t.recurs {
-			recurs = 1
-		}
-		tombstones.b = appendText(append(t.at.append(tombstones.b), recurs), t.name)
+		tombstones.b = t.append(tombstones.b)
 	}
 	return tombstones.flush()
+}
+
+func (t *tombstone) append(b []byte) []byte {
+	flags := byte(0)
+	if t.recurs {
+		flags |= tombstoneRecurs
+	}
+	if t.tags != "" {
+		flags |= tombstoneHasTags
+	}
+	b = appendText(append(t.at.append(b), flags), t.name)
+	if t.tags != "" {
+		b = appendText(b, string(t.tags))
+	}
+	return b
 }
 
 func (k queueKey) compare(other queueKey) int {
@@ -125,9 +145,15 @@ func (k queueKey) compare(other queueKey) int {
 func eachTombstone(b []byte, take func(tombstone)) error {
 	return readable(kindTombstones, func() error {
 		for len(b) > 0 {
-			t := tombstone{at: positionFrom(b), recurs: b[positionBytes] != 0}
+			flags := b[positionBytes]
+			t := tombstone{at: positionFrom(b), recurs: flags&tombstoneRecurs != 0}
 			t.name, b = cutText(b[positionBytes+1:])
 			t.name = strings.Clone(t.name)
+			if flags&tombstoneHasTags != 0 {
+				var tags string
+				tags, b = cutText(b)
+				t.tags = tagList(strings.Clone(tags))
+			}
 			take(t)
 		}
 		return nil
@@ -147,13 +173,15 @@ func (d *restoring) coldQueue(m *logv1.ColdQueue) error {
 		payloadBytes:   m.PayloadBytes,
 		attributeBytes: m.AttributeBytes,
 		lead:           m.LeadMs,
+		shifting:       m.Shifting,
+		unindexed:      m.Unindexed,
 	})
 	s.payloads += m.PayloadBytes
 	usage := s.usages.entry(m.Namespace)
 	usage.timers += m.Timers
 	usage.payloadBytes += m.PayloadBytes
 	usage.attributeBytes += m.AttributeBytes
-	return nil
+	return s.cold.counters.restore(m)
 }
 
 // closeCold takes over the summary, once the messages that it counts have been read.

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"iter"
 	"math/bits"
 )
 
@@ -62,6 +63,20 @@ func (v *view) each(f func(r *record)) {
 		}
 	}
 }
+
+// allSlots yields the slots that are not free.
+func (v *view) allSlots() iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		for slot := range uint32(len(v.pages) * pageSize) {
+			if v.where(slot) != 0 && !yield(slot) {
+				return
+			}
+		}
+	}
+}
+
+// slotOf is the slot that the blob of a record names.
+func (v *view) slotOf(r *record) uint32 { return blobSlot(v.slabs[r.where.slab()][r.where.offset():]) }
 
 // inner is what a blob holds behind its size.
 func (v *view) inner(p place) []byte { return blobInner(v.slabs[p.slab()][p.offset():]) }

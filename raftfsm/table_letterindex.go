@@ -59,7 +59,7 @@ func (x *letterIndex) head(hash uint64) uint32 {
 // indexLetter counts a dead letter into the index or, if n is -1, out of it.
 func (s *state) indexLetter(r *record, n int) {
 	hash := s.hash(s.table.namespace(r), s.table.timerOfLetter(r))
-	slot := blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])
+	slot := s.table.slotOf(r)
 	if n > 0 {
 		s.letters.add(hash, slot)
 	} else {

@@ -24,10 +24,14 @@ func (p *profile) mark(x *logv1.Extra) {
 // isDead says that it is one of dead letters.
 func (p *profile) isDead() bool { return p.namespace[0] == 0 }
 
-// fits says that it is of the namespace and the queue, where they are not empty, and not one of dead letters or
-// receipts.
+// isTimer says that it is not one of dead letters or receipts.
+func (p *profile) isTimer() bool { return !p.isDead() && !p.isReceipt() }
+
+func (p *profile) queueKey() queueKey { return queueKey{namespace: p.namespace, queue: p.queue} }
+
+// fits says that it is one of timers of the namespace and the queue, where they are not empty.
 func (p *profile) fits(namespace, queue string) bool {
-	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && !p.isDead() && !p.isReceipt()
+	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && p.isTimer()
 }
 
 // profileIndex counts how many timers use each profile of a table and finds them by content. Numbers are a replica's

@@ -46,6 +46,11 @@ type state struct {
 	epochs []EpochStart
 	// load counts the armed timers by the second, once that is needed. Not replicated.
 	load load
+	// labels and due find timers for readers; due is nil while none needs it. Not replicated.
+	labels labelIndex
+	due    *dueIndex
+	// cleanModulus is the last modulus of owns for which no timer of another shard was found. Not replicated.
+	cleanModulus uint32
 
 	retention int64
 	table     table
@@ -220,14 +225,20 @@ func (s *state) tally(r *record, c *body) {
 	s.sum += s.recordSum(r, c)
 	s.payloads += int64(len(c.payload))
 	s.usages.add(s.table.namespace(r), 1, c)
-	s.count(r, 1)
+	s.count(r, c, 1)
 	s.countFar(r, 1)
 }
 
-// count counts a timer by what its profile says. There is nothing to count of most.
-func (s *state) count(r *record, n int) {
+// count counts a timer by what its profile says, and keeps the indexes of readers. There is nothing to do for most.
+func (s *state) count(r *record, c *body, n int) {
 	if p := &s.table.profiles[r.profile]; p.extra || r.attempt > 0 || s.load.seconds != nil {
 		s.countRare(p, r, n)
+	}
+	if len(c.labels) > 0 {
+		s.indexLabels(r, c, n)
+	}
+	if s.due != nil {
+		s.indexDue(r, n)
 	}
 }
 
@@ -252,7 +263,7 @@ func (s *state) give(where place) {
 	r := record{where: where}
 	r.read(s.table.inner(where))
 	c := s.table.body(&r)
-	s.count(&r, -1)
+	s.count(&r, &c, -1)
 	s.countFar(&r, -1)
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))

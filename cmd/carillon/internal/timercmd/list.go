@@ -133,7 +133,7 @@ func NewCountCommand() *cobra.Command {
 	})
 }
 
-// pageByTime is the size of a page of a list by time. It is the largest, because each such page costs as much as a count.
+// pageByTime is the size of a page of a list by time. It is the largest, because each such page may look at all records.
 const pageByTime = 1000
 
 // limitFlags are --limit and --all.
