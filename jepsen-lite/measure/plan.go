@@ -87,6 +87,7 @@ var plan = []stage{
 	{setup: plain, carillonOnly: true, onRequest: true, shards: 64, steps: []step{{id: "T1d", run: rest("")}}},
 	{setup: plain, carillonOnly: true, onRequest: true, steps: []step{{id: "T16", run: (*driver).touches}}},
 	{setup: plain, carillonOnly: true, onRequest: true, steps: []step{{id: "T17", run: (*driver).neighbours}}},
+	{setup: plain, carillonOnly: true, onRequest: true, steps: []step{{id: "T21", run: (*driver).reads}}},
 }
 
 // target is the step's ID without its letter.

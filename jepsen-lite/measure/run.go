@@ -57,7 +57,7 @@ func Main(peers ...Subject) {
 	flag.StringVar(&o.only, "only", "", "only these `targets` or steps, separated by commas, as T5,T19a; -against has some by default")
 	flag.Func("setups", "only these `setups` of plain,realistic,slow-disk; -against takes one, plain by default", o.parseSetups)
 	flag.DurationVar(&o.duration, "duration", 3*time.Second, "how long a load lasts; idle time and lateness take twice that")
-	flag.Int64Var(&o.pending, "pending", 1_000_000, "how many timers are pending for T12 to T15")
+	flag.Int64Var(&o.pending, "pending", 1_000_000, "how many timers are pending for T12 to T15, and T21")
 	flag.IntVar(&o.mainShards, "shards", 16, "shards of Carillon")
 	flag.StringVar(&o.carillonFlags, "server-flags", "", "further `flags` of carillon server, separated by spaces")
 	flag.IntVar(&o.firstPort, "port", 0, "the first of 26 ports for the servers; 0 takes any that are free")
