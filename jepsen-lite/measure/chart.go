@@ -11,7 +11,8 @@ type panel struct {
 	title, unit string
 	setup       setup
 	step        string
-	row, value  int // which of the step's figures
+	row, value  int  // which of the step's figures
+	failover    bool // only a system that fails over has the figure
 }
 
 // The upper panels are rates, and the lower ones costs and delays.
@@ -21,7 +22,7 @@ var panels = []panel{
 	{title: "Whole lives, in batches", unit: "per second, higher is better", setup: plain, step: "T8"},
 	{title: "1,000 whole lives per second", unit: "cores, lower is better", setup: plain, step: "T19a"},
 	{title: "Lateness, p99", unit: "ms, lower is better", setup: plain, step: "T9", row: 1, value: 1},
-	{title: "Worst lateness, leader killed", unit: "ms, lower is better", setup: plain, step: "T11a"},
+	{title: "Worst lateness, leader killed", unit: "ms, lower is better", setup: plain, step: "T11a", failover: true},
 }
 
 // The layout, in pixels.
@@ -72,6 +73,8 @@ func (r *report) bars(p panel) (bars []bar) {
 		b := bar{system: system, text: "not measured"}
 		result := system.find(p.setup, p.step)
 		switch {
+		case result == nil && p.failover && !system.FailsOver:
+			b.text = "no failover in this setup"
 		case result == nil:
 		case !result.Valid:
 			b.text = markFailed

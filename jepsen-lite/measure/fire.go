@@ -78,10 +78,10 @@ func (d *driver) fire(ctx context.Context, target string, count int64, rate floa
 	return d.fireInto(ctx, target, newArrivals(count), rate, strike)
 }
 
-// fireSoon is fire with less time to spare before the first timer is due.
-func (d *driver) fireSoon(ctx context.Context, target string, count int64, rate float64, strike func() error) (fires, error) {
+// fireSoon is fire without a strike, and with less time to spare before the first timer is due.
+func (d *driver) fireSoon(ctx context.Context, target string, count int64, rate float64) (fires, error) {
 	base := time.Now().Add(soonAhead + time.Duration(count)*time.Second/fireFill)
-	return d.fireFrom(ctx, target, newArrivals(count), base, rate, strike)
+	return d.fireFrom(ctx, target, newArrivals(count), base, rate, nil)
 }
 
 // fireInto is fire for a caller who chooses the IDs.

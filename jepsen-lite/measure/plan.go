@@ -12,6 +12,18 @@ type step struct {
 	id   string // a target, with a letter if the target has several steps: T4a
 	also string // another target that the step measures
 	run  stepFunc
+	// needs says whether a system can take the step; nil means that each can.
+	needs func(System) bool
+}
+
+func failsOver(s System) bool {
+	_, ok := s.(Replicated)
+	return ok
+}
+
+func isCarillon(s System) bool {
+	_, ok := s.(*carillon)
+	return ok
 }
 
 type stepFunc func(*driver, context.Context) ([]Row, error)
@@ -64,15 +76,15 @@ var plan = []stage{
 	{setup: slowDisk, steps: []step{stepT9, stepT19a, stepT8, stepT4a, stepT4b, stepT5, stepT6, stepT7}},
 	{setup: realistic, steps: []step{stepT19a, stepT8, stepT5, stepT7}},
 	{setup: plain, steps: []step{
-		{id: "T11a", run: strike("is killed", "25", kill)},
-		{id: "T11b", run: strike("freezes", "250", freeze)},
-		{id: "T11c", run: strike("stops gracefully", "5", stopAndStart)},
+		{id: "T11a", run: strike("is killed", "25", kill), needs: failsOver},
+		{id: "T11b", run: strike("freezes", "250", freeze), needs: failsOver},
+		{id: "T11c", run: strike("stops gracefully", "5", stopAndStart), needs: failsOver},
 	}},
 	{setup: plain, piled: true, steps: []step{
 		{id: "T12", run: (*driver).pile},
 		{id: "T15", run: (*driver).firesOfMany},
 		{id: "T13", run: (*driver).restart},
-		{id: "T14", run: (*driver).rebuild},
+		{id: "T14", run: (*driver).rebuild, needs: isCarillon},
 	}},
 
 	webhookStage("T20a", defaultCap, posts(0, "10,000")),

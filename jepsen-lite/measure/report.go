@@ -18,9 +18,10 @@ type report struct {
 
 // series is the results of one system.
 type series struct {
-	Name    string    `json:"name"`
-	Title   string    `json:"title"`
-	Results []*result `json:"results"`
+	Name      string    `json:"name"`
+	Title     string    `json:"title"`
+	FailsOver bool      `json:"fails_over"`
+	Results   []*result `json:"results"`
 }
 
 // result is what a step came to on one system.

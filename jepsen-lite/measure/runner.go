@@ -71,6 +71,9 @@ func (r *runner) run(ctx context.Context, subjects []Subject, stages []stage) er
 // wanted tells which steps of a stage a system is to take. An update without -only is for those that lack a figure.
 func (r *runner) wanted(subject Subject, stage stage) (ids []string) {
 	for _, s := range stage.steps {
+		if s.needs != nil && !s.needs(subject.New(Config{})) {
+			continue
+		}
 		before := r.report.seriesOf(subject.Name).find(stage.setup, s.id)
 		if before == nil || !before.Valid || r.names(s) {
 			ids = append(ids, s.id)
@@ -123,7 +126,8 @@ func (r *runner) onFreshServers(ctx context.Context, j job, steps []step) (left 
 	if err != nil {
 		return nil, r.giveUp(ctx, j, steps, err)
 	}
-	r.report.seriesOf(j.subject.Name).Title = system.Title()
+	column := r.report.seriesOf(j.subject.Name)
+	column.Title, column.FailsOver = system.Title(), failsOver(system)
 	for i, step := range steps {
 		r.log("%s, %s: %s", j.subject.Name, j.stage.setup, step.id)
 		attempt, failed := d.attempt(ctx, step)

@@ -292,3 +292,23 @@ func TestSteadyFigures(t *testing.T) {
 		}
 	})
 }
+
+// An update must not fill a peer with a million timers for a step that only Carillon takes.
+func TestAStepIsWantedOnlyOfSystemsThatCanTakeIt(t *testing.T) {
+	t.Parallel()
+	r := &runner{Options: &Options{only: "T11a,T14", setups: allSetups}, report: &report{}}
+	stages, err := r.choose(plan)
+	if err != nil {
+		t.Fatal(err)
+	}
+	peer := Subject{Name: "peer", New: func(Config) System { return &fake{} }}
+	for want, subject := range map[string]Subject{"T11a T12 T14": r.carillon(), "T12": peer} {
+		var ids []string
+		for _, stage := range stages {
+			ids = append(ids, r.wanted(subject, stage)...)
+		}
+		if got := strings.Join(ids, " "); got != want {
+			t.Errorf("%s takes %s, want %s", subject.Name, got, want)
+		}
+	}
+}

@@ -103,7 +103,7 @@ func (d *driver) steadyCount() int64 { return int64(2 * steadyRate * d.duration.
 
 // fires are T2 and T9.
 func (d *driver) fires(ctx context.Context) ([]Row, error) {
-	f, err := d.fireSoon(ctx, "T9", d.steadyCount(), steadyRate, nil)
+	f, err := d.fireSoon(ctx, "T9", d.steadyCount(), steadyRate)
 	return []Row{
 		{"T2", "1,000 fires and acks per second: cores of all servers", "0.2", []float64{f.cost.cores}},
 		{"T9", "1,000 fires per second: lateness, p50 / p99, ms", "0.15 / 1.5", []float64{f.p50, f.p99}},
@@ -112,7 +112,7 @@ func (d *driver) fires(ctx context.Context) ([]Row, error) {
 
 // burst is T10.
 func (d *driver) burst(ctx context.Context) ([]Row, error) {
-	f, err := d.fireSoon(ctx, "T10", burstTimers, 0, nil)
+	f, err := d.fireSoon(ctx, "T10", burstTimers, 0)
 	return withCost(Row{"T10", "Time to deliver 10,000 timers that are due at once, ms", "40", []float64{f.max}}, f.cost), err
 }
 
@@ -134,17 +134,14 @@ func stopAndStart(p *local.Process) error {
 // strike is T11: how late the latest timer is while the leader is struck.
 func strike(what, aim string, blow func(*local.Process) error) stepFunc {
 	return func(d *driver, ctx context.Context) ([]Row, error) {
-		system, ok := d.System.(Replicated)
-		if !ok {
-			return nil, nil
-		}
 		ready, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		leader, err := system.Leader(ready)
+		leader, err := d.System.(Replicated).Leader(ready)
 		if err != nil {
 			return nil, err
 		}
-		f, err := d.fireSoon(ctx, "T11", d.steadyCount(), steadyRate, func() error { return blow(leader) })
+		// The longer wait of fire lets the system and its client get over the strike before this one.
+		f, err := d.fire(ctx, "T11", d.steadyCount(), steadyRate, func() error { return blow(leader) })
 		leader.Signal(syscall.SIGCONT)
 		return []Row{{"T11", "Worst lateness when the leader " + what + ", ms", aim, []float64{f.max}}}, errors.Join(err, leader.Start())
 	}
@@ -180,7 +177,7 @@ func (d *driver) pile(ctx context.Context) ([]Row, error) {
 
 // firesOfMany is T9 with many timers pending.
 func (d *driver) firesOfMany(ctx context.Context) ([]Row, error) {
-	f, err := d.fireSoon(ctx, "T15", d.steadyCount(), steadyRate, nil)
+	f, err := d.fireSoon(ctx, "T15", d.steadyCount(), steadyRate)
 	return []Row{{"T15", d.many() + "lateness at 1,000 fires per second, p50 / p99, ms", "0.15 / 1.5", []float64{f.p50, f.p99}}}, err
 }
 
@@ -237,10 +234,7 @@ func (d *driver) restart(ctx context.Context) ([]Row, error) {
 
 // rebuild is T14: how long a node that has lost its disk takes from its start until all replicas are in sync.
 func (d *driver) rebuild(ctx context.Context) ([]Row, error) {
-	c, ok := d.System.(*carillon)
-	if !ok {
-		return nil, nil
-	}
+	c := d.System.(*carillon)
 	ctx, cancel := context.WithTimeout(ctx, restartLimit)
 	defer cancel()
 	inSync := func(s client.ClusterStatus) bool { return s.Ready && len(s.Moves) == 0 && s.CopiesWhole == s.Copies }
