@@ -80,7 +80,7 @@ func TestEachStepHasATable(t *testing.T) {
 
 func TestWritePage(t *testing.T) {
 	t.Parallel()
-	page, r := filepath.Join(t.TempDir(), "speed.md"), sampleReport()
+	page, r := filepath.Join(t.TempDir(), "speed.markdown"), sampleReport()
 	if err := os.WriteFile(page, []byte("before\n"+pageBegin+"old\n"+pageEnd+"after\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestWritePage(t *testing.T) {
 		t.Errorf("got\n%s\n%v, want\n%s", got, err, want)
 	}
 
-	svg, err := os.ReadFile(strings.TrimSuffix(page, ".md") + ".svg")
+	svg, err := os.ReadFile(strings.TrimSuffix(page, ".markdown") + ".svg")
 	if err != nil {
 		t.Fatal(err)
 	}
