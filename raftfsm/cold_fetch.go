@@ -47,23 +47,23 @@ func (c *coldTier) mayHave(namespace, id string) bool {
 	return c.store.MayHave(c.key) && !c.absent.has(name) && c.hidden[name] == 0
 }
 
-// faultIn looks for a target in the store, under the lock.
-func (f *FSM) faultIn(t *target) {
+// faultIn looks for a timer in the store, under the lock. It says whether the table may have the timer now.
+func (f *FSM) faultIn(namespace, id string) bool {
 	s := f.s
-	if f.poison != nil || !s.cold.mayHave(t.namespace, t.id) {
-		return
+	if f.poison != nil || !s.cold.mayHave(namespace, id) {
+		return false
 	}
-	name := coldName(t.namespace, t.id)
+	name := coldName(namespace, id)
 	store := s.cold.store.View()
 	defer store.Close()
 	found, err := getCold(store, name)
 	if err != nil {
 		_ = f.failCold(s, err) // whoever has looked asks for the poison before it answers
-		return
+		return false
 	}
 	f.takeFetched(name, found)
 	f.push()
-	s.lookInTable(t)
+	return found != nil
 }
 
 // takeFetched notes what the store has under a name; found is nil for nothing.

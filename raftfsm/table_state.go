@@ -57,7 +57,7 @@ type state struct {
 	// cold is about the timers that are not in the table; faultIn brings one of them there. payloads, sum and usages
 	// count them too, all other counts and indexes do not.
 	cold    coldTier
-	faultIn func(*target)
+	faultIn func(namespace, id string) bool
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
 	finished, requests window
 
@@ -144,8 +144,11 @@ func (s *state) findInTable(namespace, id string) target {
 // look finds the target, which has a key and its hash and nothing else. A cold timer comes into the table.
 func (s *state) look(t *target) {
 	s.lookInTable(t)
-	if !t.pending && s.cold.store != nil {
-		s.faultIn(t)
+	if t.pending || s.cold.store == nil {
+		return
+	}
+	if s.faultIn(t.namespace, t.id) { // passing t to a function value would move every target to the heap
+		s.lookInTable(t)
 	}
 }
 
