@@ -389,6 +389,34 @@ func TestStreamsComeBack(t *testing.T) {
 	})
 }
 
+// A worker that started on an older client left the timers of a node that had come back waiting for 3 seconds.
+func TestWorkDoesNotTrustAnOldMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, "n1", "n2")
+		c.kill("n2")
+		cfg := c.config("n1:7400")
+		cfg.Logger = slog.New(slog.DiscardHandler)
+		cl, err := client.Dial(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		n2 := c.start("n2")
+		ctx, cancel := context.WithCancel(t.Context())
+		j := &job{cancel, make(chan error, 1)}
+		go func() {
+			j.done <- cl.Work(ctx, "q", func(context.Context, client.Delivery) error { return nil }, client.WorkOptions{})
+		}()
+		time.Sleep(100 * time.Millisecond)
+		n2.work.get(func(w *workState) {
+			if w.open != 1 {
+				t.Errorf("the node that came back has %d streams, want 1", w.open)
+			}
+		})
+		j.end(t)
+	})
+}
+
 // Only an error that will be the same for ever ends Work.
 func TestWorkEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

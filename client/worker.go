@@ -87,6 +87,7 @@ func (w *worker) run(ctx context.Context) error {
 
 // manage keeps a follower for each live member until the context ends.
 func (w *worker) manage() {
+	w.c.requestRefresh() // the map may be old, and lack a node that has come back
 	ticker := time.NewTicker(memberCheck)
 	defer ticker.Stop()
 	for {
