@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -307,6 +308,7 @@ func (w *walk) fill() {
 	defer clear(w.unfilled)
 	inStoreOrder := func(a, b *Record) int { return cmp.Compare(w.unfilled[a].at.wake, w.unfilled[b].at.wake) }
 	for _, shown := range slices.SortedFunc(maps.Keys(w.unfilled), inStoreOrder) { // neighbours share blocks
+		runtime.Gosched() // each may read a block from disk, and timers that are due come first
 		t := w.unfilled[shown]
 		c, err := getColdAt(w.stretch.store, t.at, t.name)
 		if err != nil {

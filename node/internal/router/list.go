@@ -148,6 +148,9 @@ func eachShardOf(
 	if onOneShard(query) {
 		return do(ctx, layout.ShardOf(query.Namespace, query.Prefix))
 	}
+	if isExport(query) {
+		return eachShardAtOnce(ctx, layout, parallelExportShards, do)
+	}
 	return eachShard(ctx, layout, do)
 }
 

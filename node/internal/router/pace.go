@@ -26,6 +26,9 @@ const (
 	pacedTimersPerSecond = 5_000
 	// exportedTimersPerSecond is the same for all its exports.
 	exportedTimersPerSecond = 125_000
+	// parallelExportShards is how many shards an export reads at a time. It does not rest, so with more it would take all
+	// processors of a small node.
+	parallelExportShards = 3
 	// pacedFor is how long lists are paced after a timer has fired. It is long, so that the first timers after a pause do
 	// not meet a list at full speed.
 	pacedFor = 10 * time.Second

@@ -68,19 +68,21 @@ func TestListsGiveWayThroughAPause(t *testing.T) {
 	}
 }
 
-// The first page comes at once. One that goes on with a list is followed by a rest, which ends with its call.
+// The first page comes at once. One that goes on with a list is followed by a rest, which ends with its call. An
+// export does not rest.
 func TestListsRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := routerOver(&fakeShard{})
 		for _, c := range []struct {
-			after              string
+			query              raftfsm.ListQuery
 			takes, limit, rest time.Duration
 		}{
-			{"", 5 * time.Millisecond, time.Minute, 0},
-			{"a", 5 * time.Millisecond, time.Minute, 10 * time.Millisecond},
-			{"a", time.Second, time.Minute, maxRest},
-			{"a", 5 * time.Millisecond, 8 * time.Millisecond, 8 * time.Millisecond},
+			{raftfsm.ListQuery{}, 5 * time.Millisecond, time.Minute, 0},
+			{raftfsm.ListQuery{After: "a"}, 5 * time.Millisecond, time.Minute, 10 * time.Millisecond},
+			{raftfsm.ListQuery{After: "a"}, time.Second, time.Minute, maxRest},
+			{raftfsm.ListQuery{After: "a"}, 5 * time.Millisecond, 8 * time.Millisecond, 8 * time.Millisecond},
+			{raftfsm.ListQuery{After: "a", Export: true}, 5 * time.Millisecond, time.Minute, 0},
 		} {
 			clock := time.Now()
 			r.deps.Monotonic = func() time.Time {
@@ -90,7 +92,7 @@ func TestListsRest(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.limit)
 			defer cancel()
 			began := time.Now()
-			if _, err := r.ListShard(ctx, 0, raftfsm.ListQuery{After: c.after}); err != nil || time.Since(began) != c.rest {
+			if _, err := r.ListShard(ctx, 0, c.query); err != nil || time.Since(began) != c.rest {
 				t.Errorf("%+v: it rested for %v, %v", c, time.Since(began), err)
 			}
 		}
