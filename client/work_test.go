@@ -401,6 +401,7 @@ func TestWorkDoesNotTrustAnOldMap(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
+		time.Sleep(time.Second)
 		n2 := c.start("n2")
 		ctx, cancel := context.WithCancel(t.Context())
 		j := &job{cancel, make(chan error, 1)}
