@@ -9,8 +9,8 @@
 //   - A timer is posted as soon as it is taken. No lease runs while it waits, and a waiting timer can be cancelled.
 //   - A host has at most Config.Concurrency posts in flight, or MaxAutoConcurrency, and Config.Rate a second. All hosts
 //     share MaxTotal deliveries and then take turns.
-//   - A host that has not responded three times in a row gets one post at a time. After time-outs, a path that has not
-//     been slow may have one more.
+//   - A host that has not responded three times in a row gets one post at a time. After time-outs, paths that have not
+//     been slow may still have spare slots.
 //   - A path is refused a slot only while the host has a post in flight, whose end dispatches again.
 //   - A post ends before its lease: after Config.Timeout, or a quarter of the lease (at most 1 s) before its end.
 //   - An attempt is one post. A request is sent again only if it never left, or if HTTP/2 says that it was not processed.
@@ -20,6 +20,7 @@
 //
 // # Goroutines
 //
-// Each post has a goroutine that also settles it, and one that drains the response. Run waits for all of them. No mutex
-// is held while a ready list is asked or a request is sent. A ready list calls its gate, which takes the Poster's mutex.
+// Each post has a goroutine that also settles it, and one that reads the rest of the response. Run waits for all of
+// them. No mutex is held while a ready list is asked or a request is sent. A ready list calls its gate, which takes
+// the Poster's mutex.
 package webhook

@@ -25,8 +25,10 @@ type host struct {
 	// waiting says that it is in Poster.waitingHosts.
 	waiting bool
 	// timer is set while it waits for its rate or for pausedUntil.
-	timer    *time.Timer
-	lastUsed time.Time
+	timer *time.Timer
+	// reviewing says that reviewShares has set a timer.
+	reviewing bool
+	lastUsed  time.Time
 
 	// pausedUntil is the end of a Retry-After, and pauseReason is the response that asked for it.
 	pausedUntil time.Time
@@ -92,6 +94,21 @@ func (p *Poster) dispatchAfter(h *host, wait time.Duration) {
 	h.timer = time.AfterFunc(wait, func() {
 		p.mu.Lock()
 		h.timer = nil
+		p.mu.Unlock()
+		p.dispatch(h)
+	})
+}
+
+// reviewShares calls dispatch after a while for a host whose timers wait although it is below its ceiling. Its shares change
+// with time alone, as when posts turn out to be slow. The caller holds p.mu.
+func (p *Poster) reviewShares(h *host) {
+	if h.reviewing || h.active >= h.shares.ceiling {
+		return
+	}
+	h.reviewing = true
+	time.AfterFunc(slowPost, func() {
+		p.mu.Lock()
+		h.reviewing = false
 		p.mu.Unlock()
 		p.dispatch(h)
 	})

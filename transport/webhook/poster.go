@@ -176,11 +176,12 @@ func (p *Poster) capacity(h *host) (int, *gate) {
 	}
 	p.countShares(h, now)
 	n := min(h.shares.slots()-h.active, maxTake)
-	if n <= 0 {
-		return 0, nil
+	var gate *gate
+	if n > 0 {
+		gate = p.gateFor(h)
 	}
-	gate := p.gateFor(h)
 	if gate == nil {
+		p.reviewShares(h)
 		return 0, nil
 	}
 	if p.active >= MaxTotal {

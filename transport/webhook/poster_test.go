@@ -155,8 +155,8 @@ func TestFailingHostRecovers(t *testing.T) {
 		hang = false
 		mu.Unlock()
 		time.Sleep(17 * time.Second)
-		if s := r.Stats(); load.most != 4 || s.Failing != 0 || r.source.left() != 0 {
-			t.Errorf("%d at a time, %d failing, %d left; want 4, 0, 0", load.most, s.Failing, r.source.left())
+		if s := r.Stats(); load.most != 3 || s.Failing != 0 || r.source.left() != 0 {
+			t.Errorf("%d at a time, %d failing, %d left; want 3, 0, 0", load.most, s.Failing, r.source.left())
 		}
 	})
 }

@@ -122,9 +122,20 @@ func (s *shares) spare() int {
 	return 0
 }
 
+// withSpare is the limit, or more if that is needed for spare slots beside the slow routes.
+func (s *shares) withSpare() int { return max(s.limit, s.settled+max(1, s.spare())) }
+
+// keptForQuick is how many slots are kept even from the routes that may try a spare one.
+func (s *shares) keptForQuick() int {
+	if s.anyQuick {
+		return 1
+	}
+	return 0
+}
+
 // slots is how many posts the host may have now.
 func (s *shares) slots() int {
-	return min(s.ceiling, max(s.limit, s.settled+max(1, s.spare())))
+	return min(s.ceiling, max(s.withSpare(), s.notQuick+s.keptForQuick()))
 }
 
 // mayTrySpare says whether a route that is not quick may have a spare slot for a single post.
@@ -136,14 +147,14 @@ func (s *shares) mayTrySpare(r *route) bool {
 func (s *shares) hasRoom(r *route) bool {
 	switch {
 	case r.quick(s.now):
-		// It may hang at any time, so it leaves the last slot, where that costs little.
-		return s.limit < spareShare || r.active < s.limit-1
+		// It may hang at any time, so it leaves the last slot.
+		return s.limit < alwaysSpareFrom || r.active < s.limit-1
 	case s.held < s.limit && s.notQuick < s.limit-s.spare():
 		return true
 	case r.active > 0 || !s.mayTrySpare(r):
 		return false
 	}
-	return !s.anyQuick || s.notQuick < s.slots()-1
+	return s.notQuick < min(s.withSpare(), s.ceiling-s.keptForQuick())
 }
 
 // withinShare says whether a route may go before others that wait. Each slow route has an equal share, and all others

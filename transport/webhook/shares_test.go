@@ -3,6 +3,7 @@ package webhook
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -107,7 +108,7 @@ func TestSinglePathHasNearlyAllSlots(t *testing.T) {
 		slots, want int
 		took        time.Duration
 	}{
-		{16, 14, time.Second}, {16, 15, fastTime}, {4, 3, time.Second}, {4, 4, fastTime}, {64, 56, time.Second}, {64, 63, fastTime},
+		{16, 14, time.Second}, {16, 15, fastTime}, {4, 3, time.Second}, {4, 3, fastTime}, {64, 56, time.Second}, {64, 63, fastTime},
 	} {
 		simulate(t, fmt.Sprint(c), func(t *testing.T, s *simulation) {
 			s.handle = takes(c.took)
@@ -178,6 +179,50 @@ func TestHungPathDelaysNoOther(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The only spare slot was kept for a path that was known to be fast, so a new one waited for a slow post.
+func TestNewPathBesideAKnownOne(t *testing.T) {
+	t.Parallel()
+	for mode, config := range map[string]func(*Config){"16": fixed(16), "auto": auto} {
+		simulate(t, mode, func(t *testing.T, s *simulation) {
+			s.handle = split(takes(slowTime), takes(fastTime))
+			n := s.addNode(config)
+			n.trickle(1, time.Second, "/known")
+			n.schedule(100, "/slow")
+			time.Sleep(time.Second)
+			n.trickle(1, time.Second, "/new")
+			if got := s.sumUp(0, "new"); got.ok != 1 || got.latest > atOnce {
+				t.Errorf("%+v", got)
+			}
+		})
+	}
+}
+
+// A fast path that hangs is found to be slow by the clock alone: no post ends, and no timer becomes due.
+func TestPathsThatBeginToHang(t *testing.T) {
+	t.Parallel()
+	simulate(t, "", func(t *testing.T, s *simulation) {
+		var hang atomic.Bool
+		s.handle = func(path string) int {
+			if hang.Load() && path != "/fast" {
+				time.Sleep(slowTime)
+			}
+			return takes(fastTime)(path)
+		}
+		n := s.addNode(auto)
+		for _, path := range []string{"/a", "/b", "/fast"} {
+			n.trickle(1, time.Second, path)
+		}
+		hang.Store(true)
+		n.schedule(2, "/a")
+		n.schedule(2, "/b")
+		time.Sleep(fastTime)
+		n.schedule(1, "/fast")
+		if got := s.over(time.Second, "fast"); got.ok != 1 {
+			t.Errorf("%+v", got)
+		}
+	})
 }
 
 // Priorities hold among the timers of a slow path, and no shard is left out because it has fast timers, too.
