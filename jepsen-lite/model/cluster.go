@@ -41,6 +41,7 @@ func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
 		return c, err
 	}
 	options := []string{"--timeouts", timeouts, "--snapshot-entries", fmt.Sprint(snapshotEntries)}
+	options = append(options, r.webhookOptions()...)
 	planned, err := local.NewCluster(binary, dir, nodeCount, shards, options...)
 	if err != nil {
 		return c, err

@@ -40,6 +40,11 @@ func event(name string, take func(ctx context.Context, r *run, t *tenant) error)
 		if err := receive(ctx, r, t); err != nil { // so that deliveries are in flight
 			return err
 		}
+		if r.has("webhooks") {
+			if err := postWebhooks(ctx, r, t); err != nil {
+				return err
+			}
+		}
 		return take(ctx, r, t)
 	}
 	return step{name: name, feature: name, take: prepared}

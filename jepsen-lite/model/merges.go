@@ -124,5 +124,8 @@ func mergeIntoAnotherCluster(ctx context.Context, r *run, _ *tenant) error {
 		}
 		t.restored(since(start))
 	}
+	if r.has("webhooks") {
+		return r.mergeBackup(ctx, file, "--namespace", webhookNamespace)
+	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 var Features = []string{
 	"recurring", "touch", "apply", "windows", "misfire", "overlap", "children", "calendars", "keys", "concurrency", "rates",
 	"priorities", "at-most-once", "expiry", "dead-letters", "pauses", "queue-pauses", "jobs", "quotas", "deletion", "request-ids",
-	"local-times", "lapses", "streams", "new-limits", "runs", "deadlines", "notices", "defaults", "queue-rates",
+	"local-times", "lapses", "streams", "new-limits", "runs", "deadlines", "notices", "defaults", "queue-rates", "webhooks",
 	"stop", "kill", "restart", "snapshot", "split", "restore", "merge", "import",
 }
 
@@ -85,6 +85,8 @@ var steps = []step{
 	{name: "job", feature: "jobs", weight: 4, take: startJob},
 	{name: "undo", feature: "jobs", weight: 3, take: undoJob},
 	{name: "delete", feature: "deletion", weight: 1, take: deleteNamespace},
+	{name: "post", feature: "webhooks", weight: 3, take: postWebhooks},
+	{name: "hold", feature: "webhooks", weight: 1, take: holdPath},
 }
 
 // stepsPerEvent is how many steps lie between two events.
@@ -93,9 +95,10 @@ const stepsPerEvent = 25
 // run is the state of one seed. One goroutine uses it.
 type run struct {
 	Config
-	random  *rand.Rand
-	cluster *cluster
-	tenants []*tenant
+	random   *rand.Rand
+	cluster  *cluster
+	tenants  []*tenant
+	receiver *receiver
 	// tiered says that the binary can keep far timers on disk, tierUse whether it has done so.
 	tiered  bool
 	tierUse local.TierUse
@@ -116,6 +119,11 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	var err error
+	r.receiver, err = startReceiver()
+	if err != nil {
+		return fmt.Errorf("start the receiver of webhooks: %w", err)
+	}
+	defer r.receiver.close()
 	r.cluster, err = r.startCluster(ctx, pick(r, 2, 4))
 	defer func() { r.cluster.close() }() // a restore replaces it
 	if err != nil {
@@ -173,6 +181,11 @@ func (r *run) takeSteps(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.has("webhooks") {
+		if err := r.take(ctx, r.Steps+1, step{name: "hold", take: holdPath}, r.tenants[0]); err != nil {
+			return err
+		}
+	}
 	if err := r.compareReplicas(ctx); err != nil {
 		return fmt.Errorf("after the last step: %w", err)
 	}
@@ -183,6 +196,9 @@ func (r *run) take(ctx context.Context, number int, s step, t *tenant) error {
 	r.current = fmt.Sprintf("%d %s", number, s.name)
 	if err := s.take(ctx, r, t); err != nil {
 		return fmt.Errorf("in step %s: %w", r.current, err)
+	}
+	if err := r.receiver.differences(); err != nil {
+		return fmt.Errorf("by the end of step %s: %w", r.current, err)
 	}
 	for _, t := range r.tenants {
 		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
