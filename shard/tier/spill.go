@@ -140,10 +140,12 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 	}
 	m.spills.notBefore = now.Add(tick)
 	m.use(ctx, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // nothing else in a spill looks at it
+		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // it ends only the wait for a checkpoint
 		defer cancel()
+		// A replica that is leaving waits for its spill, and so do the spills of the others.
+		pacer := pace.New(func() bool { return ctx.Err() != nil || t.spillsAreBehind() })
 		before := m.table.ColdStats()
-		moved, err := m.table.Spill(ctx, limits, progress{Pacer: pace.New(t.spillsAreBehind), log: m.log})
+		moved, err := m.table.Spill(ctx, limits, progress{Pacer: pacer, log: m.log})
 		after := m.table.ColdStats()
 		discarded := before.DiskBytes > 0 && after.DiskBytes == 0
 		t.noteSpilled(moved)
