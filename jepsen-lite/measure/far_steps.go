@@ -157,7 +157,9 @@ func (c *farCluster) crash(what, aim string) farStep {
 // standIns gives an empty cluster the figures that need far timers: the lateness of near timers for that of timers from
 // disk, calls on timers in memory for calls on timers on disk, and the first million for the last.
 func (c *farCluster) standIns(ctx context.Context) error {
-	c.record(rowDiskLateness, aimLateness, c.column.values(Row{Target: farTarget, What: rowNearLateness})...)
+	if near := c.column.values(Row{Target: farTarget, What: rowNearLateness}); near != nil {
+		c.record(rowDiskLateness, aimLateness, near...)
+	}
 	if err := c.fillSegment(ctx, fillBatch, time.Now().Add(callLimit), client.Fail); err != nil {
 		return err
 	}
