@@ -393,7 +393,13 @@ func TestStreamsComeBack(t *testing.T) {
 func TestWorkDoesNotTrustAnOldMap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, "n1", "n2")
-		c.kill("n2")
+		n2 := c.nodes["n2"]
+		setAlive := func(alive bool) { // its port stays open, as that of a frozen node does
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			n2.alive = alive
+		}
+		setAlive(false)
 		cfg := c.config("n1:7400")
 		cfg.Logger = slog.New(slog.DiscardHandler)
 		cl, err := client.Dial(t.Context(), cfg)
@@ -402,7 +408,7 @@ func TestWorkDoesNotTrustAnOldMap(t *testing.T) {
 		}
 		defer cl.Close()
 		time.Sleep(time.Second)
-		n2 := c.start("n2")
+		setAlive(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		j := &job{cancel, make(chan error, 1)}
 		go func() {
