@@ -66,8 +66,8 @@ type Config struct {
 	// ReadAheadBytes bounds the committed entries that wait in memory to be applied, as after a restart;
 	// MaxAppendEntries of them always may. Default 0: Raft's own bound, of 128 times MaxAppendEntries entries.
 	ReadAheadBytes int64
-	// MaxAppendEntries bounds the entries of one message to a follower, and of one call of Apply. An entry has up to
-	// 256 KiB (a larger one is a single command). Default 16, at most 64.
+	// MaxAppendEntries bounds the entries that Raft puts into one message, those that are deferred for a follower, and
+	// those of one call of Apply. An entry has up to 256 KiB (a larger one is a single command). Default 16, at most 64.
 	MaxAppendEntries int
 	// SnapshotBytes and SnapshotEntries: a snapshot is taken when the log has grown by so much. Default 64 MiB and
 	// 32,768. Once a snapshot is larger than SnapshotBytes, both grow with it.

@@ -66,6 +66,8 @@ type pipeline struct {
 	turn chan struct{}
 	// deferred has the entries that wait; nil if there are none.
 	deferred *raft.AppendEntriesRequest
+	// failed is why deferred entries could not be sent. Raft learns it with its next message.
+	failed error
 	// sent is when the last message was sent, at first when the pipeline began.
 	sent time.Time
 }
@@ -84,6 +86,9 @@ func (p *pipeline) AppendEntries(
 	}
 	p.turn <- struct{}{}
 	defer func() { <-p.turn }()
+	if p.failed != nil {
+		return nil, p.failed
+	}
 	if p.isBehindAndIdle(args) {
 		return nil, errBehind
 	}
@@ -138,18 +143,15 @@ func (p *pipeline) prependDeferred(args *raft.AppendEntriesRequest) {
 	p.alarm.Stop()
 }
 
-// sendDeferred sends the deferred entries by themselves. If that fails they stay, so that Raft's next message has them
-// and meets the error.
+// sendDeferred sends the deferred entries by themselves.
 func (p *pipeline) sendDeferred() {
 	p.turn <- struct{}{}
 	defer func() { <-p.turn }()
 	if p.deferred == nil || p.t.r.leadership.silent.Load() {
 		return
 	}
-	args := *p.deferred
-	if _, err := p.send(&args, new(raft.AppendEntriesResponse)); err == nil {
-		p.deferred = nil
-	}
+	_, p.failed = p.send(p.deferred, new(raft.AppendEntriesResponse))
+	p.deferred = nil
 }
 
 // send hands a message to the transport. The caller has the turn.

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // settledLeader returns a leader that has a pipeline to each follower, just after an instant of the grid.
@@ -171,4 +174,44 @@ func TestDeferredEntriesSurviveTheirLeader(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A pipeline whose deferred entries could not be sent went on deferring, and its follower fell ever further behind.
+func TestFailedDeferredSendEndsThePipeline(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		leader := c.settledLeader()
+		leader.timedPropose("a")
+		_, spares := c.followersOf(leader)
+		id := raft.ServerID(spares[0].id)
+		p, err := leader.group.transport.AppendEntriesPipeline(id, raft.ServerAddress(id))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer p.Close()
+		p.(*pipeline).AppendPipeline = refusingPipeline{p.(*pipeline).AppendPipeline}
+		appendEntry := func(index uint64) error {
+			_, err := p.AppendEntries(&raft.AppendEntriesRequest{
+				Term:              leader.group.Epoch(),
+				PrevLogEntry:      index - 1,
+				LeaderCommitIndex: index - 1,
+				Entries:           []*raft.Log{{Index: index, Type: raft.LogCommand}},
+			}, new(raft.AppendEntriesResponse))
+			return err
+		}
+		if err := appendEntry(100); err != nil {
+			t.Fatalf("the first entry was not deferred: %v", err)
+		}
+		time.Sleep(leader.group.c.DeferLimit)
+		if err := appendEntry(101); !errors.Is(err, raft.ErrPipelineShutdown) {
+			t.Errorf("the next message got %v, want the error of the deferred one", err)
+		}
+	})
+}
+
+// refusingPipeline has lost its connection.
+type refusingPipeline struct{ raft.AppendPipeline }
+
+func (refusingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	return nil, raft.ErrPipelineShutdown
 }
