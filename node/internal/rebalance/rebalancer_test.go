@@ -92,9 +92,15 @@ func (c *cluster) Gather(context.Context, *directory.State) (reports nodereport.
 func (c *cluster) Ask(ctx context.Context, node string) (*logv1.NodeReport, error) {
 	report := c.Gather(ctx, nil)[node]
 	for _, r := range report.GetReplicas() {
-		r.Applied = 1
+		r.LastIndex = c.lastIndexAt(time.Now().Add(-group.DefaultConfig().DeferLimit)) // as a spare follower's
+		r.Applied = r.LastIndex
 	}
 	return report, nil
+}
+
+// lastIndexAt is how far each shard's log had come. It grows by an entry every millisecond.
+func (c *cluster) lastIndexAt(t time.Time) uint64 {
+	return uint64(max(1, t.Sub(c.started).Milliseconds()))
 }
 
 func (c *cluster) Alive(node string) (alive bool) {
@@ -125,7 +131,9 @@ type modelShard struct {
 	id      int
 }
 
-func (s modelShard) Status() shard.Status { return shard.Status{} }
+func (s modelShard) Status() shard.Status {
+	return shard.Status{Status: group.Status{Applied: s.cluster.lastIndexAt(time.Now())}}
+}
 
 func (s modelShard) Epoch() (epoch uint64) {
 	s.cluster.with(func(m *modelGroups) {
