@@ -219,7 +219,7 @@ type ListQuery struct {
 	Bytes int
 	// Filter chooses timers; all that is set must fit. nil is none.
 	Filter *logv1.Filter
-	// ScanLimit is how many timers are looked at, at most; 0, or more than MaxScan, means MaxScan.
+	// ScanLimit is how many timers a walk by ID looks at, at most; 0, or more than MaxScan, means MaxScan.
 	ScanLimit int
 	// Count asks for the number only; with First, also for the one that is due first.
 	Count, First bool

@@ -183,7 +183,7 @@ func pageByTime[T interface{ SizeVT() int }](
 	return items, convert.TimeCursor(page.End, checksum)
 }
 
-// Count scans all matching timers, for as long as the call may last.
+// Count may have to scan all timers, and does so for as long as the call may last.
 func (t *timerService) Count(ctx context.Context, r *carillonv1.CountRequest) (*carillonv1.CountResponse, error) {
 	filter, err := convert.Filter(r.Filter)
 	if err != nil {

@@ -190,8 +190,9 @@ func (l *readLoad) copies(ctx context.Context) (rows []Row, err error) {
 // besideFires runs a copier again and again, for as long as timers fire.
 func (l *readLoad) besideFires(ctx context.Context, run copier) ([]float64, error) {
 	base := time.Now().Add(2*time.Second + l.duration*steadyRate/fillRate)
-	copying, stop := context.WithDeadline(ctx, base.Add(l.duration))
+	copying, stop := context.WithCancel(ctx) // a deadline could end a call at the server first, which looks like a failure
 	defer stop()
+	defer time.AfterFunc(time.Until(base.Add(l.duration)), stop).Stop()
 	var copied int64
 	var failed error
 	var done sync.WaitGroup
