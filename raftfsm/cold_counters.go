@@ -110,8 +110,8 @@ func (c *coldCounters) count(r *coldRecord, sign int64) {
 		q.countLabel(l, r.profile.parked, sign)
 	}
 	c.size += q.size()
-	for c.size > maxCountersSize {
-		c.giveUpOneQueue()
+	if c.size > maxCountersSize {
+		c.shrinkTo(maxCountersSize * 3 / 4) // it looks at all queues, so it must be rare
 	}
 }
 
@@ -123,20 +123,30 @@ func (c *coldCounters) put(key queueKey, q *queueCounters) {
 	c.size += q.size()
 }
 
-// giveUpOneQueue drops the counters that save the least: those of the queue with the fewest timers for their size.
-func (c *coldCounters) giveUpOneQueue() {
-	var worst *queueCounters
-	var worstKey queueKey
+// shrinkTo gives up the counters that save the least: those of the queues with the fewest timers for their size.
+func (c *coldCounters) shrinkTo(size int) {
+	type ranked struct {
+		counters *queueCounters
+		key      queueKey
+		worth    float64
+	}
+	var queues []ranked
 	for key, q := range c.queues {
-		if q.size() == 0 {
-			continue
-		}
-		if worst == nil || cmp.Or(cmp.Compare(q.timers*int64(worst.size()), worst.timers*int64(q.size())), key.compare(worstKey)) < 0 {
-			worst, worstKey = q, key
+		if q.size() > 0 {
+			queues = append(queues, ranked{counters: q, key: key, worth: float64(q.timers) / float64(q.size())})
 		}
 	}
-	c.size -= worst.size()
-	*worst = queueCounters{timers: worst.timers}
+	slices.SortFunc(queues, func(a, b ranked) int {
+		if a.worth != b.worth {
+			return cmp.Compare(a.worth, b.worth)
+		}
+		return a.key.compare(b.key)
+	})
+	for ; c.size > size; queues = queues[1:] {
+		q := queues[0].counters
+		c.size -= q.size()
+		*q = queueCounters{timers: q.timers}
+	}
 }
 
 func (q *queueCounters) countLabel(l label, paused bool, sign int64) {

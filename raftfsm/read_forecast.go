@@ -83,7 +83,7 @@ func (c *forecast) begin() error {
 	c.table, c.onDisk = f.s.table.share(), f.viewCold()
 	profiles, few := f.s.table.profilesOf(c.query.Namespace, c.query.Queue)
 	c.makeRows(profiles)
-	c.tableCounted = few && f.s.ownsAll() && f.s.hasDueIndex()
+	c.tableCounted = few && f.s.ownsAll() && f.s.hasDueIndex() && c.shifting(profiles) <= maxLockedCopies
 	if c.tableCounted {
 		for _, n := range profiles {
 			c.countProfile(n)
@@ -117,6 +117,19 @@ func (c *forecast) makeRows(profiles []uint32) {
 		}
 		c.rowOf[key] = c.rows[len(c.rows)-1]
 	}
+}
+
+// shifting counts the timers that countProfile would leave uncounted. Called with mu held.
+func (c *forecast) shifting(profiles []uint32) (timers int64) {
+	x := c.f.s.due
+	for _, n := range profiles {
+		for _, g := range x.groupsOf(n) {
+			if g.is(groupShifting) && !c.table.profiles[n].parked {
+				timers += x.count(g.begin(), c.query.end())
+			}
+		}
+	}
+	return timers
 }
 
 // countProfile adds the timers of a profile from the index. Called with mu held.

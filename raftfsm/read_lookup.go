@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"iter"
 	"math"
 	"slices"
 
@@ -18,6 +19,9 @@ const (
 	maxRareLabel = 4096
 	// maxLockedLooks bounds the timers that a lookup looks at itself.
 	maxLockedLooks = 2 * MaxPageItems
+	// maxLockedCopies bounds the entries that a read copies out of the index by due time. If it needs more, it does without
+	// that index.
+	maxLockedCopies = 8192
 )
 
 // lookupWay is how a survey counts the timers of the table.
@@ -45,6 +49,8 @@ type lookup struct {
 	counted   int64
 	unseen    []dueEntry
 	uncounted []uint32
+	// copies counts the entries that were to be copied out of the index by due time.
+	copies int64
 }
 
 // profilesOf lists the profiles of a namespace's timers, or of one of its queues; false if they are too many.
@@ -101,17 +107,31 @@ func (s *survey) needsDueIndex(l *lookup) bool {
 	return len(l.profiles) > 0 && (l.way == countGroups || counts && s.wantsTimers())
 }
 
-// lookUp carries out a plan. Called with mu held.
+// lookUp carries out a plan, or a simpler one if it would hold the lock for too long. Called with mu held.
 func (s *survey) lookUp(l *lookup) {
+	if s.tryLookUp(l) {
+		return
+	}
+	s.page, s.candidates, s.until = ListPage{}, nil, s.query.ByTime.GetUntil()
+	if l.way == countLabelled {
+		*l = lookup{way: lookAtLabelled, labelled: l.labelled}
+	} else {
+		*l = lookup{way: lookAtAll}
+	}
+	s.tryLookUp(l) // these ways copy no entries
+}
+
+// tryLookUp gives up if it would copy more than maxLockedCopies.
+func (s *survey) tryLookUp(l *lookup) bool {
 	var groups []dueGroup
 	if s.needsDueIndex(l) {
 		groups = s.groupsOf(l.profiles)
 	}
 	switch l.way {
 	case lookAtAll:
-		return
+		return true
 	case lookAtLabelled:
-		l.uncounted = l.labelled.slots()
+		l.labelled = l.labelled.clone()
 	case countLabelled:
 		l.counted = int64(l.labelled.count)
 	case countProfiles:
@@ -121,10 +141,20 @@ func (s *survey) lookUp(l *lookup) {
 	case countGroups:
 		groups = s.countGroups(l, groups)
 	}
-	s.correctForFlights(l)
 	if s.wantsTimers() && len(groups) > 0 {
-		l.unseen = s.beginPage(groups)
+		s.beginPage(l, groups)
 	}
+	s.correctForFlights(l)
+	return l.copies <= maxLockedCopies
+}
+
+// copyOut is dueIndex.between, but yields nothing once a lookup has asked for more than maxLockedCopies.
+func (l *lookup) copyOut(x *dueIndex, from dueKey, before int64) iter.Seq[dueEntry] {
+	l.copies += x.count(from, before)
+	if l.copies > maxLockedCopies {
+		before = math.MinInt64
+	}
+	return x.between(from, before)
 }
 
 // groupsOf lists the groups of some profiles that have the health that the filter asks for.
@@ -176,7 +206,7 @@ func (s *survey) countGroups(l *lookup, groups []dueGroup) (counted []dueGroup) 
 		if g.is(groupFrozen) {
 			before = math.MaxInt64
 		}
-		for e := range x.between(g.begin(), before) {
+		for e := range l.copyOut(x, g.begin(), before) {
 			l.uncounted = append(l.uncounted, e.slot)
 		}
 	}
@@ -203,16 +233,16 @@ func (s *survey) correctForFlights(l *lookup) {
 	})
 }
 
-// beginPage considers the first timers of each group, and returns the further ones that may belong to the page.
-func (s *survey) beginPage(groups []dueGroup) (unseen []dueEntry) {
+// beginPage considers the first timers of each group, and notes the further ones that may belong to the page.
+func (s *survey) beginPage(l *lookup, groups []dueGroup) {
 	x := s.f.s.due
 	var rests []dueKey
 	looks := maxLockedLooks
 	for _, g := range groups {
 		switch {
 		case g.is(groupFrozen) && s.query.ByTime == nil: // the first timer of a count does not go by its position
-			for e := range x.between(g.begin(), math.MaxInt64) {
-				unseen = append(unseen, dueEntry{due: math.MinInt64, slot: e.slot})
+			for e := range l.copyOut(x, g.begin(), math.MaxInt64) {
+				l.unseen = append(l.unseen, dueEntry{due: math.MinInt64, slot: e.slot})
 			}
 		case g.is(groupShifting):
 			rests = append(rests, g.begin())
@@ -228,9 +258,8 @@ func (s *survey) beginPage(groups []dueGroup) (unseen []dueEntry) {
 		before = min(before-1, s.until.Ms) + 1
 	}
 	for _, rest := range rests {
-		unseen = slices.AppendSeq(unseen, x.between(rest, before))
+		l.unseen = slices.AppendSeq(l.unseen, l.copyOut(x, rest, before))
 	}
-	return unseen
 }
 
 // considerFirst considers the timers of a group in order, until the page is full. If it has used up its looks before

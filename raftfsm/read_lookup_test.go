@@ -128,22 +128,65 @@ func timersWith(n int, firstDue int64, labels func(i int) []*Pair) (cmds []*Comm
 
 func withLabels(labels ...*Pair) *logv1.Filter { return &logv1.Filter{Labels: labels} }
 
-// A page of a shared label goes through the index by due time, where the timers of the label may all come late.
+// holding returns a state with the timers of some schedules, without the checks after each entry.
+func holding(cmds []*Command) *FSM {
+	f := New(Options{})
+	f.s.level = NewestLevel
+	for cmds := range slices.Chunk(cmds, MaxEntryCommands) {
+		must(f.Apply(f.Stats().AppliedIndex+1, EncodeEntry(&logv1.Entry{Epoch: 1, ClockMs: 1000, Commands: cmds}, nil)))
+	}
+	return f
+}
+
+// copiedUnderLock is how many timers a list by time notes while it holds the lock.
+func copiedUnderLock(f *FSM, q ListQuery) int {
+	q.ByTime = &logv1.ByTime{}
+	s := &survey{timeScan: &timeScan{walk: f.newWalk(q)}, pace: &pacer{}}
+	s.prepare()
+	f.locked(s.begin)
+	defer f.locked(s.end)
+	return len(s.lookup.unseen) + len(s.lookup.uncounted)
+}
+
+// A page of a shared label goes through the index by due time, where the timers of the label may all come late. It copied all
+// of the rest under the lock, during which no timer fires.
 func TestPageOfASharedLabelThatComesLate(t *testing.T) {
 	t.Parallel()
-	const early = maxLockedLooks + 300
 	late := &Pair{Key: "plan", Value: "late"}
-	r := newReplica(t, Options{})
-	cmds := timersWith(early+maxRareLabel+1, 10_000, func(i int) []*Pair {
-		if i < early {
-			return nil
+	for _, early := range []int{maxLockedLooks + 300, maxLockedCopies} {
+		f := holding(timersWith(early+maxRareLabel+1, 10_000, func(i int) []*Pair {
+			if i < early {
+				return nil
+			}
+			return []*Pair{late}
+		}))
+		q := ListQuery{Filter: withLabels(late), Limit: 10}
+		readsLikeScan(t, f, f, q)
+		if copied := copiedUnderLock(f, q); copied > maxLockedCopies {
+			t.Errorf("behind %d other timers, %d were copied under the lock", early, copied)
 		}
-		return []*Pair{late}
-	})
-	for cmds := range slices.Chunk(cmds, MaxEntryCommands) {
-		must(r.f.Apply(r.f.Stats().AppliedIndex+1, EncodeEntry(&logv1.Entry{Epoch: 1, ClockMs: 1000, Commands: cmds}, nil)))
 	}
-	readsLikeScan(t, r.f, r.f, ListQuery{Filter: withLabels(late), Limit: 10})
+}
+
+func TestReadsOfManyShiftingTimersCopyFew(t *testing.T) {
+	t.Parallel()
+	cmds := timersWith(maxLockedCopies+100, 10_000, labelsFor)
+	for _, c := range cmds[20:] {
+		m := c.GetSchedule()
+		m.Extra = &logv1.Extra{Local: &logv1.Local{WallMs: m.DueMs, DueMs: m.DueMs}}
+	}
+	f := holding(cmds)
+	if got := f.Stats().Pending; got != len(cmds) {
+		t.Fatalf("%d of %d timers are pending", got, len(cmds))
+	}
+	forecastsLikeScan(t, f, f, ForecastQuery{Namespace: DefaultNamespace, Step: 1000, Steps: 15})
+	for _, filter := range []*logv1.Filter{nil, {HasBefore: true, BeforeMs: 12_000}} {
+		q := ListQuery{Filter: filter, Limit: 10}
+		readsLikeScan(t, f, f, q)
+		if copied := copiedUnderLock(f, q); copied > maxLockedCopies {
+			t.Errorf("%v: %d timers were copied under the lock", filter, copied)
+		}
+	}
 }
 
 // Timers change between the steps that build the index, a read may give up half way, and an index that nobody reads is dropped.
@@ -260,7 +303,7 @@ func TestLabelsBeyondTheLimitsOfCountersAndTags(t *testing.T) {
 	w.do(crowded)
 	compare()
 
-	w.cold.f.s.cold.counters.giveUpOneQueue()
+	w.cold.f.s.cold.counters.shrinkTo(0)
 	w.cold.restart()
 	compare()
 	forecastsLikeScan(t, w.cold.f, w.plain.f, ForecastQuery{Namespace: DefaultNamespace, Step: hourMillis, Steps: 2})

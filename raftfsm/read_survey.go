@@ -114,11 +114,13 @@ func (s *survey) readTable() {
 		}
 	})
 	s.page.Count = l.counted
-	if l.way == lookAtAll {
+	switch l.way {
+	case lookAtAll:
 		s.considerEach(s.table.allSlots())
-	} else {
-		s.considerEach(slices.Values(l.uncounted))
+	case lookAtLabelled:
+		s.considerEach(slices.Values(l.labelled.slots()))
 	}
+	s.considerEach(slices.Values(l.uncounted))
 	s.trim()
 }
 

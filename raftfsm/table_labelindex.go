@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"hash/maphash"
 	"iter"
+	"maps"
 	"math/bits"
 	"slices"
 )
@@ -162,6 +163,15 @@ func (s *state) withRarestLabel(profiles []uint32, pairs []*Pair) (rarest labell
 		}
 	}
 	return rarest
+}
+
+// clone is a copy that stays good. It takes a word for up to 64 timers.
+func (l labelled) clone() labelled {
+	sets := make([]*slotSet, len(l.many))
+	for i, set := range l.many {
+		sets[i] = &slotSet{words: maps.Clone(set.words), size: set.size}
+	}
+	return labelled{few: l.few, many: sets, count: l.count}
 }
 
 // slots lists the timers, in no order.
