@@ -36,7 +36,7 @@ type readyList struct {
 	byKey     map[raftfsm.Key]*keyQueue
 	// routeQueues have the entries whose routes a Gate has refused; ties finds them by hash tag and key (routequeues.go).
 	routeQueues []*routeQueue
-	ties        map[raftfsm.Key]tie
+	ties        map[raftfsm.Key]*tie
 	// aside counts the entries in both kinds of queues.
 	aside int
 	// stale counts entries whose slot has moved on; they are dropped when they come up, or all at once when they are

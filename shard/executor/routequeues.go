@@ -48,30 +48,37 @@ type routeQueue struct {
 // tie says in which route queue the timers of a hash tag or key wait. It ends when the last of them has left.
 type tie struct {
 	queue *routeQueue
-	last  readyEntry
+	// entries are those that were put there. Some may have left, or have gone stale.
+	entries []readyEntry
 }
 
-// holds says whether timers of the tie may still be in its queue.
-func (t tie) holds() bool {
-	if t.queue == nil {
+// holds says whether a timer of a tie, which may be nil, still waits in its queue. It forgets the entries before that one.
+func (e *Exec) holds(t *tie) bool {
+	if t == nil {
 		return false
 	}
 	head, ok := t.queue.head()
-	return ok && !t.last.before(head)
+	for ok && len(t.entries) > 0 {
+		if first := t.entries[0]; !first.before(head) && e.live(first) {
+			return true
+		}
+		t.entries = t.entries[1:]
+	}
+	return false
 }
 
 // endedTiesKept is how many ties that have ended are put up with in any case.
 const endedTiesKept = 64
 
 // reopenRouteQueues begins a Take: it forgets what the last gate has refused, and what is of no more use.
-func (l *readyList) reopenRouteQueues() {
+func (e *Exec) reopenRouteQueues(l *readyList) {
 	l.routeQueues = slices.DeleteFunc(l.routeQueues, func(q *routeQueue) bool { return q.len() == 0 })
 	for _, q := range l.routeQueues {
 		q.closed = false
 	}
 	const tiesPerTimer = 2
 	if len(l.ties) > 2*tiesPerTimer*l.aside+endedTiesKept {
-		maps.DeleteFunc(l.ties, func(_ raftfsm.Key, t tie) bool { return !t.holds() })
+		maps.DeleteFunc(l.ties, func(_ raftfsm.Key, t *tie) bool { return !e.holds(t) })
 	}
 }
 
@@ -113,7 +120,7 @@ func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate
 		return route, keyBlocks
 	}
 
-	own, byTag, byKey := l.routeQueueOf(route), l.tiedTo(webhook.Tag), l.tiedTo(webhook.Key)
+	own, byTag, byKey := l.routeQueueOf(route), e.tiedTo(l, webhook.Tag), e.tiedTo(l, webhook.Key)
 	behind := own.hasBefore(entry) || byTag.hasBefore(entry) || byKey.hasBefore(entry)
 	if !behind && gate.Enter(route) {
 		return route, passes
@@ -161,8 +168,8 @@ func (q *routeQueue) hasBefore(entry readyEntry) bool {
 }
 
 // tiedTo is the route queue in which timers of a hash tag or key wait; nil if none does.
-func (l *readyList) tiedTo(key raftfsm.Key) *routeQueue {
-	if t := l.ties[key]; t.holds() {
+func (e *Exec) tiedTo(l *readyList, key raftfsm.Key) *routeQueue {
+	if t := l.ties[key]; e.holds(t) {
 		return t.queue
 	}
 	return nil
@@ -174,9 +181,12 @@ func (l *readyList) tie(key raftfsm.Key, queue *routeQueue, entry readyEntry) {
 		return
 	}
 	if l.ties == nil {
-		l.ties = map[raftfsm.Key]tie{}
+		l.ties = map[raftfsm.Key]*tie{}
 	}
-	if t := l.ties[key]; t.queue != queue || t.last.before(entry) {
-		l.ties[key] = tie{queue: queue, last: entry}
+	t := l.ties[key]
+	if t == nil || t.queue != queue {
+		t = &tie{queue: queue}
+		l.ties[key] = t
 	}
+	t.entries = append(t.entries, entry)
 }

@@ -76,6 +76,23 @@ func TestRefusedRouteStepsAside(t *testing.T) {
 	}
 }
 
+// A timer waited behind a whole backlog for an earlier one of its hash tag, which had been cancelled or moved.
+func TestTieEndsWithItsTimer(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	b.lead(1)
+	b.scheduleWebhook("backlog", "slow", "")
+	b.scheduleWebhook("{order}expire", "slow", "")
+	b.settle()
+	b.exec.TakeThrough(places{}, q("q"), 1)
+	b.table.change("{order}expire", 0, func(r *raftfsm.Record) { r.NextDue += time.Hour.Milliseconds() })
+	b.scheduleWebhook("{order}paid", "fast", "")
+	b.settle()
+	if got := ids(b.exec.TakeThrough(places{"fast": 1}, q("q"), 1).Deliveries); !slices.Equal(got, []string{"{order}paid"}) {
+		t.Errorf("took %v", got)
+	}
+}
+
 // One Take moves only a slice of a backlog aside. The Deliverer is told until the timer behind it is found.
 func TestBacklogStepsAsideInSlices(t *testing.T) {
 	t.Parallel()

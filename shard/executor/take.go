@@ -115,7 +115,7 @@ func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResul
 	e.countEarly(q.Stream(), throttle)
 	gaps := throttle.gaps()
 	e.wakeKeyQueues(l, now)
-	l.reopenRouteQueues()
+	e.reopenRouteQueues(l)
 	for r.count < max && r.stop == notStopped && len(t.asked) < dispatchSlice {
 		r.stop = e.pick(l, min(max-r.count, dispatchSlice), gate, throttle, now)
 		if len(t.refs) == 0 {
