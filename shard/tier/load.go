@@ -38,7 +38,7 @@ func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
 			loaded, hasMore, _ := m.table.Load(until, progress{Pacer: pacer, log: m.log})
 			t.loaded.Add(uint64(loaded))
 			more = more || hasMore
-			if loaded > 0 && t.loaderHasTime(m) {
+			if loaded > 0 {
 				pacer.Rest()
 			}
 		})
@@ -50,10 +50,14 @@ func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
 	return more
 }
 
-// loaderHasTime says that the loader has used less than half of its lead, which is half the horizon, on a replica.
-func (t *Tier) loaderHasTime(m *Member) bool {
-	next := m.table.ColdStats().NextWake
-	return next == 0 || next > t.d.Now().Add(t.c.Horizon/4).UnixMilli()
+// loaderIsBehind says that the loader has used up half of its lead, which is half the horizon, on any replica. That
+// replica gets one step in each round, so the rests for the others would hold it up too.
+func (t *Tier) loaderIsBehind() bool {
+	soon := t.d.Now().Add(t.c.Horizon / 4).UnixMilli()
+	return slices.ContainsFunc(t.all(), func(m *Member) bool {
+		next := m.table.ColdStats().NextWake
+		return next != 0 && next <= soon
+	})
 }
 
 // returning follows the timers that come back from disk because the Budget is Off.

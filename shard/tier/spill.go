@@ -18,6 +18,8 @@ const (
 	behindShare = 4
 	// checkpointWait is how long a spill waits for the checkpoint of a snapshot. The other replicas wait with it.
 	checkpointWait = 5 * time.Second
+	// pacedFor is how long a spill may rest. checkpointWait counts from its start, and must not be used up by rests.
+	pacedFor = 2 * time.Second
 	// Once a node has timers on disk, a replica that is calm spills all but 1/calmShare of the budget: what stays in
 	// memory is written with every snapshot and read at every start. It is calm if that has grown by less than
 	// 1/calmGrowth within calmTime.
@@ -142,8 +144,10 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 	m.use(ctx, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // it ends only the wait for a checkpoint
 		defer cancel()
-		// A replica that is leaving waits for its spill, and so do the spills of the others.
-		pacer := pace.New(func() bool { return ctx.Err() != nil || t.spillsAreBehind() })
+		pacer := pace.New(func() bool {
+			isLeaving := ctx.Err() != nil // Leave and Run wait for the spill
+			return isLeaving || t.d.Monotonic().Sub(now) > pacedFor || t.spillsAreBehind()
+		})
 		before := m.table.ColdStats()
 		moved, err := m.table.Spill(ctx, limits, progress{Pacer: pacer, log: m.log})
 		after := m.table.ColdStats()

@@ -128,7 +128,7 @@ func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { repeat(ctx, tick, t.spillOnce) })
 	loops.Go(func() {
-		pacer := pace.New(nil) // of all rounds, since the rounds of a herd follow each other at once
+		pacer := pace.New(t.loaderIsBehind) // of all rounds, since the rounds of a herd follow each other at once
 		repeat(ctx, tick, func(ctx context.Context) bool { return t.loadOnce(ctx, pacer) })
 	})
 	loops.Go(func() { repeat(ctx, MinScrubEvery, t.scrubOnce) })

@@ -231,6 +231,28 @@ func TestSpillsAreBehindWellOverTheBudgetOrWithoutMemory(t *testing.T) {
 	}
 }
 
+func TestTheLoaderIsBehindIfAnyReplicaIs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{t: t, Tier: New(Config{Horizon: time.Minute}, Deps{Now: time.Now})}
+		n.add()
+		for _, in := range []time.Duration{48 * time.Hour, 2 * time.Minute} {
+			r := n.add()
+			r.schedule(1, in)
+			quiet := progress{Pacer: pace.New(nil), log: n.d.Logger}
+			if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 1 || err != nil {
+				t.Fatalf("%d timers were spilled: %v", moved, err)
+			}
+		}
+		wait(100 * time.Second)
+		early := n.loaderIsBehind()
+		wait(10 * time.Second)
+		if late := n.loaderIsBehind(); early || !late {
+			t.Errorf("the loader is behind: %v with 20 s to go and %v with 10 s, want only the second", early, late)
+		}
+	})
+}
+
 // Without memory, a backlog must not grow, and timers that workers take must still come.
 func TestWithoutMemoryTheLoaderOnlyReplacesWhatHasGone(t *testing.T) {
 	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
