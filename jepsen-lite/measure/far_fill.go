@@ -82,7 +82,7 @@ func (c *farCluster) mend(ctx context.Context) error {
 	}
 	stop := c.driver.working(ctx, func(string) {})
 	err := poll(ctx, callLimit, func() (bool, error) {
-		count, err := c.forecastTotal(ctx, time.Second, 1)
+		count, err := c.client.Count(ctx, client.CountQuery{})
 		return count <= c.progress.Filled, err
 	})
 	if err := errors.Join(err, stop()); err != nil {
@@ -104,10 +104,9 @@ func (c *farCluster) putBack(ctx context.Context) error {
 	return c.progress.save(c.dir)
 }
 
-// checkCount fails unless the cluster has the far timers and no others. It asks for the shortest forecast, whose
-// total is exact at a cost that does not grow with the timers.
+// checkCount fails unless the cluster has the far timers and no others.
 func (c *farCluster) checkCount(ctx context.Context) error {
-	return c.expectAll(c.forecastTotal(ctx, time.Second, 1))
+	return c.expectAll(c.client.Count(ctx, client.CountQuery{}))
 }
 
 // expectAll checks the result of a call that counts all timers.

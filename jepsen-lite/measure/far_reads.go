@@ -21,7 +21,6 @@ const (
 // reads records the times of the calls that concern all timers. The cheap ones come first: a node may still be busy
 // with a read that was given up.
 func (c *farCluster) reads(ctx context.Context) (failed error) {
-	count := func(ctx context.Context) error { return c.expectAll(c.client.Count(ctx, client.CountQuery{})) }
 	for _, read := range []struct {
 		what string
 		call farStep
@@ -29,7 +28,7 @@ func (c *farCluster) reads(ctx context.Context) (failed error) {
 		{"forecast of the next hour", c.forecast(time.Minute, 60)},
 		{"first page of a list by ID", c.firstPage(client.SortByID)},
 		{"first page of a list by due time", c.firstPage(client.SortByDue)},
-		{"count of all timers", count},
+		{"count of all timers", c.checkCount},
 		{"forecast of the next 30 days", c.forecast(time.Hour, 30*24)},
 	} {
 		took, err := timeRead(ctx, c.options.readLimit, read.call)
