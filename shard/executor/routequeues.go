@@ -3,6 +3,7 @@ package executor
 import (
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 )
@@ -45,26 +46,12 @@ type routeQueue struct {
 	closed bool
 }
 
-// tie says in which route queue the timers of a hash tag or key wait. It ends when the last of them has left.
-type tie struct {
-	queue *routeQueue
-	// entries are those that were put there. Some may have left, or have gone stale.
-	entries []readyEntry
-}
+// tie has the timers of one hash tag or key that wait in route queues, in order. Some may have gone stale.
+type tie struct{ members []member }
 
-// holds says whether a timer of a tie, which may be nil, still waits in its queue. It forgets the entries before that one.
-func (e *Exec) holds(t *tie) bool {
-	if t == nil {
-		return false
-	}
-	head, ok := t.queue.head()
-	for ok && len(t.entries) > 0 {
-		if first := t.entries[0]; !first.before(head) && e.live(first) {
-			return true
-		}
-		t.entries = t.entries[1:]
-	}
-	return false
+type member struct {
+	entry readyEntry
+	queue *routeQueue
 }
 
 // endedTiesKept is how many ties that have ended are put up with in any case.
@@ -78,7 +65,7 @@ func (e *Exec) reopenRouteQueues(l *readyList) {
 	}
 	const tiesPerTimer = 2
 	if len(l.ties) > 2*tiesPerTimer*l.aside+endedTiesKept {
-		maps.DeleteFunc(l.ties, func(_ raftfsm.Key, t *tie) bool { return !e.holds(t) })
+		maps.DeleteFunc(l.ties, func(_ raftfsm.Key, t *tie) bool { return e.firstOf(t) == nil })
 	}
 }
 
@@ -106,46 +93,51 @@ func (l *readyList) popFrom(from *routeQueue) {
 	l.aside--
 }
 
-// enter asks the gate for the entry that next returned. If the entry passes, it has a place on the route. With keyBlocks
-// it waits in a route queue, and with queueBlocks it holds up its list.
-func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate) (Route, passage) {
+// enter asks the gate for the entry that next returned, and says whether it has a place on its route. If not, it has been
+// moved into another route queue, or its own has been closed.
+func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate) (route Route, entered bool) {
 	webhook := e.o.Table.Webhook(entry.slot)
-	route := gate.Route(webhook.URL)
-	if from != nil {
-		if gate.Enter(route) {
-			return route, passes
-		}
-		from.closed = true
-		e.taken.refused = append(e.taken.refused, route)
-		return route, keyBlocks
+	route = gate.Route(webhook.URL)
+	own := l.routeQueueOf(route)
+	to := e.tiedTo(l, webhook.Tag, entry)
+	if to == nil {
+		to = e.tiedTo(l, webhook.Key, entry)
 	}
-
-	own, byTag, byKey := l.routeQueueOf(route), e.tiedTo(l, webhook.Tag), e.tiedTo(l, webhook.Key)
-	behind := own.hasBefore(entry) || byTag.hasBefore(entry) || byKey.hasBefore(entry)
-	if !behind && gate.Enter(route) {
-		return route, passes
-	}
-	queue := own
 	switch {
-	case byTag != nil && byKey != nil && byTag != byKey: // it cannot wait in both
-		if !behind {
+	case to != nil:
+	case !own.hasBefore(entry) && gate.Enter(route):
+		l.untie(webhook.Tag, entry)
+		l.untie(webhook.Key, entry)
+		return route, true
+	case from != nil && (from == own || !isOpen(gate, from.route)):
+		// An entry that has followed its tie here moves on only if that lets others go.
+		from.closed = true
+		e.taken.refused = append(e.taken.refused, from.route)
+		if from != own && !own.hasBefore(entry) {
 			e.taken.refused = append(e.taken.refused, route)
 		}
-		return route, queueBlocks
-	case byTag != nil:
-		queue = byTag
-	case byKey != nil:
-		queue = byKey
-	case own == nil:
-		queue = &routeQueue{route: route}
-		l.routeQueues = append(l.routeQueues, queue)
+		return route, false
+	case own != nil:
+		to = own
+	default:
+		to = &routeQueue{route: route}
+		l.routeQueues = append(l.routeQueues, to)
 	}
-	l.pop()
+	l.popFrom(from)
 	l.aside++
-	queue.push(entry)
-	l.tie(webhook.Tag, queue, entry)
-	l.tie(webhook.Key, queue, entry)
-	return route, keyBlocks
+	to.push(entry)
+	l.tie(webhook.Tag, member{entry: entry, queue: to})
+	l.tie(webhook.Key, member{entry: entry, queue: to})
+	return route, false
+}
+
+// isOpen is Gate.Open for a caller without the consumer's mutex.
+func isOpen(gate Gate, route Route) bool {
+	if !gate.Enter(route) {
+		return false
+	}
+	gate.Leave(route)
+	return true
 }
 
 // routeQueueOf is nil if the route has no queue.
@@ -167,16 +159,28 @@ func (q *routeQueue) hasBefore(entry readyEntry) bool {
 	return ok && head.before(entry)
 }
 
-// tiedTo is the route queue in which timers of a hash tag or key wait; nil if none does.
-func (e *Exec) tiedTo(l *readyList, key raftfsm.Key) *routeQueue {
-	if t := l.ties[key]; e.holds(t) {
-		return t.queue
+// firstOf is the earliest member of a tie, which may be nil, that still waits; nil if none does.
+func (e *Exec) firstOf(t *tie) *member {
+	for t != nil && len(t.members) > 0 {
+		first := &t.members[0]
+		if head, ok := first.queue.head(); ok && !first.entry.before(head) && e.live(first.entry) {
+			return first
+		}
+		t.members = t.members[1:]
 	}
 	return nil
 }
 
-// tie notes that a timer of a hash tag or key, if it has one, has been put into a route queue.
-func (l *readyList) tie(key raftfsm.Key, queue *routeQueue, entry readyEntry) {
+// tiedTo is the route queue in which an earlier timer of a hash tag or key waits; nil if none does.
+func (e *Exec) tiedTo(l *readyList, key raftfsm.Key, entry readyEntry) *routeQueue {
+	if first := e.firstOf(l.ties[key]); first != nil && first.entry.before(entry) {
+		return first.queue
+	}
+	return nil
+}
+
+// tie notes in which route queue a timer of a hash tag or key, if it has one, waits.
+func (l *readyList) tie(key raftfsm.Key, m member) {
 	if key == 0 {
 		return
 	}
@@ -184,9 +188,21 @@ func (l *readyList) tie(key raftfsm.Key, queue *routeQueue, entry readyEntry) {
 		l.ties = map[raftfsm.Key]*tie{}
 	}
 	t := l.ties[key]
-	if t == nil || t.queue != queue {
-		t = &tie{queue: queue}
+	if t == nil {
+		t = &tie{}
 		l.ties[key] = t
 	}
-	t.entries = append(t.entries, entry)
+	at := sort.Search(len(t.members), func(i int) bool { return !t.members[i].entry.before(m.entry) })
+	if at < len(t.members) && t.members[at].entry == m.entry {
+		t.members[at] = m
+		return
+	}
+	t.members = slices.Insert(t.members, at, m)
+}
+
+// untie notes that the earliest timer of a hash tag or key goes on.
+func (l *readyList) untie(key raftfsm.Key, entry readyEntry) {
+	if t := l.ties[key]; t != nil && len(t.members) > 0 && t.members[0].entry == entry {
+		t.members = t.members[1:]
+	}
 }

@@ -93,6 +93,24 @@ func TestTieEndsWithItsTimer(t *testing.T) {
 	}
 }
 
+// A slow timer that had followed its hash tag into the queue of a fast route held up that route.
+func TestFollowerLeavesAnotherRoutesQueue(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	b.lead(1)
+	b.scheduleWebhook("{o}a", "fast", "")
+	b.scheduleWebhook("{o}b", "slow", "")
+	b.scheduleWebhook("{o}c", "fast", "")
+	b.scheduleWebhook("other", "fast", "")
+	b.settle()
+	b.exec.TakeThrough(places{}, q("q"), 9)
+	got := ids(b.exec.TakeThrough(places{"fast": 9}, q("q"), 9).Deliveries)
+	got = append(got, ids(b.exec.TakeThrough(places{"fast": 9, "slow": 9}, q("q"), 9).Deliveries)...)
+	if want := []string{"{o}a", "other", "{o}b", "{o}c"}; !slices.Equal(got, want) {
+		t.Errorf("took %v, want %v", got, want)
+	}
+}
+
 // One Take moves only a slice of a backlog aside. The Deliverer is told until the timer behind it is found.
 func TestBacklogStepsAsideInSlices(t *testing.T) {
 	t.Parallel()

@@ -167,12 +167,9 @@ func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now read
 		}
 		var route Route
 		if gate != nil {
-			var verdict passage
-			route, verdict = e.enter(l, head, from, gate)
-			switch verdict {
-			case queueBlocks:
-				return notStopped
-			case keyBlocks:
+			var entered bool
+			route, entered = e.enter(l, head, from, gate)
+			if !entered {
 				aside++
 				continue
 			}

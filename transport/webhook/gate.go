@@ -43,7 +43,14 @@ func (g *gate) Open(which executor.Route) bool {
 	if control := g.host.adaptive; control != nil && r.active >= control.windowOf(r).allows() {
 		return false
 	}
-	return s.hasRoom(r) && (g.beyondShares || s.withinShare(r))
+	return s.hasRoom(r) && (g.beyondShares || s.withinShare(r) && g.withinRate(r))
+}
+
+// withinRate says whether a route may go before others for the host's rate. Each slow route has one post in turn, and all
+// others together have one.
+func (g *gate) withinRate(r *route) bool {
+	h := g.host
+	return g.poster.config.Rate == 0 || !r.slow(h.shares.now) || h.turns-r.lastTurn >= h.shares.slowRoutes
 }
 
 // Enter implements executor.Gate.
@@ -55,6 +62,8 @@ func (g *gate) Enter(which executor.Route) bool {
 	}
 	r, h := which.(*route), g.host
 	r.occupy(h.shares.now)
+	h.turns++
+	r.lastTurn = h.turns
 	g.entered = append(g.entered, r)
 	h.shares.count(h.routes.all)
 	return true

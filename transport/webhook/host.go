@@ -17,6 +17,8 @@ type host struct {
 	// routes has its paths, and shares how they used its slots at the last dispatch.
 	routes routeTree
 	shares shares
+	// turns counts the places that its routes have got.
+	turns int
 	// adaptive is nil without Config.AutoConcurrency.
 	adaptive *hostControl
 	// failures counts the posts without a response since the last with one. timedOut says that the last was a time-out.

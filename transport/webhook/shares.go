@@ -35,6 +35,8 @@ type usage struct {
 	lastEnd time.Time
 	// progress is when a post last ended, or when it ceased to be idle.
 	progress time.Time
+	// lastTurn is host.turns when it last got a place.
+	lastTurn int
 	// adaptive is used only with Config.AutoConcurrency.
 	adaptive routeControl
 }

@@ -199,6 +199,25 @@ func TestNewPathBesideAKnownOne(t *testing.T) {
 	}
 }
 
+// Under a rate, a slow path stayed within its share of the slots and took every post that the rate allowed.
+func TestSlowPathsShareTheRate(t *testing.T) {
+	t.Parallel()
+	for _, paths := range [][]string{{"/slow"}, {"/slow/a", "/slow/b"}} {
+		simulate(t, fmt.Sprint(len(paths)), func(t *testing.T, s *simulation) {
+			s.handle = split(takes(500*time.Millisecond), takes(fastTime))
+			n := s.addNode(func(c *Config) { c.Rate = 5 })
+			for _, path := range paths {
+				n.schedule(1000, path)
+			}
+			time.Sleep(5 * time.Second)
+			n.trickle(20, 1100*time.Millisecond, "/fast")
+			if fast, slow := s.sumUp(0, "fast"), s.sumUp(0, "slow"); fast.ok != 20 || fast.latest > time.Second || slow.ok < 100 {
+				t.Errorf("fast: %+v, slow: %+v", fast, slow)
+			}
+		})
+	}
+}
+
 // A fast path that hangs is found to be slow by the clock alone: no post ends, and no timer becomes due.
 func TestPathsThatBeginToHang(t *testing.T) {
 	t.Parallel()
