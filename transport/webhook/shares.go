@@ -14,7 +14,7 @@ import "time"
 
 const (
 	// slowPost is how long the posts of a route must take for it to be slow.
-	slowPost = 250 * time.Millisecond
+	slowPost = 150 * time.Millisecond
 	// farQuicker is by which factor a slow route must be quicker than the slowest to try a spare slot.
 	farQuicker = 4
 	// One slot in spareShare is spare. A host with fewer than alwaysSpareFrom slots keeps one only if it has several routes.

@@ -56,6 +56,23 @@ func TestSlowPathDelaysNoOther(t *testing.T) {
 	}
 }
 
+// Two paths that take 200 ms did not count as slow, so their backlogs together took all slots.
+func TestPathsOfAFifthOfASecondAreSlow(t *testing.T) {
+	t.Parallel()
+	simulate(t, "16", func(t *testing.T, s *simulation) {
+		s.handle = split(takes(200*time.Millisecond), takes(fastTime))
+		n := s.addNode(fixed(16))
+		n.trickle(1, time.Second, "/fast")
+		n.schedule(1000, "/slow/a")
+		n.schedule(1000, "/slow/b")
+		time.Sleep(time.Second)
+		n.trickle(20, 70*time.Millisecond, "/fast")
+		if fast := s.sumUp(0, "fast"); fast.ok != 21 || fast.latest > atOnce {
+			t.Errorf("fast: %+v", fast)
+		}
+	})
+}
+
 // New paths may fill a host, since any of them may be the fast one. That ends with their first posts.
 func TestManySlowPaths(t *testing.T) {
 	t.Parallel()
