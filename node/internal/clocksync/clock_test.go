@@ -170,6 +170,26 @@ func TestTheClosestComparisonCounts(t *testing.T) {
 	}
 }
 
+// A skewed node took the others' time to be that of the middle of a round trip. When the question was slow, that was
+// ahead of the truth, and the node fired some milliseconds early until it had given its leaderships away.
+func TestBorrowedTimeIsNeverAhead(t *testing.T) {
+	t.Parallel()
+	const trip = 30 * time.Millisecond
+	for _, wrong := range []time.Duration{time.Second, -time.Second} {
+		for _, wayBack := range []time.Duration{0, trip / 2, trip} {
+			m := newMachine(wrong)
+			_, since := m.read()
+			for _, node := range []string{"a", "b"} {
+				m.record(node, roundTrip{sent: since - trip, received: since}, noon.Add(-wayBack))
+			}
+			m.evaluate(round{asked: 2, answered: 2})
+			if off := m.off(); off > 0 || off < -trip {
+				t.Errorf("wrong by %v, with answers that took %v: the node is off by %v", wrong, wayBack, off)
+			}
+		}
+	}
+}
+
 // A node whose clock is off does not stand for election, unless a group has looked for a leader in vain for long.
 func TestAWrongClockStandsLast(t *testing.T) {
 	t.Parallel()

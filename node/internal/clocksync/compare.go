@@ -70,7 +70,7 @@ func (c *Clock) evaluate(r round) {
 	if c.isStep(gap - base.gap) {
 		return // it has just been set: Now will notice, and the other nodes are asked again
 	}
-	offsets := c.knownOffsets(gap)
+	offsets, leastOffsets := c.knownOffsets(gap)
 	near, far := medians(offsets)
 	limit := c.guard
 	if c.state == skewed {
@@ -84,7 +84,8 @@ func (c *Clock) evaluate(r round) {
 	case nothingToCompare && (stillUnchecked || c.state == skewed):
 		next, correction, ahead = c.state, base.correction, c.ahead
 	case near.Abs() > limit:
-		next, correction, ahead = skewed, near, -near
+		next, ahead = skewed, -near
+		correction, _ = medians(leastOffsets) // the node may still lead for a moment, and must not fire early
 	case far.Abs() > limit && c.state != inSync:
 		next, correction = skewed, base.correction
 	}
@@ -96,16 +97,18 @@ func (c *Clock) evaluate(r round) {
 	c.base.Store(&timeBase{gap: gap, correction: correction})
 }
 
-// knownOffsets lists how far each known clock is ahead of this one, which is among them. It is called with mu held.
-func (c *Clock) knownOffsets(ownGap time.Duration) []time.Duration {
+// knownOffsets lists how far each known clock is ahead of this one, which is among them: most likely, and at least. It
+// is called with mu held.
+func (c *Clock) knownOffsets(ownGap time.Duration) (likely, least []time.Duration) {
 	_, uptime := c.read()
-	offsets := []time.Duration{0}
-	for node := range c.samples {
+	likely, least = []time.Duration{0}, []time.Duration{0}
+	for node, s := range c.samples {
 		if offset, known := c.offsetOf(node, ownGap, uptime); known {
-			offsets = append(offsets, offset)
+			likely = append(likely, offset)
+			least = append(least, offset-s.uncertainty)
 		}
 	}
-	return offsets
+	return likely, least
 }
 
 // medians returns the middle two offsets, the one nearer to zero first. Of an odd number they are the same.
