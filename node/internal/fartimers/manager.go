@@ -65,7 +65,7 @@ func (c Config) announce(log *slog.Logger) {
 		log.Info("far timers stay in memory", "far_timer_memory", "off")
 		return
 	}
-	log.Info("far timers move to disk beyond their budget", "budget_bytes", budget, "horizon", c.Tier.Horizon)
+	log.Info("far timers will move to disk if they exceed their budget", "budget_bytes", budget, "horizon", c.Tier.Horizon)
 	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*memory.LowPercent {
 		log.Warn("memory is full before far timers reach their budget; lower --far-timer-memory",
 			"budget_mib", budget>>20, "limit_mib", c.MemoryLimit>>20)
