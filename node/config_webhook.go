@@ -11,6 +11,9 @@ import (
 	"github.com/carillon-timers/carillon/transport/webhook"
 )
 
+// MaxWebhookConcurrency is the most that WebhookConfig.Concurrency may be.
+const MaxWebhookConcurrency = webhook.MaxConcurrency
+
 // WebhookConfig says how timers are posted to webhooks. All nodes of a cluster should say the same.
 type WebhookConfig struct {
 	// Allow lists what may be posted to beyond public addresses: CIDRs, addresses, host names, or *. and the end of names.

@@ -159,8 +159,8 @@ func (p *Poster) Why(q executor.Queue) string {
 	case !h.full():
 		return ""
 	case h.adaptive != nil:
-		return fmt.Sprintf("%d posts to %s are under way from this node, as many as the host or the timer's path "+
-			"has been found to sustain (--webhook-concurrency auto)", h.active, h.name)
+		return fmt.Sprintf("%d posts to %s are under way from this node, as many as the present limit "+
+			"of the host or of the timer's path allows (--webhook-concurrency auto)", h.active, h.name)
 	case h.active < p.config.Concurrency:
 		return fmt.Sprintf("%d posts to %s are under way from this node, and the rest of its %d slots "+
 			"is kept for other paths (--webhook-concurrency)", h.active, h.name, p.config.Concurrency)

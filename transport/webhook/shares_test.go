@@ -297,7 +297,7 @@ func TestWhyNamesTheSlots(t *testing.T) {
 	for part, config := range map[string]func(*Config){
 		"14 posts to http://8.8.8.8:80 are under way from this node, and the rest of its 16 slots is kept": fixed(16),
 		"2 posts to http://8.8.8.8:80 are under way from this node (--webhook-concurrency)":                fixed(2),
-		"found to sustain (--webhook-concurrency auto)":                                                    auto,
+		"path allows (--webhook-concurrency auto)":                                                         auto,
 	} {
 		simulate(t, "", func(t *testing.T, s *simulation) {
 			s.handle = takes(slowTime)

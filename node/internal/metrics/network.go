@@ -100,10 +100,12 @@ func webhookTable(s *webhook.Stats) table {
 	t.add("webhook_seconds", durations,
 		"Time from the start of a webhook request to its response headers, by outcome.", "outcome")
 	t.add("webhook_active", s.Active, "Webhook deliveries that are being sent, or whose result is being recorded.")
-	t.add("webhook_concurrency", s.Concurrency, "The highest limit of requests in flight that a webhook host has at present.")
+	t.add("webhook_concurrency", s.Concurrency,
+		"The highest limit of requests in flight that a webhook host has at present. A path's limit can be lower.")
 	t.add("webhook_concurrency_cuts_total", labeled{"overload": s.OverloadCuts, "latency": s.LatencyCuts},
 		"Times that an automatic limit was lowered, because a request was refused or unanswered, or latency rose.", "reason")
-	t.add("webhook_slow_paths", s.SlowRoutes, "Webhook paths that are slow, and therefore held to a share of their host's limit.")
+	t.add("webhook_slow_paths", s.SlowRoutes,
+		"Webhook paths that are slow, and therefore held to a share of their host's limit. One with an ID counts up to 5 times.")
 	t.add("webhook_hosts", s.Hosts, "Webhook hosts that have timers to deliver, or had some in the last 30 seconds.")
 	t.add("webhook_hosts_failing", s.Failing,
 		"Hosts that failed to respond three times in a row. They get one request at a time.")

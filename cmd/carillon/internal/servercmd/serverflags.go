@@ -235,15 +235,16 @@ func webhookConcurrencyFlag(f *pflag.FlagSet, c *node.WebhookConfig) {
 				return nil
 			}
 			number, err := strconv.ParseInt(text, 0, 0)
-			if err != nil {
-				return exit.Expected("a whole number, or auto")
+			if err != nil || number < 1 || number > node.MaxWebhookConcurrency {
+				return exit.Expected(fmt.Sprintf("1 to %d, or auto", node.MaxWebhookConcurrency))
 			}
 			c.Concurrency = int(number)
 			return nil
 		},
 	}
 	f.Var(value, "webhook-concurrency",
-		"keep at most this `number` of requests in flight from this node to one host; auto adapts it to what the host sustains")
+		"keep at most this `number` of requests in flight from this node to one host, 1 to 1000; "+
+			"auto adapts it to what the host sustains")
 }
 
 func httpHostsFlag(f *pflag.FlagSet, hosts *[]string) {
