@@ -148,7 +148,7 @@ func (f *flood) cancelSome(ctx context.Context, count int) error {
 func (f *flood) export(ctx context.Context) error {
 	_, owed := f.counts()
 	listed := 0
-	for _, err := range f.client.List(ctx, client.ListQuery{Limit: 1000}) {
+	for _, err := range f.client.List(ctx, client.ListQuery{Limit: 1000, Export: true}) {
 		if err != nil {
 			return err
 		}
