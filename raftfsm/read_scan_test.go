@@ -111,10 +111,11 @@ func labelsFor(n int) (labels []*Pair) {
 // anyFilter makes a filter for timers that have labelsFor a number below some bound, and are due about within a range.
 func anyFilter(random *rand.Rand, numbers int, from, length int64) *logv1.Filter {
 	sometimes := func() bool { return random.IntN(6) == 0 }
+	rarely := func() bool { return random.IntN(36) == 0 }
 	filter := &logv1.Filter{
 		Recurring: sometimes(),
-		Failing:   sometimes() && sometimes(),
-		Missed:    sometimes() && sometimes(),
+		Failing:   rarely(),
+		Missed:    rarely(),
 		HasFrom:   sometimes(),
 		FromMs:    from + random.Int64N(length),
 		HasBefore: sometimes(),
@@ -123,7 +124,7 @@ func anyFilter(random *rand.Rand, numbers int, from, length int64) *logv1.Filter
 	if sometimes() {
 		filter.Queue = "q"
 	}
-	if sometimes() && sometimes() {
+	if rarely() {
 		filter.Search = "1"
 	}
 	for _, state := range []State{Pending, Firing, Paused} {
