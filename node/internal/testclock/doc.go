@@ -6,7 +6,8 @@
 // refuses to advance it.
 //
 // Invariants:
-//   - A clock never goes back while the process runs. It is saved at the end of each Advance.
+//   - A clock never goes back while the process runs. It is saved at the end of each Advance, and on the way before
+//     timers fire, so that a crash sets it back by no more than raftfsm.ClockBackMillis.
 //   - Advance does not pass a due time before all timers that were due earlier are settled. So a timer that a handler
 //     schedules fires in its turn, as it would in real time.
 //   - A data directory is created with test clocks or without, and stays so.

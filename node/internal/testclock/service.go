@@ -121,8 +121,15 @@ func (s *Service) advanceTo(ctx context.Context, namespace string, target int64)
 	clocks := s.deps.Clocks
 	var previous *raftfsm.TestClockScan
 	waits := 0
+	saved := clocks.Now(namespace)
 	for {
 		now := clocks.Now(namespace)
+		if now-saved > raftfsm.ClockBackMillis { // after a crash, a clock that far back would repeat recurring timers
+			if err := clocks.save(); err != nil {
+				return "", err
+			}
+			saved = now
+		}
 		next, err := s.scan(ctx, namespace)
 		switch {
 		case err != nil:

@@ -158,6 +158,26 @@ func TestClocksAreSavedByNamespace(t *testing.T) {
 	}
 }
 
+// A server that was killed during an advance came back with an earlier clock, and fired the runs of days again.
+func TestClockIsSavedBeforeTimersFire(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		service, shards := newService(t)
+		shards[0].timers = map[string]time.Duration{"a": 6 * time.Second, "b": 12 * time.Second, "c": 5 * time.Hour}
+		shards[0].settle = func(id string) bool {
+			clocks := service.deps.Clocks
+			saved := max(start.UnixMilli(), clocks.dir.Record().TestClocks["default"])
+			if behind := clocks.Now("default") - saved; behind > raftfsm.ClockBackMillis {
+				t.Errorf("%s fires while the saved clock is %d ms behind", id, behind)
+			}
+			return true
+		}
+		if _, err := service.Advance(t.Context(), oneDay); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 func TestLoadRefusesTheOtherKindOfDataDirectory(t *testing.T) {
 	t.Parallel()
 	simulated, realTime := openDir(t), openDir(t)
