@@ -118,7 +118,9 @@ func (o *operator) elsewhere(d drill) {
 		return
 	}
 	defer other.cluster.Stop()
-	other.cluster.SetFarTimers(o.farTimers()...)
+	if o.Scenario != "deleted" { // that drill rescues what is in memory; timers on disk go with their directories
+		other.cluster.SetFarTimers(o.farTimers()...)
+	}
 	o.do(other.cluster.Start)
 	o.do(func() error { return other.cluster.WaitReady(o.ctx) })
 	o.aside(other.cluster, func(cl *client.Client) error {
