@@ -136,9 +136,10 @@ func (d *driver) fastPath(ctx context.Context) ([]Row, error) {
 
 	slowDue := time.Now().Add(soonAhead).Truncate(time.Millisecond)
 	fastDue := func(i int64) time.Time { return slowDue.Add(fastPathAfter + time.Duration(i)*time.Second/fastPathRate) }
+	allAtOnce := func(int64) time.Time { return slowDue }
 	err = errors.Join(
 		d.fillBy(ctx, r.path("fast", 0, fast.handle), count, fast.ids, slowDue, fastDue),
-		d.fillBy(ctx, r.path("slow", slowPathAnswer, slow.handle), slowPathTimers, slow.ids, slowDue, func(int64) time.Time { return slowDue }),
+		d.fillBy(ctx, r.path("slow", slowPathAnswer, slow.handle), slowPathTimers, slow.ids, slowDue, allAtOnce),
 	)
 	if err == nil {
 		err = fast.wait(ctx, time.Until(fastDue(count))+fastPathWait)

@@ -115,7 +115,8 @@ func (r *receiver) arrive(request *http.Request, payload string) (h *hook, fail 
 	case now() < h.due:
 		r.wrong = append(r.wrong, fmt.Errorf("the webhook %s was posted at %s, and is due at %s", id, show(now()), show(h.due)))
 	case payload != id || request.URL.Path != h.path || h.attempt < 1:
-		r.wrong = append(r.wrong, fmt.Errorf("the webhook %s went to %s with payload %q, attempt %d", id, request.URL.Path, payload, h.attempt))
+		err := fmt.Errorf("the webhook %s went to %s with payload %q, attempt %d", id, request.URL.Path, payload, h.attempt)
+		r.wrong = append(r.wrong, err)
 	}
 	return h, h.failsOnce && h.attempt == 1
 }
