@@ -8,6 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
+	"github.com/carillon-timers/carillon/shard/group"
 )
 
 // After a restart or a failover a few nodes lead all shards. The placement spreads the preferred leaders evenly, so each
@@ -19,9 +20,6 @@ const (
 	transferTimeout = 3 * time.Second        // bounds one transfer
 	transferPause   = 200 * time.Millisecond // between two transfers
 	transferBackoff = 30 * time.Second       // how long a shard is left alone after a transfer has failed
-	// spareDelay is how long a follower that the majority does not need may take to log an entry: the time for which the
-	// leader defers it, and a flush.
-	spareDelay = 50 * time.Millisecond
 )
 
 // leadership is what returnLeaderships remembers of a shard.
@@ -83,7 +81,8 @@ func (r *Rebalancer) returnLeadership(ctx context.Context, state *directory.Stat
 
 // checkCaughtUp verifies that a node's replica has logged all, and applied nearly all, that this node had applied.
 func (r *Rebalancer) checkCaughtUp(ctx context.Context, node string, id int, applied uint64) error {
-	loop.Sleep(ctx, spareDelay)
+	// A follower that the majority does not need gets its entries up to DeferLimit late, and then has to flush them.
+	loop.Sleep(ctx, 2*group.DefaultConfig().DeferLimit)
 	report, err := r.deps.Reports.Ask(ctx, node)
 	if err != nil {
 		return err
