@@ -90,8 +90,8 @@ type ListQuery struct {
 	// Cursor is Page.Next of the previous page, or empty for the first.
 	Cursor string
 	Sort   Sort
-	// Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds
-	// later. Without it, a long list slows down while timers fire.
+	// Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few
+	// milliseconds later, as during a backup.
 	Export bool
 }
 

@@ -628,7 +628,7 @@ func Comment(name string) string {
 	case "carillon.v1.ListRequest.cursor":
 		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone."
 	case "carillon.v1.ListRequest.export":
-		return "Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds later. Without it, a long list slows down while timers fire."
+		return "Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few milliseconds later, as during a backup."
 	case "carillon.v1.Filter":
 		return "Filter chooses timers; all that is set must fit."
 	case "carillon.v1.Filter.labels":

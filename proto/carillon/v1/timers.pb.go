@@ -2600,8 +2600,8 @@ type ListRequest struct {
 	Cursor string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Filter *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	Sort   Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
-	// Export asks for the speed of a backup, at the price of a backup: timers that fire meanwhile may be a few milliseconds
-	// later. Without it, a long list slows down while timers fire.
+	// Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few
+	// milliseconds later, as during a backup.
 	Export        bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
