@@ -89,8 +89,8 @@ type Options struct {
 	Shard uint32
 	// Deliverer learns what is ready. It should return at once; see Loop.
 	Deliverer Deliverer
-	// LeaseHeld says whether the leader may fire: it heard of a quorum within its lease. It must be quick and is called
-	// without a lock of the executor's. Default: always.
+	// LeaseHeld says whether the leader may fire: it heard of a quorum within its lease. It must be quick, and Take
+	// calls it under the executor's lock. Default: always.
 	LeaseHeld func() bool
 	// Limiter bounds what is dispatched; may be nil.
 	Limiter Limiter

@@ -294,3 +294,26 @@ func TestFollowInATurn(t *testing.T) {
 		t.Fatalf("took %v", ids(got))
 	}
 }
+
+// Take asked for the lease before it waited for the lock and read the clock. A process that stalled in between started
+// a delivery long after its lease had ended, and after the next leader had delivered the same timer.
+func TestLeaseEndsDuringATake(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	b.lead(1)
+	b.table.schedule("a", "q", b.millis(), 60_000, b.millis())
+	b.settle()
+	clock := b.loop.clock.now
+	b.loop.clock.now = func() time.Time {
+		b.pass(time.Second)
+		b.lease = false
+		return clock()
+	}
+	if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 {
+		t.Fatalf("took %v after the end of the lease", ids(got))
+	}
+	b.loop.clock.now, b.lease = clock, true
+	if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 1 {
+		t.Fatalf("took %v with a new lease, want a", ids(got))
+	}
+}

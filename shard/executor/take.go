@@ -43,13 +43,10 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	if max <= 0 || !e.firing.Load() {
 		return Taken{}
 	}
-	if !e.o.LeaseHeld() {
-		e.retryIn(e.loop.clock.read(), leaseRetry)
-		return Taken{}
-	}
 	e.mu.Lock()
 	now := e.loop.clock.read()
-	if e.stopped() {
+	// The deliveries start at now, so the lease is checked after that: any stall before it may have outlasted the lease.
+	if e.stopped() || !e.o.LeaseHeld() {
 		e.mu.Unlock()
 		e.retryIn(now, leaseRetry)
 		return Taken{}
