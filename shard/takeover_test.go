@@ -95,6 +95,45 @@ func TestTakeOverFromALeaderThatAnotherHears(t *testing.T) {
 	}, overNetwork(t, &network))
 }
 
+// A leader is replaced while its Raft loop waits for the disk. Only that loop acted on a later term, so the old leader
+// dispatched beside the next one for the rest of its lease.
+func TestTakeOverFromALeaderWhoseLoopWaits(t *testing.T) {
+	t.Parallel()
+	for _, story := range []struct {
+		name string
+		// cut keeps the candidate's requests from the old leader, which then has only the third replica's answers.
+		cut bool
+		// overlap is how long both may dispatch.
+		overlap time.Duration
+	}{
+		{name: "it is asked for its vote"},
+		{name: "it gets an answer with a later term", cut: true, overlap: 210 * time.Millisecond}, // two heartbeats
+	} {
+		t.Run(story.name, func(t *testing.T) {
+			t.Parallel()
+			var network *memnet.Network
+			inBubble(t, 3, func(t *testing.T, c *cluster) {
+				_, last, first := c.replaced(func(old *node) {
+					defer network.HealAll()
+					release := old.log.stall()
+					defer release()
+					old.wg.Go(func() { _, _ = old.shard.Propose(t.Context(), []*raftfsm.Command{after("a", time.Hour)}) })
+					time.Sleep(10 * time.Millisecond)
+					next := c.others(old)[0]
+					if story.cut {
+						network.Cut(old.id, next.id)
+					}
+					next.shard.PeerLost(t.Context(), old.id)
+					time.Sleep(600 * time.Millisecond)
+				})
+				if both := last.Sub(first); first.IsZero() || both > story.overlap {
+					t.Errorf("both dispatched for %v", both)
+				}
+			}, overNetwork(t, &network))
+		})
+	}
+}
+
 // replaced has timers fall due each millisecond while the leader is replaced. It tells when that began, when the old
 // leader dispatched last, and when another did first.
 func (c *cluster) replaced(how func(old *node)) (began, last, first time.Time) {

@@ -205,6 +205,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 			r.ranking.forget(raft.ServerID(node))
 		})
 	}
+	if t, ok := d.Transport.(termTelling); ok {
+		t.OnTerm(r.lease.noteTerm)
+	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
 	if files, ok := stores.Snapshots.(*snapshotFiles); ok {

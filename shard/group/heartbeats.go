@@ -182,6 +182,7 @@ func (b *Heartbeats) Answer(from string, heartbeat []byte) ([]byte, error) {
 		switch {
 		case l == nil:
 		case kind == claimLeads:
+			l.r.lease.noteTerm(term)
 			agrees = l.follows(node, term, now)
 		case kind == claimMisses:
 			agrees = l.missesToo(node, term, now, awake)

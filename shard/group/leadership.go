@@ -237,7 +237,12 @@ func (l *leadership) watch(term uint64) {
 // the leader now.
 func (r *replica) Holds() bool {
 	t := r.leadership.term.Load()
-	return t != nil && !r.leadership.transferring.Load() && r.lease.held(t.epoch)
+	if t == nil || r.leadership.transferring.Load() {
+		return false
+	}
+	// Raft announces that it has stepped down only after it has stored its vote, which may have elected the next leader.
+	term, leads := leadsTerm(r.raft.Load())
+	return leads && term == t.epoch && r.lease.held(t.epoch)
 }
 
 // Epoch is that under which this replica leads; 0 if it does not.

@@ -29,6 +29,9 @@ type lease struct {
 	majority time.Time
 	// changed is closed when majority moves on; nil until somebody waits for that.
 	changed chan struct{}
+	// rival is the later term that was heard of last, rivalSince when that was first.
+	rival      uint64
+	rivalSince time.Time
 }
 
 // always is when a leader has last heard of itself.
@@ -77,6 +80,19 @@ func (l *lease) forget(address raft.ServerAddress) {
 	l.count()
 }
 
+// noteTerm takes down the term of another replica's message. A later term than the leader's suspends the lease at once:
+// a successor may be about to act, and Raft's loop may be waiting for the disk or the CPU.
+//
+// The lease is not ended for good, because Raft may ignore the message and go on leading, as when a removed replica asks
+// for a vote. It is suspended for its own length, so that afterwards only newer answers count.
+func (l *lease) noteTerm(term uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if term > l.term && term != l.rival {
+		l.rival, l.rivalSince = term, l.now()
+	}
+}
+
 // count computes majority. Called with mu held.
 func (l *lease) count() {
 	heard := make([]time.Time, 0, 8)
@@ -101,13 +117,16 @@ func (l *lease) count() {
 	}
 }
 
-// held says whether a majority has been in contact, in the term, within the lease.
+// held says whether a majority has been in contact, in the term, within the lease, and the lease is not suspended.
 func (l *lease) held(term uint64) bool { return l.heldAt(term, l.now()) }
 
 // heldAt is held at a time that was just read of the lease's clock.
 func (l *lease) heldAt(term uint64, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.rival > term && now.Sub(l.rivalSince) < l.timeout {
+		return false
+	}
 	since := l.majority
 	return l.term == term && !since.IsZero() && now.Sub(since) < l.timeout && now.Round(0).Sub(since.Round(0)) < l.timeout
 }

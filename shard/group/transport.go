@@ -14,6 +14,11 @@ type breaking interface {
 	OnBroken(f func(node raft.ServerAddress))
 }
 
+// termTelling is a transport that tells the terms of requests as they arrive, before they wait for Raft's loop.
+type termTelling interface {
+	OnTerm(f func(term uint64))
+}
+
 // contactTransport notes for the lease what is answered. Heartbeats that arrive go to Raft's own loop: beside it, as
 // Raft's fast path would have it, they change the term without the loop's knowledge.
 type contactTransport struct {
@@ -83,6 +88,7 @@ func (t *contactTransport) answered(
 ) {
 	switch {
 	case resp.Term > args.Term:
+		t.r.lease.noteTerm(resp.Term)
 		signal(t.r.reads) // Raft v1.8.0 does not look at the term in the answer to a heartbeat, but for a round of reads
 	case resp.Success:
 		t.r.lease.note(id, args.Term, sent)

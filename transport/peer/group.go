@@ -27,6 +27,7 @@ type groupTransport struct {
 	cancel    context.CancelCauseFunc
 	wake      chan struct{} // holds at most one signal for the feeder
 	onBroken  atomic.Pointer[func(node raft.ServerAddress)]
+	onTerm    atomic.Pointer[func(term uint64)]
 	minLogEnd atomic.Pointer[logEnd]
 
 	mu      sync.Mutex
@@ -245,6 +246,24 @@ func (g *groupTransport) InstallSnapshot(
 // OnBroken sets a function that is called as soon as the connection to a node breaks, before any redial. It is not
 // called if the node has reconnected already. It must not block.
 func (g *groupTransport) OnBroken(f func(node raft.ServerAddress)) { g.onBroken.Store(&f) }
+
+// OnTerm sets a function that is called with the term of each append and vote request as soon as it arrives, before it
+// waits for Raft. It must not block.
+func (g *groupTransport) OnTerm(f func(term uint64)) { g.onTerm.Store(&f) }
+
+// tellTerm calls that function. A pre-vote names a term that has not begun, and perhaps never will.
+func (g *groupTransport) tellTerm(request any) {
+	f := g.onTerm.Load()
+	if f == nil {
+		return
+	}
+	switch r := request.(type) {
+	case *raft.AppendEntriesRequest:
+		(*f)(r.Term)
+	case *raft.RequestVoteRequest:
+		(*f)(r.Term)
+	}
+}
 
 // Campaign makes the replica stand for election at once, as TimeoutNow from a leader would. It returns when Raft has
 // taken it.

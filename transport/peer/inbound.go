@@ -42,6 +42,7 @@ func (c *conn) serveRaft(h header, timeout time.Duration, body []byte) error {
 		c.respondError(h, c.mux.noGroup(h.group))
 		return nil
 	}
+	g.tellTerm(command)
 	if err := g.checkCandidate(command); err != nil {
 		c.respondError(h, err)
 		return nil

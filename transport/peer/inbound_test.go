@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -89,6 +90,33 @@ func TestUnansweredRequestsGiveWay(t *testing.T) {
 			if err := g.AppendEntries("", "b", entries(i, 10), &resp); err != nil || resp.LastLog != i {
 				t.Errorf("after late answers: %+v, %v", resp, err)
 			}
+		}
+	})
+}
+
+// A group learns the terms of appends and vote requests even if Raft takes none of them. It does not learn that of a
+// pre-vote, or any replica that misses its leader would stop that leader from firing.
+func TestOnTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := two(t, memnet.New(), nil)
+		defer b.stop()
+		defer a.stop()
+		var mu sync.Mutex
+		var told []uint64
+		b.m.Group(1).(*groupTransport).OnTerm(func(term uint64) {
+			mu.Lock()
+			defer mu.Unlock()
+			told = append(told, term)
+		})
+		g := a.m.Group(1).(*groupTransport)
+		// Nobody answers, so each call times out.
+		_ = g.AppendEntries("", "b", &raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{})
+		_ = g.RequestPreVote("", "b", &raft.RequestPreVoteRequest{Term: 4}, &raft.RequestPreVoteResponse{})
+		_ = g.RequestVote("", "b", &raft.RequestVoteRequest{Term: 5}, &raft.RequestVoteResponse{})
+		mu.Lock()
+		defer mu.Unlock()
+		if want := []uint64{3, 5}; !slices.Equal(told, want) {
+			t.Errorf("told of the terms %v, want %v", told, want)
 		}
 	})
 }
