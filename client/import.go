@@ -25,7 +25,9 @@ func (b *ops) importOne(status *TimerStatus) *op {
 	if status.State == Paused {
 		retryDue = status.RetryDue
 	}
-	if status.Attempt > 0 && retryDue.After(t.Due) {
+	backsOff := status.Attempt > 0 || !status.RetryDue.IsZero() // the latter if it was imported in its back-off before
+	frozen := status.Frozen || status.TimeLeft != 0
+	if backsOff && !frozen && retryDue.After(t.Due) {
 		if ruleDue.IsZero() && t.Repeat.set() {
 			ruleDue = t.Due
 		}
@@ -38,8 +40,9 @@ func (b *ops) importOne(status *TimerStatus) *op {
 		RuleDue:  optionalTime(ruleDue),
 		Fired:    status.Fired,
 		DeadRuns: status.DeadRuns,
+		Backoff:  backsOff && t.Repeat.set(),
 	}
-	if status.Frozen || status.TimeLeft != 0 {
+	if frozen {
 		state.TimeLeft = durationpb.New(status.TimeLeft)
 	}
 	if k := status.Skipped; k != (Skipped{}) {

@@ -208,7 +208,8 @@ type TimerStatus struct {
 	// window, or the run that follows a FireNow.
 	RuleDue time.Time
 	// RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is zero
-	// unless the timer is paused, is not frozen, and has a failed attempt.
+	// unless the timer is paused, is not frozen, and has a failed attempt. A recurring timer that was imported in a
+	// back-off has no failed attempt, so it shows RetryDue in every state until its next attempt ends.
 	RetryDue time.Time
 	// Finished is when the timer was acked, cancelled, expired or died. It is zero while the timer is not finished.
 	Finished time.Time

@@ -91,6 +91,42 @@ func TestImportKeepsTheBackoffOfAPausedTimer(t *testing.T) {
 	}
 }
 
+// An apply took the imported retry of a recurring timer for a run that had outstayed its window, and made it due at once.
+func TestApplyKeepsAnImportedBackoff(t *testing.T) {
+	t.Parallel()
+	c, ctx := newTestCluster(t, 1), t.Context()
+	c.startAll(1)
+	cl := c.client()
+	busy := func(context.Context, client.Delivery) error { return client.RetryAfter(errors.New("busy"), time.Hour) }
+	for _, id := range []string{"pending", "paused", "frozen"} {
+		timer := client.Timer{ID: id, Queue: id, Repeat: client.Repeat{Cron: "* * * * * *"}}
+		must(cl.Apply(ctx, timer))
+		workUntil(t, cl, id, busy, func() error {
+			if must(cl.Get(ctx, id)).Attempt == 0 {
+				return errors.New("no attempt has failed yet")
+			}
+			return nil
+		})()
+		retry := must(cl.Get(ctx, id)).NextDue
+		if id != "pending" {
+			must(cl.Pause(ctx, id, client.Pause{Freeze: id == "frozen"}))
+		}
+		for range 2 { // the second export shows no failed attempt
+			exported := must(cl.Get(ctx, id))
+			must(cl.Cancel(ctx, id))
+			must(cl.Import(ctx, []client.TimerStatus{exported}))
+		}
+		timer.Repeat.Except = "2100-01-01"
+		must(cl.Apply(ctx, timer))
+		if id != "pending" {
+			must(cl.Resume(ctx, id, client.Change{}))
+		}
+		if got := must(cl.Get(ctx, id)).NextDue; got.Before(retry) {
+			t.Errorf("%s: due %v before the end of its back-off", id, retry.Sub(got))
+		}
+	}
+}
+
 // An import lost the local time and the bound of a paused timer, and added the window to a due time that was placed in it.
 func TestImportGivesTheSameTimers(t *testing.T) {
 	t.Parallel()

@@ -7,8 +7,8 @@ import (
 )
 
 // An exported timer is more than its settings: it may be paused or frozen, have a touch's bound, have its place in a
-// window, and have counted runs. No series of ordinary commands rebuilds all of that, and the timer could fire between
-// two of them. A Schedule therefore carries the state (logv1.Imported), and the timer is created with it.
+// window, back off, and have counted runs. No series of ordinary commands rebuilds all of that, and the timer could fire
+// between two of them. A Schedule therefore carries the state (logv1.Imported), and the timer is created with it.
 
 // validImported checks the state that a schedule carries.
 func (s *state) validImported(m *logv1.Schedule) *Result {
@@ -22,6 +22,8 @@ func (s *state) validImported(m *logv1.Schedule) *Result {
 		return invalid("imported.bound", "%d; the years 1 to 9999 are allowed, for a timer that fires once", in.BoundMs)
 	case in.Fired < 0 || in.DeadRuns < 0 || in.DeadRuns > in.Fired, repeat.GetMaxCount() > 0 && in.Fired >= repeat.MaxCount:
 		return invalid("imported.fired", "%d runs, %d of them dead; fewer than max_count are allowed", in.Fired, in.DeadRuns)
+	case in.Backoff && repeat == nil:
+		return invalid("imported.backoff", "only with a repeat")
 	case !in.Placed:
 		return nil
 	case in.TickMs < minDueMillis || in.TickMs > maxDueMillis:
@@ -62,6 +64,7 @@ func (s *state) takeImported(m *logv1.Schedule) {
 		r.TickMs = in.TickMs
 	}
 	r.Fired, r.DeadRuns = in.Fired, in.DeadRuns
+	r.ImportedBackoff = in.Backoff
 	if in.Skipped != nil {
 		r.Skipped = in.Skipped
 		r.Skipped.LastMs = s.now()

@@ -140,6 +140,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	ended := false
 	switch {
 	case repeat == nil || !fresh:
+	case x.Frozen && repeat.ImportedBackoff: // only the back-off was frozen, so the run keeps its time on the rule
 	case x.Frozen:
 		repeat.TickMs, repeat.BacklogMs = due, 0
 		s.markResumed(repeat)
@@ -154,6 +155,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 		}
 		f.skip(t, e, n)
 		s.markArmed(repeat, n.TickMs)
+		repeat.ImportedBackoff = false // it is over, and the misfire policy may have dropped its run
 		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
 	}
 	if ended {

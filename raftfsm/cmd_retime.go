@@ -33,9 +33,13 @@ func (e *edit) ruleTime(now int64) int64 {
 // firedByHand says that the timer is busy with an extra run that a client asked for. Its tick is the run after that.
 func (e *edit) firedByHand() bool { return e.body.due < e.extra.Repeat.TickMs }
 
+// hasFailed says that an attempt of the present run has failed, here or before an import. The timer is then due at the
+// end of a back-off, which no rule, window or calendar may bring forward.
+func (e *edit) hasFailed() bool { return e.record.attempt > 0 || e.extra.Repeat.ImportedBackoff }
+
 // runHasCome says that the run at the tick has come, and only waits for its place in the window, a consumer or a retry.
 func (e *edit) runHasCome(now int64) bool {
-	return e.extra.Repeat.TickMs <= e.ruleTime(now) || e.record.attempt > 0 && !e.firedByHand()
+	return e.extra.Repeat.TickMs <= e.ruleTime(now) || e.hasFailed() && !e.firedByHand()
 }
 
 // setDue makes the timer due at an instant. A frozen timer gets the time left that goes with it.
@@ -64,7 +68,7 @@ func (e *edit) retime(c timeChange, now int64) bool {
 		if c.newPeriod {
 			r.StartMs = r.TickMs
 		}
-		if last := max(from, e.lastInWindow()); e.record.attempt == 0 && e.body.due > last {
+		if last := max(from, e.lastInWindow()); !e.hasFailed() && e.body.due > last {
 			e.setDue(last) // the window has shrunk
 		}
 		return true

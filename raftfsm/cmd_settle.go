@@ -43,6 +43,9 @@ func (s *state) accept(e *edit, due int64) {
 // renew forgets the failed attempts.
 func (e *edit) renew() {
 	e.record.attempt, e.body.lastError, e.extra.Failures = 0, "", nil
+	if r := e.extra.Repeat; r != nil {
+		r.ImportedBackoff = false
+	}
 }
 
 // keepLeft notes how much time is left of a timer that is frozen.

@@ -312,9 +312,9 @@ func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
 	if !ok || tick >= r.TickMs || e.extra.Frozen { // the time left of a frozen timer is right by any clock
 		return r.StartMs != start
 	}
-	busy := e.record.attempt > 0 || e.firedByHand()
+	busy := e.hasFailed() || e.firedByHand()
 	r.RewoundMs = armed.AfterMs
-	if e.record.attempt > 0 && !e.firedByHand() {
+	if e.hasFailed() && !e.firedByHand() {
 		r.RewoundMs = r.TickMs
 	}
 	r.TickMs, r.Armed = tick, armedAt(tick, now)
@@ -330,10 +330,22 @@ func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
 		e.setDue(tick) // the window does not move a time that a client chose
 	case !busy:
 		e.setDue(place(tick, e.lastInWindow()))
-	case e.body.due > now: // the run that has begun goes on now, as if it had been fired by hand
-		e.setDue(now)
+	case e.body.due > now:
+		e.rewindBegunRun(now)
 	}
 	return true
+}
+
+// rewindBegunRun has a run that began under a clock which was ahead go on as if it had been fired by hand now. Its
+// back-off counts from now. An imported back-off stays, because nothing says when it began.
+func (e *edit) rewindBegunRun(now int64) {
+	switch failure := e.lastFailure(); {
+	case failure != nil:
+		backoff := max(0, e.record.nextDue-failure.AtMs)
+		e.body.due, e.record.nextDue = now, now+backoff
+	case !e.extra.Repeat.ImportedBackoff:
+		e.setDue(now)
+	}
 }
 
 // needsRewind says that the clock has gone back from the instant up to which the runs are settled, and that the timer
@@ -380,6 +392,9 @@ func (f *FSM) followCalendars(e *edit, now int64, place placer) bool {
 	r, from := e.extra.Repeat, e.ruleTime(now)
 	if r.Except == "" || max(r.TickMs, e.body.due) <= from {
 		return false
+	}
+	if e.hasFailed() && !e.firedByHand() {
+		return false // the run has come, and only its back-off lies ahead
 	}
 	armed, excluded := armedOf(r), !e.extra.Frozen && f.excluded(r, r.TickMs)
 	switch {

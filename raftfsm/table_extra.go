@@ -295,7 +295,7 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 	}
 	r := x.Repeat
 	switch {
-	case r.Fired != 0 || r.BacklogMs != 0:
+	case r.Fired != 0 || r.BacklogMs != 0 || r.ImportedBackoff:
 		return invalid("repeat", "it has fields that a schedule cannot set")
 	case r.TickMs < minDueMillis || r.TickMs > m.DueMs:
 		return invalid("repeat", "its due time %d is after %d, or before the year 1", r.TickMs, m.DueMs)

@@ -248,6 +248,7 @@ func (t *timer) imported(at interval) {
 	}
 	if t.attempts > 0 {
 		t.attempts = 0
+		t.importedBackoff = t.rule.recurs()
 		t.offset = 0
 		if t.rule.recurs() && t.due.from == t.due.to {
 			t.offset = max(0, t.due.from-t.run) // the run keeps its time by the rule, and is due when its retry was

@@ -19,6 +19,13 @@ type recurrence struct {
 	chosen interval
 	// judged is the earliest instant at which the misfire policy may have been applied to the run; 0 if it has not been.
 	judged millis
+	// importedBackoff says that the run had failed before an import, and is due when its retry was.
+	importedBackoff bool
+}
+
+// awaitsImportedRetry says that such a run is not due yet at an instant. Until then it stays as it is, as any retry does.
+func (t *timer) awaitsImportedRetry(at millis) bool {
+	return t.importedBackoff && (t.frozen || t.nextDue().from > at)
 }
 
 // awaitRun says that the next run is one of the candidates.
@@ -45,7 +52,11 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 	if before := t.nextDue(); before.from <= at && t.delivery == nil {
 		t.await(interval{from: before.from, to: min(before.to, at)}, false) // the misfire policy may drop that run at any time
 	}
-	if t.due.contains(due) {
+	switch {
+	case t.due.contains(due) && t.importedBackoff:
+		t.adopt(t.run, due)
+		return true
+	case t.due.contains(due):
 		t.adopt(due-t.offset, due)
 		return true
 	}
@@ -61,16 +72,20 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 	if t.candidates.empty() && t.changed < t.run && t.run < run && !t.rule.skipHolidays {
 		t.await(t.due, true) // nothing but the misfire policy can have moved it
 	}
+	t.importedBackoff = false
 	t.adopt(run, due)
 	return true
 }
 
 // runsByItself are the runs to which the timer may have moved on without a step: past a holiday, or by its misfire policy.
 func (t *timer) runsByItself(h holidays, at millis) interval {
-	if t.due.empty() || t.delivery != nil {
+	if t.due.empty() || t.delivery != nil || t.awaitsImportedRetry(at) {
 		return noInterval
 	}
 	current := t.due.shifted(-t.offset)
+	if t.importedBackoff {
+		current = exactly(t.run)
+	}
 	onHoliday := func(run millis) bool { return t.rule.skipHolidays && h.has(run) }
 	goesOnAt := func(run millis) millis {
 		if onHoliday(run) {
@@ -126,6 +141,7 @@ func (t *timer) finishRun(h holidays, at interval) {
 	}
 	t.delivery = nil
 	t.attempts = 0
+	t.importedBackoff = false
 	t.displaced = 0
 	t.awaitRun(next, at)
 	t.noteChange(at)
@@ -144,7 +160,7 @@ func (t *timer) apply(s settings, h holidays, at interval) {
 	t.changeSettings(s)
 	t.noteChange(at)
 	before := t.copy()
-	if sameRuns || t.attempts > 0 || t.delivery != nil {
+	if sameRuns || t.attempts > 0 || t.delivery != nil || t.awaitsImportedRetry(at.to) {
 		return
 	}
 	at = t.ownTime(at)
@@ -172,7 +188,7 @@ func (t *timer) followCalendar(h holidays, at interval) {
 		return
 	}
 	t.firstRun = noInterval
-	if t.attempts > 0 || t.delivery != nil {
+	if t.attempts > 0 || t.delivery != nil || t.awaitsImportedRetry(at.to) {
 		return
 	}
 	at = t.ownTime(at)

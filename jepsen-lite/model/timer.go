@@ -164,6 +164,7 @@ func (t *timer) ownTime(at interval) interval {
 // reschedule forgets failed attempts and the delivery in flight.
 func (t *timer) reschedule(due, at interval) {
 	t.attempts = 0
+	t.importedBackoff = false
 	t.firstRun = noInterval
 	t.setDue(due, at)
 	t.delivery = nil
@@ -210,7 +211,7 @@ func (t *timer) resume(at interval) {
 		t.frozen = false
 		t.firstRun = noInterval
 		t.setDue(at.plus(t.left), at)
-		if t.attempts == 0 {
+		if t.attempts == 0 && !t.importedBackoff {
 			t.offset = 0
 			t.judged = 0
 		}

@@ -33,6 +33,7 @@ func setImported(s *logv1.Schedule, r *carillonv1.ScheduleRequest) error {
 		TickMs:   first.millis(ceilMillis("imported.rule_due", state.RuleDue)),
 		Fired:    state.Fired + state.DeadRuns, // the log counts all runs
 		DeadRuns: state.DeadRuns,
+		Backoff:  state.Backoff,
 	}
 	if skipped := state.Skipped; skipped != nil {
 		s.Imported.Skipped = &logv1.Skipped{
@@ -71,6 +72,7 @@ func checkImportedFields(r *carillonv1.ScheduleRequest) error {
 	first.forbid("imported.bound", state.Bound != nil && recurs, "only for a timer that fires once")
 	first.forbid("imported.placed", state.Placed && r.Timer.GetDue() == nil, "only with a due time")
 	first.forbid("imported.rule_due", state.RuleDue != nil && !(recurs && state.Placed), "only with a repeat, and placed")
+	first.forbid("imported.backoff", state.Backoff && !recurs, "only with a repeat")
 	return first.err
 }
 

@@ -53,6 +53,9 @@ func TimerStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 	} else if record.Attempt > 0 && !record.Extra.GetFrozen() {
 		status.RetryDue = Timestamp(record.NextDue)
 	}
+	if record.Attempt == 0 && record.Extra.GetRepeat().GetImportedBackoff() { // nothing else tells the next import of it
+		status.RetryDue = Timestamp(record.NextDue)
+	}
 	status.Timer.Retry = &carillonv1.RetryPolicy{
 		Lease:          Duration(record.Retry.Lease),
 		InitialBackoff: Duration(record.Retry.InitialBackoff),

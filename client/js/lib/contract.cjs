@@ -624,6 +624,7 @@ const MESSAGES = {
     fired: "int",
     deadRuns: "int",
     skipped: "Skipped?",
+    backoff: "bool",
   },
   Skipped: {
     overlap: "int",

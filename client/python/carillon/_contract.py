@@ -628,6 +628,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "fired": "int",
         "dead_runs": "int",
         "skipped": "Skipped?",
+        "backoff": "bool",
     },
     "Skipped": {
         "overlap": "int",

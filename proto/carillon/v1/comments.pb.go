@@ -528,7 +528,7 @@ func Comment(name string) string {
 	case "carillon.v1.TimerStatus.rule_due":
 		return "RuleDue is the time of a repeat's present run by its rule, if that is not the due time: the start of its window, or the run that follows a FireNow."
 	case "carillon.v1.TimerStatus.retry_due":
-		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt."
+		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported in a back-off has no failed attempt, so it shows retry_due in every state until its next attempt ends; if it is frozen, as if resumed now."
 	case "carillon.v1.TimerStatus.finished":
 		return "Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."
 	case "carillon.v1.TimerStatus.retrying":
@@ -599,6 +599,8 @@ func Comment(name string) string {
 		return "Placed says that the timer's due time is exact: no window is added to it, and it may lie outside of a repeat's start and end. It needs a due time."
 	case "carillon.v1.ImportedState.rule_due":
 		return "RuleDue, only with placed, and fired, dead_runs and skipped are those of TimerStatus. They need a repeat."
+	case "carillon.v1.ImportedState.backoff":
+		return "Backoff says that the due time, or time_left, is the end of a back-off, which no apply and no change of a calendar brings forward. It needs a repeat."
 	case "carillon.v1.ScheduleResponse.due":
 		return "Due is the absolute due time in whole milliseconds."
 	case "carillon.v1.ScheduleResponse.kept":

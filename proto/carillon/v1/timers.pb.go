@@ -1301,7 +1301,8 @@ type TimerStatus struct {
 	// run that follows a FireNow.
 	RuleDue *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
 	// RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset
-	// unless the timer is paused, is not frozen, and has a failed attempt.
+	// unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported in a back-off has no
+	// failed attempt, so it shows retry_due in every state until its next attempt ends; if it is frozen, as if resumed now.
 	RetryDue *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=retry_due,json=retryDue,proto3" json:"retry_due,omitempty"`
 	// Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished.
 	Finished *timestamppb.Timestamp `protobuf:"bytes,35,opt,name=finished,proto3" json:"finished,omitempty"`
@@ -2008,10 +2009,13 @@ type ImportedState struct {
 	// and end. It needs a due time.
 	Placed bool `protobuf:"varint,4,opt,name=placed,proto3" json:"placed,omitempty"`
 	// RuleDue, only with placed, and fired, dead_runs and skipped are those of TimerStatus. They need a repeat.
-	RuleDue       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
-	Fired         int64                  `protobuf:"varint,6,opt,name=fired,proto3" json:"fired,omitempty"`
-	DeadRuns      int64                  `protobuf:"varint,7,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
-	Skipped       *Skipped               `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	RuleDue  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
+	Fired    int64                  `protobuf:"varint,6,opt,name=fired,proto3" json:"fired,omitempty"`
+	DeadRuns int64                  `protobuf:"varint,7,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Skipped  *Skipped               `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Backoff says that the due time, or time_left, is the end of a back-off, which no apply and no change of a calendar
+	// brings forward. It needs a repeat.
+	Backoff       bool `protobuf:"varint,9,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2100,6 +2104,13 @@ func (x *ImportedState) GetSkipped() *Skipped {
 		return x.Skipped
 	}
 	return nil
+}
+
+func (x *ImportedState) GetBackoff() bool {
+	if x != nil {
+		return x.Backoff
+	}
+	return false
 }
 
 type ScheduleResponse struct {
@@ -4607,7 +4618,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"keep_first\x18\x06 \x01(\bR\tkeepFirst\x12/\n" +
 	"\x05slack\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
 	"\x04plan\x18\b \x01(\bR\x04plan\x126\n" +
-	"\bimported\x18\x14 \x01(\v2\x1a.carillon.v1.ImportedStateR\bimported\"\xc3\x02\n" +
+	"\bimported\x18\x14 \x01(\v2\x1a.carillon.v1.ImportedStateR\bimported\"\xdd\x02\n" +
 	"\rImportedState\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x126\n" +
 	"\ttime_left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\btimeLeft\x120\n" +
@@ -4616,7 +4627,8 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\brule_due\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aruleDue\x12\x14\n" +
 	"\x05fired\x18\x06 \x01(\x03R\x05fired\x12\x1b\n" +
 	"\tdead_runs\x18\a \x01(\x03R\bdeadRuns\x12.\n" +
-	"\askipped\x18\b \x01(\v2\x14.carillon.v1.SkippedR\askipped\"\xef\x02\n" +
+	"\askipped\x18\b \x01(\v2\x14.carillon.v1.SkippedR\askipped\x12\x18\n" +
+	"\abackoff\x18\t \x01(\bR\abackoff\"\xef\x02\n" +
 	"\x10ScheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +

@@ -956,9 +956,11 @@ type Imported struct {
 	DueMs  int64 `protobuf:"varint,6,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
 	TickMs int64 `protobuf:"varint,7,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
 	// Fired, dead_runs and skipped are those of Repeat.
-	Fired         int64    `protobuf:"varint,8,opt,name=fired,proto3" json:"fired,omitempty"`
-	DeadRuns      int64    `protobuf:"varint,9,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
-	Skipped       *Skipped `protobuf:"bytes,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Fired    int64    `protobuf:"varint,8,opt,name=fired,proto3" json:"fired,omitempty"`
+	DeadRuns int64    `protobuf:"varint,9,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Skipped  *Skipped `protobuf:"bytes,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Backoff becomes imported_backoff of Repeat.
+	Backoff       bool `protobuf:"varint,11,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1061,6 +1063,13 @@ func (x *Imported) GetSkipped() *Skipped {
 		return x.Skipped
 	}
 	return nil
+}
+
+func (x *Imported) GetBackoff() bool {
+	if x != nil {
+		return x.Backoff
+	}
+	return false
 }
 
 // Touch has the fields of carillon.v1.ScheduleRequest, and the leader's clock.
@@ -2785,9 +2794,12 @@ type Repeat struct {
 	Armed *Armed `protobuf:"bytes,34,opt,name=armed,proto3" json:"armed,omitempty"`
 	// RewoundMs is how far the runs had been settled when the clock was set back and the timer was re-armed; 0 if that never
 	// happened. If the clock jumps forward beyond it again, those runs are not caught up with a second time.
-	RewoundMs     int64 `protobuf:"varint,35,opt,name=rewound_ms,json=rewoundMs,proto3" json:"rewound_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RewoundMs int64 `protobuf:"varint,35,opt,name=rewound_ms,json=rewoundMs,proto3" json:"rewound_ms,omitempty"`
+	// ImportedBackoff says that the present run had failed before the timer was imported. The timer counts no failed attempt,
+	// but its due time is the end of a back-off, and no place in a window.
+	ImportedBackoff bool `protobuf:"varint,36,opt,name=imported_backoff,json=importedBackoff,proto3" json:"imported_backoff,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Repeat) Reset() {
@@ -3014,6 +3026,13 @@ func (x *Repeat) GetRewoundMs() int64 {
 		return x.RewoundMs
 	}
 	return 0
+}
+
+func (x *Repeat) GetImportedBackoff() bool {
+	if x != nil {
+		return x.ImportedBackoff
+	}
+	return false
 }
 
 // Armed records that the next run of a recurring timer follows from its rule, so that a leader may compute it again when a
@@ -6294,7 +6313,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05apply\x18\x13 \x01(\v2\x15.carillonlog.v1.ApplyB\x04\x88\xb5\x18\x03R\x05apply\x12'\n" +
 	"\fout_revision\x18\x14 \x01(\x04B\x04\x88\xb5\x18\x03R\voutRevision\x12\x18\n" +
 	"\x04hold\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\x04hold\x12:\n" +
-	"\bimported\x18\x1e \x01(\v2\x18.carillonlog.v1.ImportedB\x04\x88\xb5\x18\x04R\bimported\"\x9c\x02\n" +
+	"\bimported\x18\x1e \x01(\v2\x18.carillonlog.v1.ImportedB\x04\x88\xb5\x18\x04R\bimported\"\xb6\x02\n" +
 	"\bImported\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x16\n" +
 	"\x06frozen\x18\x02 \x01(\bR\x06frozen\x12\x17\n" +
@@ -6306,7 +6325,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05fired\x18\b \x01(\x03R\x05fired\x12\x1b\n" +
 	"\tdead_runs\x18\t \x01(\x03R\bdeadRuns\x121\n" +
 	"\askipped\x18\n" +
-	" \x01(\v2\x17.carillonlog.v1.SkippedR\askipped\"v\n" +
+	" \x01(\v2\x17.carillonlog.v1.SkippedR\askipped\x12\x18\n" +
+	"\abackoff\x18\v \x01(\bR\abackoff\"v\n" +
 	"\x05Touch\x12\x1e\n" +
 	"\vmax_wait_ms\x18\x01 \x01(\x03R\tmaxWaitMs\x12\x1d\n" +
 	"\n" +
@@ -6448,7 +6468,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\x9e\a\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\xcf\a\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -6482,7 +6502,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\bstart_by\x18! \x01(\rB\x04\x88\xb5\x18\x04R\astartBy\x121\n" +
 	"\x05armed\x18\" \x01(\v2\x15.carillonlog.v1.ArmedB\x04\x88\xb5\x18\x04R\x05armed\x12#\n" +
 	"\n" +
-	"rewound_ms\x18# \x01(\x03B\x04\x88\xb5\x18\x04R\trewoundMs\"X\n" +
+	"rewound_ms\x18# \x01(\x03B\x04\x88\xb5\x18\x04R\trewoundMs\x12/\n" +
+	"\x10imported_backoff\x18$ \x01(\bB\x04\x88\xb5\x18\x04R\x0fimportedBackoff\"X\n" +
 	"\x05Armed\x12\x17\n" +
 	"\atick_ms\x18\x01 \x01(\x03R\x06tickMs\x12\x19\n" +
 	"\bafter_ms\x18\x02 \x01(\x03R\aafterMs\x12\x1b\n" +
