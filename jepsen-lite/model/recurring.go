@@ -105,6 +105,21 @@ func (t *timer) runsByItself(h holidays, at millis) interval {
 	return interval{from: current.from, to: last}
 }
 
+// alsoOffHoliday makes a change that counts from the due time. The leader may move a run off a holiday at any time before it
+// is due, so also between the last comparison and the change.
+func (t *timer) alsoOffHoliday(h holidays, at interval, change func(*timer)) {
+	rearmed := t.copy()
+	run := t.due.from - t.offset
+	begun := t.attempts > 0 || t.importedBackoff || t.delivery != nil
+	mayMove := t.rule.skipHolidays && !begun && !t.frozen && !t.due.empty() && h.has(run)
+	change(t)
+	if mayMove {
+		rearmed.awaitRun(exactly(t.rule.next(run, h)), at)
+		change(rearmed)
+		t.orElse(rearmed)
+	}
+}
+
 func (t *timer) adopt(run, due millis) {
 	if t.judged != 0 && run != t.run {
 		t.judged = t.judgedByRule() + t.window // the policy has judged by the offset of the run that it has dropped

@@ -53,7 +53,7 @@ func startJob(ctx context.Context, r *run, t *tenant) error {
 		case j.action == "resume" && tm.state == paused:
 			tm.resume(at)
 		case j.action == "move":
-			tm.moveBy(by, at)
+			tm.alsoOffHoliday(t.holidays, at, func(tm *timer) { tm.moveBy(by, at) })
 		}
 		if tm.version != before.version {
 			j.changes = append(j.changes, change{before: before, version: tm.version})

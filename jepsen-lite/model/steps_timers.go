@@ -291,7 +291,7 @@ func pause(ctx context.Context, r *run, t *tenant) error {
 	request := &carillonv1.PauseRequest{Namespace: t.namespace, Id: tm.id, Freeze: r.chance(0.5), RequestId: r.newName("request")}
 	response, at, err := call(ctx, r, carillonv1.TimersClient.Pause, request)
 	remember(r, t, carillonv1.TimersClient.Pause, request, response, err)
-	tm.pause(request.Freeze, nil, at)
+	tm.alsoOffHoliday(t.holidays, at, func(tm *timer) { tm.pause(request.Freeze, nil, at) })
 	return err
 }
 
