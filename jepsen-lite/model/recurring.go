@@ -15,8 +15,9 @@ type recurrence struct {
 	candidates interval
 	// displaced is the earliest run that an apply has taken away since the last one fired; a later apply may bring it back.
 	displaced millis
-	// chosen is a run that a client has set and a holiday may have displaced; it comes back with its day.
-	chosen interval
+	// chosen is a run that a client has set and a holiday may have displaced; it comes back with its day. There are several
+	// if the list does not show whether an undo has taken a move back.
+	chosen []interval
 	// judged is the earliest instant at which the misfire policy may have been applied to the run; 0 if it has not been.
 	judged millis
 	// importedBackoff says that the run had failed before an import, and is due when its retry was.
@@ -212,16 +213,19 @@ func (t *timer) followCalendar(h holidays, at interval) {
 	next := t.runsAfter(h, interval{from: at.from - t.window, to: at.to}) // a run also comes back while its window is open
 	onGrid := t.candidates.empty() && t.rule.gridPoint(t.run) == t.run
 	if !onGrid && t.candidates.empty() {
-		t.chosen = t.due.shifted(-t.offset)
+		t.chosen = []interval{t.due.shifted(-t.offset)}
 	}
 	if t.state == pending && onGrid && run.from > at.to {
 		t.awaitRun(next, at)
-		if t.chosen.to > at.from {
-			displaced := t.copy()
-			displaced.awaitRun(t.runsAfter(h, t.chosen), at)
-			before.due, before.offset = t.chosen, 0
-			before.otherwise, displaced.otherwise = displaced, nil
-			t.otherwise = before
+		for _, chosen := range t.chosen {
+			if chosen.to <= at.from {
+				continue
+			}
+			back, displaced := before.copy(), t.copy()
+			displaced.awaitRun(t.runsAfter(h, chosen), at)
+			back.due, back.offset = chosen, 0
+			back.otherwise, displaced.otherwise = displaced, nil
+			t.orElse(back)
 		}
 		return
 	}

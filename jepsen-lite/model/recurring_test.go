@@ -18,12 +18,40 @@ func TestAMoveMayFindARunOffItsHoliday(t *testing.T) {
 		tm := newTimer("a", settings{rule: rule{start: today, every: hour, skipHolidays: true}}, noInterval)
 		tm.reschedule(exactly(chosen), at)
 		tm.alsoOffHoliday(h, at, func(tm *timer) { tm.moveBy(by, at) })
-		got := false
-		for possible := tm; possible != nil; possible = possible.otherwise {
-			got = got || possible.copy().locate(due, h, at.to)
-		}
-		if got != want {
+		if got := tm.mayBeDue(due, h, at.to); got != want {
 			t.Errorf("due %s is allowed: %v, want %v", show(due), got, want)
 		}
 	}
+}
+
+// A job moved a run onto a holiday, and re-arming put it back where it had been. The list then does not show whether the undo
+// has taken the move back, and the model assumed that it had. But if not, no calendar brings the run before the job's time.
+func TestAnUndoMayLeaveATimeThatAHolidayHides(t *testing.T) {
+	t.Parallel()
+	const today = 20_000 * day
+	const first = today + 2*day
+	at := exactly(today + hour)
+	for due, want := range map[millis]bool{today + 2*hour: true, first: true, today + 3*hour: false} {
+		tenant := newTenant("tenant")
+		tenant.holidays = holidays{today: today, today + day: today}
+		tm := newTimer("a", settings{rule: rule{start: today, every: hour, skipHolidays: true}}, noInterval)
+		tm.adopt(first, first)
+		tenant.timers["a"] = tm
+		before := tm.copy()
+		tm.moveBy(-10*minute, at)
+		tm.adopt(first, first)
+		tenant.undo(&job{action: "move"}, change{before: before, version: tm.version}, at)
+		tm = tenant.timer("a")
+		tm.otherwise = nil // a comparison keeps the first possibility that fits
+		delete(tenant.holidays, today)
+		tm.followCalendar(tenant.holidays, interval{from: at.from + 1, to: at.to + 1})
+		if got := tm.mayBeDue(due, tenant.holidays, at.to); got != want {
+			t.Errorf("due %s is allowed: %v, want %v", show(due), got, want)
+		}
+	}
+}
+
+// mayBeDue says that one of the possibilities of a recurring timer allows a due time.
+func (t *timer) mayBeDue(due millis, h holidays, at millis) bool {
+	return t != nil && (t.copy().locate(due, h, at) || t.otherwise.mayBeDue(due, h, at))
 }

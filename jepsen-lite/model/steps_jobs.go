@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -133,6 +134,10 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		if left.rule.recurs() || left.mayHaveChanged || left.nextDue().from <= at.to+2*second {
 			if left.judged != 0 && c.before.judged == 0 {
 				t.timer(tm.id).judged = left.judged // both outcomes can show the same run, which may be judged already
+			}
+			onHoliday := func(chosen interval) bool { return t.holidays.has(chosen.from) }
+			if left.rule.skipHolidays && slices.ContainsFunc(left.chosen, onHoliday) { // both can show the run after that day
+				t.timer(tm.id).chosen = slices.Concat(t.timer(tm.id).chosen, left.chosen)
 			}
 			t.timer(tm.id).orElse(left) // its rule has moved it, or the cluster cannot rule out a delivery
 		}

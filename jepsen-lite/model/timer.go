@@ -168,7 +168,7 @@ func (t *timer) reschedule(due, at interval) {
 	t.firstRun = noInterval
 	t.setDue(due, at)
 	t.delivery = nil
-	t.chosen = due
+	t.chosen = []interval{due}
 	t.run = due.from
 	t.offset = 0
 	t.judged = 0
