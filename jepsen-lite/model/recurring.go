@@ -62,6 +62,9 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 		return true
 	}
 	run := t.rule.gridPoint(due)
+	if t.importedBackoff && due == t.run {
+		run = due // it is caught up with at its own time, which a client may have chosen
+	}
 	allowed := t.candidates.hull(t.runsByItself(h, at))
 	if allowed.empty() || due-run > t.window || t.rule.skipHolidays && h.forbids(run) {
 		return false

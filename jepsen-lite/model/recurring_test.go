@@ -51,6 +51,22 @@ func TestAnUndoMayLeaveATimeThatAHolidayHides(t *testing.T) {
 	}
 }
 
+// Once its back-off is over, catching up gives an imported run its own time again. The model looked for that on the grid.
+func TestAnImportedRetryMayBeCaughtUpOffTheGrid(t *testing.T) {
+	t.Parallel()
+	const start = 20_000 * day
+	const chosen, retry = start + 7, start + 2*hour
+	for at, want := range map[millis]bool{retry - 1: false, retry + 2*hour: true} {
+		tm := newTimer("a", settings{rule: rule{start: start, every: hour, catchUp: 5}}, noInterval)
+		tm.reschedule(exactly(chosen), exactly(start))
+		tm.nack(exactly(retry-chosen), false, nil, exactly(chosen))
+		tm.imported(exactly(chosen))
+		if got := tm.mayBeDue(chosen, nil, at); got != want {
+			t.Errorf("at %s the run is allowed: %v, want %v", show(at), got, want)
+		}
+	}
+}
+
 // mayBeDue says that one of the possibilities of a recurring timer allows a due time.
 func (t *timer) mayBeDue(due millis, h holidays, at millis) bool {
 	return t != nil && (t.copy().locate(due, h, at) || t.otherwise.mayBeDue(due, h, at))
