@@ -123,8 +123,10 @@ type JSONField struct {
 	Name  string // in JSON
 	Index []int  // in the Go type, for reflect.Value.FieldByIndex
 
-	optional bool // it is left out while it is empty
-	base64   bool // it holds a payload that is not UTF-8
+	key      string // Name in quotes, and a colon
+	optional bool   // it is left out while it is empty
+	payload  bool   // it holds bytes
+	base64   bool   // it holds a payload that is not UTF-8
 }
 
 // jsonForms caches a *jsonForm, which may be nil, for each reflect.Type.
@@ -165,7 +167,14 @@ func newJSONForm(t reflect.Type) *jsonForm {
 		if !ok {
 			panic(fmt.Sprintf("%v has no field %s", t, name))
 		}
-		form.fields = append(form.fields, JSONField{Name: name, Index: field.Index, optional: optional, base64: base64})
+		form.fields = append(form.fields, JSONField{
+			Name:     name,
+			Index:    field.Index,
+			key:      `"` + name + `":`,
+			optional: optional,
+			payload:  field.Type == reflect.TypeFor[[]byte](),
+			base64:   base64,
+		})
 	}
 	return form
 }

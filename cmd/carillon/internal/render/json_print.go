@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -15,45 +17,54 @@ import (
 
 // JSON prints the value on one line.
 func JSON(w io.Writer, value any) error {
-	line := jsonLine{text: make([]byte, 0, usualLineBytes)}
-	line.value(reflect.ValueOf(value))
-	if line.err != nil {
-		return line.err
+	line, err := AppendJSON(make([]byte, 0, usualLineBytes), value)
+	if err != nil {
+		return err
 	}
-	_, err := w.Write(append(line.text, '\n'))
+	_, err = w.Write(line)
 	return err
+}
+
+// AppendJSON appends the line that JSON prints.
+func AppendJSON(to []byte, value any) ([]byte, error) {
+	line := jsonLine{text: to}
+	line.value(reflect.ValueOf(value))
+	return append(line.text, '\n'), line.err
 }
 
 // usualLineBytes is room for a timer with a small payload.
 const usualLineBytes = 1 << 10
 
-// jsonLine is a line that is being written. An export prints millions, so it writes the common values itself, and leaves
-// the rest to encoding/json.
+// jsonLine is a line that is being written. An export prints millions, so it writes the common values itself, without
+// allocating, and leaves the rest to encoding/json.
 type jsonLine struct {
 	text []byte
 	err  error
 }
 
 func (l *jsonLine) value(v reflect.Value) {
-	switch x := v.Interface().(type) {
-	case string:
-		l.quote(x)
-	case int:
-		l.text = strconv.AppendInt(l.text, int64(x), 10)
-	case int64:
-		l.text = strconv.AppendInt(l.text, x, 10)
-	case time.Time:
-		l.quote(Timestamp(x))
-	case time.Duration:
-		l.quote(Duration(x))
-	case *time.Duration:
-		l.quote(Duration(*x))
-	case client.Warnings:
-		l.encode(x.List())
-	case fmt.Stringer:
-		l.quote(x.String())
-	case []byte:
-		l.encode(x)
+	switch v.Type() {
+	case reflect.TypeFor[string]():
+		l.quote(v.String())
+	case reflect.TypeFor[int](), reflect.TypeFor[int64]():
+		l.text = strconv.AppendInt(l.text, v.Int(), 10)
+	case reflect.TypeFor[float64]():
+		l.number(v.Float())
+	case reflect.TypeFor[time.Time]():
+		t, _ := reflect.TypeAssert[time.Time](v)
+		l.text = append(appendTimestamp(append(l.text, '"'), t), '"')
+	case reflect.TypeFor[time.Duration]():
+		l.quote(Duration(time.Duration(v.Int())))
+	case reflect.TypeFor[*time.Duration]():
+		l.value(v.Elem())
+	case reflect.TypeFor[map[string]string]():
+		pairs, _ := reflect.TypeAssert[map[string]string](v)
+		l.pairs(pairs)
+	case reflect.TypeFor[client.Warnings]():
+		warnings, _ := reflect.TypeAssert[client.Warnings](v)
+		l.encode(warnings.List())
+	case reflect.TypeFor[[]byte]():
+		l.encode(v.Bytes())
 	default:
 		l.composite(v)
 	}
@@ -61,6 +72,10 @@ func (l *jsonLine) value(v reflect.Value) {
 
 func (l *jsonLine) composite(v reflect.Value) {
 	switch {
+	case v.Kind() == reflect.Interface && !v.IsNil():
+		l.value(v.Elem())
+	case v.Type().Implements(reflect.TypeFor[fmt.Stringer]()):
+		l.quote(v.Interface().(fmt.Stringer).String())
 	case v.Kind() == reflect.Slice:
 		l.list(v)
 	case v.Kind() == reflect.Pointer && !v.IsNil() && jsonFormOf(v.Type().Elem()) != nil:
@@ -70,6 +85,39 @@ func (l *jsonLine) composite(v reflect.Value) {
 	default:
 		l.encode(v.Interface())
 	}
+}
+
+// number writes a float. encoding/json gives very small and very large ones an exponent.
+func (l *jsonLine) number(x float64) {
+	if x < 1e-6 || x >= 1e21 || math.IsNaN(x) {
+		l.encode(x)
+		return
+	}
+	l.text = strconv.AppendFloat(l.text, x, 'f', -1, 64)
+}
+
+// pairs writes labels or headers, sorted by key.
+func (l *jsonLine) pairs(pairs map[string]string) {
+	if pairs == nil {
+		l.encode(nil)
+		return
+	}
+	const usualPairs = 8
+	keys := make([]string, 0, usualPairs)
+	for key := range pairs {
+		keys = append(keys, key)
+	}
+	slices.Sort(keys)
+	l.text = append(l.text, '{')
+	for i, key := range keys {
+		if i > 0 {
+			l.text = append(l.text, ',')
+		}
+		l.quote(key)
+		l.text = append(l.text, ':')
+		l.quote(pairs[key])
+	}
+	l.text = append(l.text, '}')
 }
 
 func (l *jsonLine) list(v reflect.Value) {
@@ -87,21 +135,21 @@ func (l *jsonLine) list(v reflect.Value) {
 func (l *jsonLine) object(v reflect.Value) {
 	l.text = append(l.text, '{')
 	begin := len(l.text)
-	for _, f := range jsonFormOf(v.Type()).fields {
+	fields := jsonFormOf(v.Type()).fields
+	for i := range fields {
+		f := &fields[i]
 		field := v.FieldByIndex(f.Index)
 		if f.optional && field.IsZero() {
 			continue
 		}
-		isPayload := field.Type() == reflect.TypeFor[[]byte]()
-		if isPayload && (field.Len() == 0 || utf8.Valid(field.Bytes()) == f.base64) {
+		if f.payload && (field.Len() == 0 || utf8.Valid(field.Bytes()) == f.base64) {
 			continue
 		}
 		if len(l.text) > begin {
 			l.text = append(l.text, ',')
 		}
-		l.quote(f.Name)
-		l.text = append(l.text, ':')
-		if isPayload && !f.base64 {
+		l.text = append(l.text, f.key...)
+		if f.payload && !f.base64 {
 			l.quote(string(field.Bytes()))
 		} else {
 			l.value(field)
@@ -112,18 +160,18 @@ func (l *jsonLine) object(v reflect.Value) {
 
 // quote writes a string.
 func (l *jsonLine) quote(text string) {
-	out := append(l.text, '"')
-	for _, c := range []byte(text) {
+	out, copied := append(l.text, '"'), 0
+	for i, c := range []byte(text) {
 		if c < ' ' || c > '~' {
 			l.encode(text)
 			return
 		}
 		if c == '"' || c == '\\' {
-			out = append(out, '\\')
+			out = append(append(out, text[copied:i]...), '\\')
+			copied = i
 		}
-		out = append(out, c)
 	}
-	l.text = append(out, '"')
+	l.text = append(append(out, text[copied:]...), '"')
 }
 
 // encode writes a value as encoding/json does, and escapes the characters that would be commands to a terminal.

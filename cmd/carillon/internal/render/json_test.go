@@ -1,6 +1,7 @@
 package render
 
 import (
+	"encoding/json"
 	"io"
 	"strings"
 	"testing"
@@ -53,6 +54,29 @@ func TestJSONOfATimer(t *testing.T) {
 		var got strings.Builder
 		if err := JSON(&got, timer); err != nil || got.String() != head+want+tail+"\n" {
 			t.Errorf("with the payload %q: got %s, %v, want %s", payload, &got, err, head+want+tail)
+		}
+	}
+}
+
+// The printer writes numbers, labels and times itself, and must agree with the standard library.
+func TestJSONAgreesWithTheStandardLibrary(t *testing.T) {
+	t.Parallel()
+	want := map[string]any{}
+	for _, value := range []any{
+		0.0, -1.5, 2.0, 1.0000001, 1e-6, 1e-7, 1e20, 1e21,
+		map[string]string(nil), map[string]string{}, map[string]string{"b": `\"`, "a\n": "", "": "é"},
+	} {
+		text, _ := json.Marshal(value)
+		want[string(text)] = value
+	}
+	zone := time.FixedZone("", -5*3600)
+	for _, nanos := range []int{0, 999_999, 7_000_000, 120_000_000, 999_999_999} {
+		at := time.Date(2031, 12, 31, 23, 59, 59, nanos, zone)
+		want[at.UTC().Format(`"2006-01-02T15:04:05.000Z07:00"`)] = at
+	}
+	for text, value := range want {
+		if got, err := AppendJSON(nil, value); err != nil || string(got) != text+"\n" {
+			t.Errorf("%v: got %s, %v, want %s", value, got, err, text)
 		}
 	}
 }

@@ -6,15 +6,22 @@ import (
 	"github.com/carillon-timers/carillon/proto/input"
 )
 
-const timestampLayout = "2006-01-02T15:04:05.000Z07:00"
-
 // Timestamp formats a time in UTC, to the millisecond. The zero time is empty.
-func Timestamp(t time.Time) string {
+func Timestamp(t time.Time) string { return string(appendTimestamp(nil, t)) }
+
+func appendTimestamp(to []byte, t time.Time) []byte {
 	if t.IsZero() {
-		return ""
+		return to
 	}
-	return t.UTC().Format(timestampLayout)
+	// Package time writes RFC 3339 several times as fast as any other layout, so the milliseconds are added to that.
+	to = t.UTC().AppendFormat(to, time.RFC3339)
+	millis := t.Nanosecond() / int(time.Millisecond)
+	to[len(to)-len("Z")] = '.'
+	return append(to, digit(millis/100), digit(millis/10), digit(millis), 'Z')
 }
+
+// digit is the last decimal digit of a number.
+func digit(n int) byte { return '0' + byte(n%10) }
 
 // TimestampFrom is Timestamp followed by the distance from now, such as "(in 5m)".
 func TimestampFrom(t, now time.Time) string {
