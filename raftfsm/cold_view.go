@@ -160,6 +160,17 @@ func (f *FSM) readerOf(v *view) *FSM {
 	return f.reader
 }
 
+// newestReader says how to read the timer in a slot of a shared view of a state's table; past is the view's readerOf. What
+// the leader remembers of a slot counts as long as the timer is in it. Called with mu held.
+func (f *FSM) newestReader(past *FSM, of *state, slot uint32) (*FSM, uint32, record) {
+	shared := &past.s.table.view
+	r := shared.at(slot)
+	if f.s == of && f.s.table.isAt(slot, shared, &r) {
+		return f, slot, f.s.table.at(slot)
+	}
+	return past, noSlot, r
+}
+
 // coldDue is dueOf for a cold timer that is not paused. It is called without the lock.
 func (f *FSM) coldDue(c *coldRecord) int64 {
 	if !c.profile.extra || decodeHeader(c.body.extra).leeway() == 0 {

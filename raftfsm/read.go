@@ -142,12 +142,7 @@ func (f *FSM) List(q ListQuery) ListPage { return f.ListAtPace(q, nil) }
 // ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers,
 // to answer in one call (read_survey.go).
 func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
-	if q.Limit <= 0 || q.Limit > MaxPageItems {
-		q.Limit = MaxPageItems
-	}
-	if q.ScanLimit <= 0 || q.ScanLimit > MaxScan {
-		q.ScanLimit = MaxScan
-	}
+	q.applyLimits()
 	if q.After == "" && (q.Count || q.ByTime != nil) {
 		if page, ok := f.survey(q, pace); ok {
 			return page
@@ -158,6 +153,16 @@ func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 		return f.listByTime(q)
 	}
 	return f.listByID(q)
+}
+
+// applyLimits puts the highest value in place of a limit that is missing or too high.
+func (q *ListQuery) applyLimits() {
+	if q.Limit <= 0 || q.Limit > MaxPageItems {
+		q.Limit = MaxPageItems
+	}
+	if q.ScanLimit <= 0 || q.ScanLimit > MaxScan {
+		q.ScanLimit = MaxScan
+	}
 }
 
 // listByID is List in the order in which the table is indexed.
@@ -174,7 +179,7 @@ func (f *FSM) listByID(q ListQuery) (page ListPage) {
 	if !q.Count {
 		page.Timers = []Status{}
 	}
-	stretch := coldStretch
+	stretch := min(coldStretch, q.ScanLimit+1)
 	if q.Filter == nil && !q.Count {
 		stretch = min(stretch, q.Limit+1)
 	}

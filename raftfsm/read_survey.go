@@ -146,19 +146,17 @@ func (s *survey) considerEach(slots iter.Seq[uint32]) {
 	}
 }
 
-// considerSlots considers timers of the table's view. What the leader remembers of a slot counts as long as the timer is
-// in it.
+// considerSlots considers timers of the table's view.
 func (s *survey) considerSlots(slots []uint32) {
 	f := s.f
 	f.locked(func() {
 		past := f.readerOf(&s.table)
 		fitsNow, fitted := f.choice(s.query), past.choice(s.query)
 		for _, slot := range slots {
-			in, fits, r := past, fitted, s.table.at(slot)
-			if f.s == s.onDisk.s && f.s.table.isAt(slot, &s.table, &r) {
-				in, fits, r = f, fitsNow, f.s.table.at(slot)
-			} else {
-				slot = noSlot
+			in, slot, r := f.newestReader(past, s.onDisk.s, slot)
+			fits := fitted
+			if in == f {
+				fits = fitsNow
 			}
 			if fits(slot, &r) && in.owns(&r) {
 				s.consider(in, slot, &r)

@@ -232,8 +232,10 @@ type ListQuery struct {
 	ByTime *logv1.ByTime
 	// Shards is how many the reader knows of: it would miss what has gone to a later one.
 	Shards int
-	// Export asks the router for the pace of a backup. A shard is not told.
+	// Export lets a shard answer in any order, from an Export, and asks the router for the pace of a backup. View is that
+	// of the page before. FSM.List looks at neither.
 	Export bool
+	View   string
 }
 
 // ListPage is a page; More says that there is another one, and Last is the ID (or key) after which it begins. A page
@@ -242,6 +244,8 @@ type ListPage struct {
 	Timers []Status
 	More   bool
 	Last   string
+	// View takes the place of Last in a page from an Export. It names where the shard goes on, and is good for one call.
+	View string
 	// Count is how many timers fit, if that or a list by time was asked for.
 	Count int64
 	// End is the position up to which a list by time is complete; nil if no timer was left out.

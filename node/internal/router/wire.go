@@ -141,6 +141,8 @@ func listQueryToProto(q raftfsm.ListQuery) *logv1.PageRead {
 		Bytes:     uint32(q.Bytes),
 		Finished:  q.Finished,
 		ByTime:    q.ByTime,
+		Export:    q.Export,
+		View:      q.View,
 	}
 }
 
@@ -159,11 +161,13 @@ func listQueryFromProto(p *logv1.PageRead) raftfsm.ListQuery {
 		Bytes:     int(p.Bytes),
 		Finished:  p.Finished,
 		ByTime:    p.ByTime,
+		Export:    p.Export,
+		View:      p.View,
 	}
 }
 
 func pageToProto(page raftfsm.ListPage) *logv1.Page {
-	p := &logv1.Page{More: page.More, Last: page.Last, Count: page.Count, End: page.End, Groups: page.Groups.Sorted()}
+	p := &logv1.Page{More: page.More, Last: page.Last, View: page.View, Count: page.Count, End: page.End, Groups: page.Groups.Sorted()}
 	for _, timer := range page.Timers {
 		p.Timers = append(p.Timers, statusToProto(timer))
 	}
@@ -171,7 +175,7 @@ func pageToProto(page raftfsm.ListPage) *logv1.Page {
 }
 
 func pageFromProto(p *logv1.Page) raftfsm.ListPage {
-	page := raftfsm.ListPage{More: p.More, Last: p.Last, Count: p.Count, End: p.End}
+	page := raftfsm.ListPage{More: p.More, Last: p.Last, View: p.View, Count: p.Count, End: p.End}
 	for _, group := range p.Groups {
 		page.Groups.Add(group.Name, group.Count, group.LastDiedMs)
 	}

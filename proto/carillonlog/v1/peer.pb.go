@@ -516,8 +516,11 @@ type PageRead struct {
 	// Bytes ends the page with the timer that reaches so many; 0 for none.
 	Bytes uint32 `protobuf:"varint,40,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Finished asks for the finished timers that have a receipt; only with by_time.
-	Finished      bool    `protobuf:"varint,35,opt,name=finished,proto3" json:"finished,omitempty"`
-	ByTime        *ByTime `protobuf:"bytes,36,opt,name=by_time,json=byTime,proto3" json:"by_time,omitempty"`
+	Finished bool    `protobuf:"varint,35,opt,name=finished,proto3" json:"finished,omitempty"`
+	ByTime   *ByTime `protobuf:"bytes,36,opt,name=by_time,json=byTime,proto3" json:"by_time,omitempty"`
+	// Export and view are those of raftfsm.ListQuery. An older node lists by ID.
+	Export        bool   `protobuf:"varint,41,opt,name=export,proto3" json:"export,omitempty"`
+	View          string `protobuf:"bytes,42,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -641,6 +644,20 @@ func (x *PageRead) GetByTime() *ByTime {
 		return x.ByTime
 	}
 	return nil
+}
+
+func (x *PageRead) GetExport() bool {
+	if x != nil {
+		return x.Export
+	}
+	return false
+}
+
+func (x *PageRead) GetView() string {
+	if x != nil {
+		return x.View
+	}
+	return ""
 }
 
 // ByTime asks for a list in the order of time: pending timers by due time, dead letters and finished timers newest first.
@@ -827,9 +844,10 @@ type Page struct {
 	// Last is the ID up to which was looked, if it is not the last timer's.
 	Last  string `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
 	Count int64  `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// End and groups are those of raftfsm.ListPage.
+	// End, groups and view are those of raftfsm.ListPage.
 	End           *ListPosition `protobuf:"bytes,35,opt,name=end,proto3" json:"end,omitempty"`
 	Groups        []*ErrorGroup `protobuf:"bytes,36,rep,name=groups,proto3" json:"groups,omitempty"`
+	View          string        `protobuf:"bytes,37,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -904,6 +922,13 @@ func (x *Page) GetGroups() []*ErrorGroup {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *Page) GetView() string {
+	if x != nil {
+		return x.View
+	}
+	return ""
 }
 
 // ExtendLease moves the ends of leases on the node that leads the shard.
@@ -2915,7 +2940,7 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\rR\x05count\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\xeb\x02\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\x97\x03\n" +
 	"\bPageRead\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2929,7 +2954,9 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x06shards\x18\x14 \x01(\rR\x06shards\x12\x14\n" +
 	"\x05bytes\x18( \x01(\rR\x05bytes\x12\x1a\n" +
 	"\bfinished\x18# \x01(\bR\bfinished\x12/\n" +
-	"\aby_time\x18$ \x01(\v2\x16.carillonlog.v1.ByTimeR\x06byTime\"\x93\x01\n" +
+	"\aby_time\x18$ \x01(\v2\x16.carillonlog.v1.ByTimeR\x06byTime\x12\x16\n" +
+	"\x06export\x18) \x01(\bR\x06export\x12\x12\n" +
+	"\x04view\x18* \x01(\tR\x04view\"\x93\x01\n" +
 	"\x06ByTime\x122\n" +
 	"\x05after\x18\x01 \x01(\v2\x1c.carillonlog.v1.ListPositionR\x05after\x122\n" +
 	"\x05until\x18\x02 \x01(\v2\x1c.carillonlog.v1.ListPositionR\x05until\x12!\n" +
@@ -2942,14 +2969,15 @@ const file_carillonlog_v1_peer_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12 \n" +
 	"\flast_died_ms\x18\x03 \x01(\x03R\n" +
-	"lastDiedMs\"\xdb\x01\n" +
+	"lastDiedMs\"\xef\x01\n" +
 	"\x04Page\x121\n" +
 	"\x06timers\x18\x01 \x03(\v2\x19.carillonlog.v1.TimerReadR\x06timers\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\tR\x04last\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x03R\x05count\x12.\n" +
 	"\x03end\x18# \x01(\v2\x1c.carillonlog.v1.ListPositionR\x03end\x122\n" +
-	"\x06groups\x18$ \x03(\v2\x1a.carillonlog.v1.ErrorGroupR\x06groups\"@\n" +
+	"\x06groups\x18$ \x03(\v2\x1a.carillonlog.v1.ErrorGroupR\x06groups\x12\x12\n" +
+	"\x04view\x18% \x01(\tR\x04view\"@\n" +
 	"\vExtendLease\x12\x16\n" +
 	"\x06tokens\x18\x01 \x03(\fR\x06tokens\x12\x19\n" +
 	"\blease_ms\x18\x02 \x03(\x03R\aleaseMs\"&\n" +
