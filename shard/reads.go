@@ -81,6 +81,13 @@ func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage
 	if err := s.read(ctx); err != nil {
 		return raftfsm.ListPage{}, err
 	}
+	if q.Export && q.After == "" {
+		return s.exportPage(ctx, q)
+	}
+	return s.listPage(ctx, q)
+}
+
+func (s *Shard) listPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	pace := readPace{ctx: ctx}
 	page := s.fsm.ListAtPace(q, pace.rest)
 	if pace.err != nil {

@@ -71,6 +71,7 @@ type Shard struct {
 	// applying is held while an entry is applied, and by Hold.
 	applying    sync.Mutex
 	checkpoints checkpoints
+	exports     exports
 	// kept is how many timers are not finished. Written by the goroutine that applies.
 	kept atomic.Int64
 	// unwritten counts the commands that needed no entry.
@@ -97,7 +98,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		d.Resources = ample{}
 	}
 	d.Logger = d.Logger.With("shard", c.ID)
-	s := &Shard{c: c, d: d, log: d.Logger}
+	s := &Shard{c: c, d: d, log: d.Logger, exports: exports{waiting: map[string]*openExport{}}}
 	var err error
 	s.Group, err = group.Open(c.Config, d.Deps, machine{s})
 	if err != nil {
@@ -203,6 +204,7 @@ func (s *Shard) Settle(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm.
 func (s *Shard) Run(ctx context.Context) error {
 	defer s.d.Loop.Remove(s.exec)
 	defer s.leaveTier()
+	defer s.exports.close()
 	return s.Group.Run(ctx)
 }
 
@@ -210,6 +212,7 @@ func (s *Shard) Run(ctx context.Context) error {
 func (s *Shard) Close() error {
 	defer s.d.Loop.Remove(s.exec)
 	defer s.leaveTier()
+	defer s.exports.close()
 	return s.Group.Close()
 }
 
