@@ -90,9 +90,6 @@ type ListQuery struct {
 	// Cursor is Page.Next of the previous page, or empty for the first.
 	Cursor string
 	Sort   Sort
-	// Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few
-	// milliseconds later, as during a backup.
-	Export bool
 }
 
 // Page is one page of a list. Next is empty on the last one. A call looks at a limited number of timers, so with a
@@ -117,7 +114,6 @@ func (c *Client) ListPage(ctx context.Context, q ListQuery) (Page, error) {
 		Cursor:    q.Cursor,
 		Filter:    q.Filter.proto(),
 		Sort:      carillonv1.Sort(q.Sort),
-		Export:    q.Export,
 	}
 	pb, err := read(ctx, c, "list", where, (*endpoint).List, request,
 		checkText("prefix", q.Prefix, 0, maxIDBytes),

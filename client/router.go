@@ -216,6 +216,7 @@ func (p *picker) assign(o *op) {
 	switch {
 	case o.aboutNode:
 		o.shard = configuredNode
+	case o.ofShard && o.shard >= 0 && o.shard < p.shards: // it stays
 	case o.id == "" || p.shards == 0:
 		o.shard = anyNode
 	default:

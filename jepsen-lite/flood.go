@@ -147,15 +147,21 @@ func (f *flood) cancelSome(ctx context.Context, count int) error {
 // export lists all timers with their payloads, and fails if some are missing.
 func (f *flood) export(ctx context.Context) error {
 	_, owed := f.counts()
-	listed := 0
-	for _, err := range f.client.List(ctx, client.ListQuery{Limit: 1000, Export: true}) {
-		if err != nil {
-			return err
+	var mu sync.Mutex
+	listed := map[string]bool{}
+	err := f.client.Export(ctx, "", func(page []client.TimerStatus) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, timer := range page {
+			listed[timer.ID] = true
 		}
-		listed++
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	if listed < owed {
-		return fmt.Errorf("%d of %d timers are listed", listed, owed)
+	if len(listed) < owed {
+		return fmt.Errorf("%d of %d timers are listed", len(listed), owed)
 	}
 	return nil
 }

@@ -230,6 +230,7 @@ func (n *Node) buildClientPort() {
 		Unsent:              n.limits.Unsent(),
 		QueueLimits:         n.limits.DescribeQueue,
 		Retention:           n.limits.Retention,
+		Level:               n.clusterView().Level,
 		CheckWebhookURL:     n.webhooks.Policy().CheckURL,
 		CheckWebhookHeaders: webhook.CheckHeaders,
 		Zones:               n.zones,

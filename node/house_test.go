@@ -34,6 +34,7 @@ var mayImport = map[string][]string{
 	cli + "exit":     {"client", "proto/carillon/v1"},
 	cli + "render":   {"client", "proto/input"},
 	cli + "textfile": {"proto/input"},
+	cli + "linesort": {},
 	cli + "cliflag":  {cli + "exit", cli + "render", "proto/input"},
 	// local times are read by the time-zone rules of recurring timers
 	cli + "instant":  {"client", cli + "exit", cli + "render", "proto/input", "shard/recur"},
@@ -56,7 +57,8 @@ var mayImport = map[string][]string{
 		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", cli + "settings",
 	},
 	cli + "exportcmd": {
-		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "instant", cli + "render", cli + "textfile",
+		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "instant", cli + "linesort", cli + "render",
+		cli + "textfile",
 		"proto/input",
 	},
 	cli + "backupcmd": {

@@ -85,6 +85,8 @@ type Config struct {
 	QueueLimits func(namespace, queue string) string
 	// Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
 	Retention func(namespace string) int64
+	// Level returns the feature level of the cluster; nil is the newest.
+	Level func() uint32
 
 	// The fields below are those of convert.Config.
 

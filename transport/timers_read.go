@@ -78,6 +78,13 @@ func (t *timerService) separateRuns(ctx context.Context, parent raftfsm.Status) 
 }
 
 func (t *timerService) List(ctx context.Context, r *carillonv1.ListRequest) (*carillonv1.ListResponse, error) {
+	isExport, err := convert.IsExport(r, t.level())
+	if err != nil {
+		return nil, err
+	}
+	if isExport {
+		return t.export(ctx, r)
+	}
 	query, err := t.listQuery(ctx, r)
 	if err != nil {
 		return nil, err
@@ -120,7 +127,6 @@ func (t *timerService) listQuery(ctx context.Context, r *carillonv1.ListRequest)
 		Prefix:    r.Prefix,
 		Limit:     cmp.Or(int(r.Limit), defaultPageItems),
 		Filter:    filter,
-		Export:    r.Export,
 	}
 	if r.Sort == carillonv1.Sort_SORT_DUE {
 		query.ByTime = &logv1.ByTime{}

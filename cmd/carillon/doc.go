@@ -4,8 +4,8 @@
 // This package assembles the command tree and turns the outcome into an exit code. The work is done under internal:
 //
 //   - Each package named …cmd has one family of commands, and imports no other family.
-//   - conn connects a command to a cluster; cliflag, settings, instant and textfile read its input; render and
-//     clusterview print its result; exit classifies its error.
+//   - conn connects a command to a cluster; cliflag, settings, instant and textfile read its input; render,
+//     clusterview and linesort print its result; exit classifies its error.
 //   - help and complete serve a person at a terminal, and tune configures the process.
 //
 // Invariants:

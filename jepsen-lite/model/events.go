@@ -45,7 +45,14 @@ func event(name string, take func(ctx context.Context, r *run, t *tenant) error)
 				return err
 			}
 		}
-		return take(ctx, r, t)
+		underWay, err := r.beginExport(ctx, t)
+		if err != nil {
+			return err
+		}
+		if err := take(ctx, r, t); err != nil {
+			return err
+		}
+		return underWay.finish(ctx, r, t)
 	}
 	return step{name: name, feature: name, take: prepared}
 }

@@ -106,8 +106,8 @@ func ListPosition(r *carillonv1.ListRequest, lookUp func(id string) error) (stri
 	return position, err
 }
 
-// maxTimeCursorBytes is above the longest cursor of a list by time.
-const maxTimeCursorBytes = 512
+// maxLongCursorBytes is above the longest cursor of a list by time, and of an export.
+const maxLongCursorBytes = 512
 
 // TimeCursor returns the cursor for a position in a list by time; empty for nil.
 func TimeCursor(position *logv1.ListPosition, checksum string) string {
@@ -122,7 +122,7 @@ func ParseTimeCursor(cursor, checksum string) (*logv1.ListPosition, error) {
 	if cursor == "" {
 		return nil, nil
 	}
-	if err := CheckText("cursor", cursor, maxTimeCursorBytes); err != nil {
+	if err := CheckText("cursor", cursor, maxLongCursorBytes); err != nil {
 		return nil, err
 	}
 	position, hasChecksum := strings.CutSuffix(cursor, checksum)

@@ -711,6 +711,7 @@ const MESSAGES = {
     filter: "Filter?",
     sort: "Sort",
     export: "bool",
+    parts: "int",
   },
   Filter: {
     labels: "map",
@@ -727,6 +728,8 @@ const MESSAGES = {
     timers: "TimerStatus[]",
     nextCursor: "string",
     total: "int",
+    partCursors: "string[]",
+    nextShard: "int",
   },
   ListFinishedRequest: {
     namespace: "string",

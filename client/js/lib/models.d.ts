@@ -857,6 +857,13 @@ export interface ListResponse {
   nextCursor: string;
   /** Total counts the timers of all pages; only with SORT_DUE. */
   total: number;
+  /**
+   * PartCursors begin the other parts of an export, on its first page. Each must be followed to its end, as
+   * next_cursor is.
+   */
+  partCursors: string[];
+  /** NextShard is the shard at which next_cursor of an export goes on. Asking its leader saves a hop. */
+  nextShard: number;
 }
 
 export interface ListFinishedResponse {

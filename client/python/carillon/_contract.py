@@ -715,6 +715,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "filter": "Filter?",
         "sort": "Sort",
         "export": "bool",
+        "parts": "int",
     },
     "Filter": {
         "labels": "map",
@@ -731,6 +732,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "timers": "TimerStatus[]",
         "next_cursor": "string",
         "total": "int",
+        "part_cursors": "string[]",
+        "next_shard": "int",
     },
     "ListFinishedRequest": {
         "namespace": "string",

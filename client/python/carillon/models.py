@@ -865,6 +865,12 @@ class ListResponse:
     """NextCursor is empty on the last page."""
     total: int
     """Total counts the timers of all pages; only with SORT_DUE."""
+    part_cursors: list[str]
+    """PartCursors begin the other parts of an export, on its first page. Each must be followed to its end, as
+    next_cursor is.
+    """
+    next_shard: int
+    """NextShard is the shard at which next_cursor of an export goes on. Asking its leader saves a hop."""
 
 
 @dataclass(frozen=True)

@@ -50,6 +50,9 @@ func (r *Router) ListShard(ctx context.Context, s int, query raftfsm.ListQuery) 
 		page, err = r.readPage(ctx, s, query)
 		return err
 	})
+	if err == nil && query.Export {
+		r.paceList(ctx, query, page)
+	}
 	return page, err
 }
 
@@ -124,7 +127,7 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 		request: listQueryToProto(query),
 		decode:  pageFromProto,
 	}
-	if query.After != "" && !isExport(query) {
+	if query.After != "" && !query.Export {
 		began := r.deps.Monotonic()
 		defer func() { Rest(ctx, r.deps.Monotonic().Sub(began)) }()
 	}
@@ -147,9 +150,6 @@ func eachShardOf(
 ) error {
 	if onOneShard(query) {
 		return do(ctx, layout.ShardOf(query.Namespace, query.Prefix))
-	}
-	if isExport(query) {
-		return eachShardAtOnce(ctx, layout, parallelExportShards, do)
 	}
 	return eachShard(ctx, layout, do)
 }

@@ -25,10 +25,7 @@ const (
 	// pacedTimersPerSecond is what all long lists of a node get together while they are paced.
 	pacedTimersPerSecond = 5_000
 	// exportedTimersPerSecond is the same for all its exports.
-	exportedTimersPerSecond = 125_000
-	// parallelExportShards is how many shards an export reads at a time. It does not rest, so with more it would take all
-	// processors of a small node.
-	parallelExportShards = 3
+	exportedTimersPerSecond = 250_000
 	// pacedFor is how long lists are paced after a timer has fired. It is long, so that the first timers after a pause do
 	// not meet a list at full speed.
 	pacedFor = 10 * time.Second
@@ -66,12 +63,6 @@ func (r *Router) paceList(ctx context.Context, query raftfsm.ListQuery, page raf
 	loop.Sleep(ctx, wait)
 }
 
-// isExport reports whether a query gets the pace of an export. That pace counts the timers of a page, so it is not for a
-// query that may look at many more.
-func isExport(query raftfsm.ListQuery) bool {
-	return query.Export && query.Filter == nil && query.ByTime == nil
-}
-
 // listPacer spaces the pages of long lists. It is no token bucket: a page waits for the cost of the pages before it, not
 // for its own, and debt beyond maxPageWait is forgiven.
 type listPacer struct {
@@ -96,7 +87,7 @@ func (p *listPacer) reserve(now time.Time, query raftfsm.ListQuery, timers int) 
 	}
 	next, perTimer := &p.nextList, time.Second/pacedTimersPerSecond
 	switch {
-	case isExport(query):
+	case query.Export:
 		next, perTimer = &p.nextExport, time.Second/exportedTimersPerSecond
 	case !onOneShard(query):
 		perTimer *= allShardsCost

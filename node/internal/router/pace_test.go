@@ -102,7 +102,7 @@ func TestListsRest(t *testing.T) {
 // While timers fired, an export got the 2,500 timers a second of any other list.
 func TestExportsHaveAPaceOfTheirOwn(t *testing.T) {
 	t.Parallel()
-	const listed, exported = 400 * time.Millisecond, 8 * time.Millisecond
+	const listed, exported = 400 * time.Millisecond, 4 * time.Millisecond
 	var p listPacer
 	var now time.Time
 	p.delivered.Store(true)
@@ -114,8 +114,8 @@ func TestExportsHaveAPaceOfTheirOwn(t *testing.T) {
 		{query: raftfsm.ListQuery{Export: true}, wait: 0},
 		{query: raftfsm.ListQuery{Export: true}, wait: exported},
 		{query: raftfsm.ListQuery{Export: true, Prefix: "{a}"}, wait: 2 * exported},
-		{query: raftfsm.ListQuery{Export: true, Filter: &logv1.Filter{Search: "a"}}, wait: listed},
-		{query: raftfsm.ListQuery{Export: true, ByTime: &logv1.ByTime{}}, wait: maxPageWait},
+		{query: raftfsm.ListQuery{Filter: &logv1.Filter{Search: "a"}}, wait: listed},
+		{query: raftfsm.ListQuery{ByTime: &logv1.ByTime{}}, wait: maxPageWait},
 	} {
 		if wait := p.reserve(now, page.query, 1000); wait != page.wait {
 			t.Errorf("page %d waits %v, want %v", i, wait, page.wait)

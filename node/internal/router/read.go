@@ -78,11 +78,6 @@ func (read shardRead[T, Request, Response]) run(ctx context.Context, r *Router, 
 // eachShard calls do for all shards, a few at a time. The first error ends it, because an answer without one shard would
 // be wrong.
 func eachShard(ctx context.Context, layout directory.Layout, do func(ctx context.Context, s int) error) error {
-	return eachShardAtOnce(ctx, layout, parallelShards, do)
-}
-
-// eachShardAtOnce is eachShard for so many shards at a time.
-func eachShardAtOnce(ctx context.Context, layout directory.Layout, atOnce int, do func(ctx context.Context, s int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	shards := make(chan int, layout.Count)
@@ -91,7 +86,7 @@ func eachShardAtOnce(ctx context.Context, layout directory.Layout, atOnce int, d
 	}
 	close(shards)
 	var readers sync.WaitGroup
-	for range min(atOnce, layout.Count) {
+	for range min(parallelShards, layout.Count) {
 		readers.Go(func() {
 			for s := range shards {
 				if err := do(ctx, s); err != nil {

@@ -630,7 +630,9 @@ func Comment(name string) string {
 	case "carillon.v1.ListRequest.cursor":
 		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone."
 	case "carillon.v1.ListRequest.export":
-		return "Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few milliseconds later, as during a backup."
+		return "Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few milliseconds later, as during a backup. It takes no filter and no sort. A timer may come again, as after a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out."
+	case "carillon.v1.ListRequest.parts":
+		return "Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time."
 	case "carillon.v1.Filter":
 		return "Filter chooses timers; all that is set must fit."
 	case "carillon.v1.Filter.labels":
@@ -649,6 +651,10 @@ func Comment(name string) string {
 		return "NextCursor is empty on the last page."
 	case "carillon.v1.ListResponse.total":
 		return "Total counts the timers of all pages; only with SORT_DUE."
+	case "carillon.v1.ListResponse.part_cursors":
+		return "PartCursors begin the other parts of an export, on its first page. Each must be followed to its end, as next_cursor is."
+	case "carillon.v1.ListResponse.next_shard":
+		return "NextShard is the shard at which next_cursor of an export goes on. Asking its leader saves a hop."
 	case "carillon.v1.ListFinishedRequest":
 		return "ListFinishedRequest selects finished timers; all that is set must fit."
 	case "carillon.v1.ListFinishedRequest.prefix":

@@ -2611,9 +2611,12 @@ type ListRequest struct {
 	Cursor string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Filter *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	Sort   Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
-	// Export keeps a long list by ID, without a filter, from slowing down while timers fire. Those timers may then be a few
-	// milliseconds later, as during a backup.
-	Export        bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
+	// Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few
+	// milliseconds later, as during a backup. It takes no filter and no sort. A timer may come again, as after a failover, a
+	// split or 15 seconds without a call. A timer that exists throughout is never left out.
+	Export bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
+	// Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time.
+	Parts         int32 `protobuf:"varint,37,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2695,6 +2698,13 @@ func (x *ListRequest) GetExport() bool {
 		return x.Export
 	}
 	return false
+}
+
+func (x *ListRequest) GetParts() int32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
 }
 
 // Filter chooses timers; all that is set must fit.
@@ -2925,7 +2935,11 @@ type ListResponse struct {
 	// NextCursor is empty on the last page.
 	NextCursor string `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
 	// Total counts the timers of all pages; only with SORT_DUE.
-	Total         int64 `protobuf:"varint,35,opt,name=total,proto3" json:"total,omitempty"`
+	Total int64 `protobuf:"varint,35,opt,name=total,proto3" json:"total,omitempty"`
+	// PartCursors begin the other parts of an export, on its first page. Each must be followed to its end, as next_cursor is.
+	PartCursors []string `protobuf:"bytes,36,rep,name=part_cursors,json=partCursors,proto3" json:"part_cursors,omitempty"`
+	// NextShard is the shard at which next_cursor of an export goes on. Asking its leader saves a hop.
+	NextShard     int32 `protobuf:"varint,37,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2977,6 +2991,20 @@ func (x *ListResponse) GetNextCursor() string {
 func (x *ListResponse) GetTotal() int64 {
 	if x != nil {
 		return x.Total
+	}
+	return 0
+}
+
+func (x *ListResponse) GetPartCursors() []string {
+	if x != nil {
+		return x.PartCursors
+	}
+	return nil
+}
+
+func (x *ListResponse) GetNextShard() int32 {
+	if x != nil {
+		return x.NextShard
 	}
 	return 0
 }
@@ -4665,7 +4693,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"=\n" +
 	"\vGetResponse\x12.\n" +
-	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\xdd\x01\n" +
+	"\x05timer\x18\x01 \x01(\v2\x18.carillon.v1.TimerStatusR\x05timer\"\xf3\x01\n" +
 	"\vListRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -4673,7 +4701,8 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12+\n" +
 	"\x06filter\x18\x05 \x01(\v2\x13.carillon.v1.FilterR\x06filter\x12%\n" +
 	"\x04sort\x18# \x01(\x0e2\x11.carillon.v1.SortR\x04sort\x12\x16\n" +
-	"\x06export\x18$ \x01(\bR\x06export\"\x98\x03\n" +
+	"\x06export\x18$ \x01(\bR\x06export\x12\x14\n" +
+	"\x05parts\x18% \x01(\x05R\x05parts\"\x98\x03\n" +
 	"\x06Filter\x127\n" +
 	"\x06labels\x18\x01 \x03(\v2\x1f.carillon.v1.Filter.LabelsEntryR\x06labels\x12*\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x12.carillon.v1.StateR\x06states\x125\n" +
@@ -4693,12 +4722,15 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12+\n" +
 	"\x06filter\x18\x03 \x01(\v2\x13.carillon.v1.FilterR\x06filter\"%\n" +
 	"\rCountResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x03R\x05count\"w\n" +
+	"\x05count\x18\x01 \x01(\x03R\x05count\"\xb9\x01\n" +
 	"\fListResponse\x120\n" +
 	"\x06timers\x18\x01 \x03(\v2\x18.carillon.v1.TimerStatusR\x06timers\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12\x14\n" +
-	"\x05total\x18# \x01(\x03R\x05total\"\xd9\x02\n" +
+	"\x05total\x18# \x01(\x03R\x05total\x12!\n" +
+	"\fpart_cursors\x18$ \x03(\tR\vpartCursors\x12\x1d\n" +
+	"\n" +
+	"next_shard\x18% \x01(\x05R\tnextShard\"\xd9\x02\n" +
 	"\x13ListFinishedRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +

@@ -3,19 +3,24 @@ package exportcmd
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
-	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/cliflag"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
+	"github.com/carillon-timers/carillon/cmd/carillon/internal/linesort"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
 )
 
-// writeBytes is how much of an export is written at a time.
-const writeBytes = 64 << 10
+const (
+	// writeBytes is how much of an export is written at a time.
+	writeBytes = 64 << 10
+	// sortBytes is how much of an export is sorted in memory at a time.
+	sortBytes = 32 << 20
+)
 
 // NewExportCommand returns the export command.
 func NewExportCommand() *cobra.Command {
@@ -24,65 +29,74 @@ func NewExportCommand() *cobra.Command {
 		Short: "Print the timers of a namespace as JSON lines",
 		Args:  cliflag.Args(),
 		Long: `Print the pending and paused timers of a namespace, one JSON object per line, in the form that
-"carillon import" reads.
+"carillon import" reads. The lines are sorted by ID, and come once all timers are read. A large
+export is sorted in a temporary file in $TMPDIR.
 
-Unlike a backup, an export is read page by page, so it is not a snapshot of one moment. It does not
-include calendars or the history of runs.`,
+Unlike a backup, an export reads one shard after the other, so it is not a snapshot of one moment.
+It does not include calendars or the history of runs.`,
 		Example: "  carillon export > timers.jsonl\n  carillon export --namespace shop --prefix order- > orders.jsonl",
 	}
 	prefix := cmd.Flags().String("prefix", "", "only timers whose ID starts with this `text`")
 	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
-		return export(ctx, s, client.ListQuery{Prefix: *prefix, Limit: batchSize, Export: true})
+		return export(ctx, s, *prefix)
 	})
 }
 
-// export prints the timers of a query. It reads the next page while it prints one.
-func export(ctx context.Context, s *conn.Session, query client.ListQuery) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	pages := make(chan []client.TimerStatus)
-	var readErr error
-	var reader sync.WaitGroup
-	reader.Go(func() {
-		defer close(pages)
-		readErr = readPages(ctx, s, query, pages)
-	})
-	err := printPages(s.Out, pages)
-	cancel()
-	reader.Wait()
+// export prints the timers with a prefix. The cluster gives them fastest in no order, so they are sorted here. Where
+// there is no room for that, the cluster lists them by ID, slowly.
+func export(ctx context.Context, s *conn.Session, prefix string) error {
+	out := bufio.NewWriterSize(s.Out, writeBytes)
+	err := printSorted(ctx, s, prefix, out)
+	if errors.Is(err, linesort.ErrNoRoom) {
+		render.Warn(s.Errs, err.Error()+"; exporting at the pace of a list, which is much slower")
+		err = printListed(ctx, s, prefix, out)
+	}
 	if err != nil {
 		return err
 	}
-	return readErr
+	return out.Flush()
 }
 
-func readPages(ctx context.Context, s *conn.Session, query client.ListQuery, pages chan<- []client.TimerStatus) error {
-	for {
-		page, err := s.ListPage(ctx, query)
-		if err != nil {
-			return err
-		}
-		select {
-		case pages <- page.Timers:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		if page.Next == "" {
-			return nil
-		}
-		query.Cursor = page.Next
-	}
-}
-
-func printPages(to io.Writer, pages <-chan []client.TimerStatus) error {
-	out := bufio.NewWriterSize(to, writeBytes)
-	for page := range pages {
-		for _, timer := range page {
-			timer.Health = client.Health{} // an import does not take it over
-			if err := render.JSON(out, timer); err != nil {
+func printSorted(ctx context.Context, s *conn.Session, prefix string, out io.Writer) error {
+	sorter := linesort.New(sortBytes)
+	defer sorter.Close()
+	err := s.Export(ctx, prefix, func(page []client.TimerStatus) (err error) {
+		var line []byte
+		for i := range page {
+			line, err = appendLine(line[:0], &page[i])
+			if err != nil {
+				return err
+			}
+			if err := sorter.Add(page[i].ID, line); err != nil {
 				return err
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	return out.Flush()
+	return sorter.WriteAll(ctx, out)
+}
+
+func printListed(ctx context.Context, s *conn.Session, prefix string, out io.Writer) error {
+	var line []byte
+	for timer, err := range s.List(ctx, client.ListQuery{Prefix: prefix, Limit: batchSize}) {
+		if err != nil {
+			return err
+		}
+		line, err = appendLine(line[:0], &timer)
+		if err != nil {
+			return err
+		}
+		if _, err := out.Write(line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func appendLine(to []byte, timer *client.TimerStatus) ([]byte, error) {
+	timer.Health = client.Health{} // an import does not take it over
+	return render.AppendJSON(to, timer)
 }

@@ -1,0 +1,44 @@
+package client_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/carillon-timers/carillon/client"
+)
+
+// The fake node knows no export, as those of a release do not: it answers with a list by ID, in one part.
+func TestExportFromAnOlderNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, "n1")
+		cl := c.client(t)
+		want := slices.Sorted(slices.Values(ids("a", 1500)))
+		timers := []client.Timer{{ID: "b", Queue: "q", After: time.Hour}}
+		for _, id := range want {
+			timers = append(timers, client.Timer{ID: id, Queue: "q", After: time.Hour})
+		}
+		if _, err := cl.ScheduleBatch(t.Context(), timers); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		err := cl.Export(t.Context(), "a", func(page []client.TimerStatus) error {
+			for _, timer := range page {
+				got = append(got, timer.ID)
+			}
+			return nil
+		})
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %d of %d timers, %v", len(got), len(want), err)
+		}
+
+		c.took()
+		full := errors.New("disk full")
+		err = cl.Export(t.Context(), "", func([]client.TimerStatus) error { return full })
+		if pages := len(c.took()); !errors.Is(err, full) || pages != 1 {
+			t.Errorf("got %v after %d pages, want %v after the first", err, pages, full)
+		}
+	})
+}
