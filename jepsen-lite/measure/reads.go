@@ -25,6 +25,8 @@ const (
 	timersPerOrder = 10
 	// readSettle is how long the servers get to move far timers to disk.
 	readSettle = 8 * time.Second
+	// slowCopyRate is how many timers a second an export or a backup is expected to reach at least.
+	slowCopyRate = 60_000
 )
 
 var plans = []string{"free", "team", "pro"}
@@ -166,7 +168,7 @@ func (l *readLoad) forecast(step time.Duration, steps int) func(context.Context)
 	return func(ctx context.Context) (int64, error) { return cluster.forecastTotal(ctx, step, steps) }
 }
 
-// copier copies timers out until the context ends or it has all, and returns how many it has got.
+// copier copies all timers out, and returns how many it has got.
 type copier func(ctx context.Context) (timers int64, err error)
 
 func (l *readLoad) copies(ctx context.Context) (rows []Row, err error) {
@@ -187,28 +189,26 @@ func (l *readLoad) copies(ctx context.Context) (rows []Row, err error) {
 	return rows, nil
 }
 
-// besideFires runs a copier again and again, for as long as timers fire.
+// besideFires runs a copier while timers fire. They fire for as long as a slow copier needs, so a fast one runs again.
 func (l *readLoad) besideFires(ctx context.Context, run copier) ([]float64, error) {
-	base := time.Now().Add(2*time.Second + l.duration*steadyRate/fillRate)
-	copying, stop := context.WithCancel(ctx) // a deadline could end a call at the server first, which looks like a failure
-	defer stop()
-	defer time.AfterFunc(time.Until(base.Add(l.duration)), stop).Stop()
+	firing := max(l.duration, time.Duration(l.pending)*time.Second/slowCopyRate)
+	base := time.Now().Add(2*time.Second + firing*steadyRate/fillRate)
 	var copied int64
+	var took time.Duration
 	var failed error
 	var done sync.WaitGroup
 	done.Go(func() {
 		failed = pause(ctx, base)
-		for failed == nil && copying.Err() == nil {
-			timers, err := run(copying)
+		for failed == nil && took < firing {
+			var timers int64
+			timers, failed = run(ctx)
 			copied += timers
-			if copying.Err() == nil {
-				failed = err
-			}
+			took = time.Since(base)
 		}
 	})
-	f, err := l.fireFrom(ctx, "T21", newArrivals(int64(steadyRate*l.duration.Seconds())), base, steadyRate, nil)
+	f, err := l.fireFrom(ctx, "T21", newArrivals(int64(steadyRate*firing.Seconds())), base, steadyRate, nil)
 	done.Wait()
-	return []float64{float64(copied) / l.duration.Seconds(), f.p50, f.p99, f.cost.cores}, errors.Join(err, failed)
+	return []float64{float64(copied) / took.Seconds(), f.p50, f.p99, f.cost.cores}, errors.Join(err, failed)
 }
 
 // export runs the command, whose JSON is a large part of the work.
