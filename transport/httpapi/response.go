@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -47,7 +48,8 @@ func withEmptyList(r *http.Request, message proto.Message, body []byte) []byte {
 		}
 	case *carillonv1.ListResponse:
 		if len(m.Timers) == 0 && r.Method == http.MethodGet {
-			return fmt.Appendf(nil, `{"timers":[],"nextCursor":%q}`, m.NextCursor)
+			cursor, _ := json.Marshal(m.NextCursor) // a string never fails; Go's own quoting would not be JSON
+			return fmt.Appendf(nil, `{"timers":[],"nextCursor":%s}`, cursor)
 		}
 	}
 	return body
