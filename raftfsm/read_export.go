@@ -6,14 +6,12 @@ import (
 	"strings"
 )
 
-// A list by ID finds each far timer by a random read of the disk, which takes ten times as long as the next record of a
-// scan. So an export reads a shard in the order in which it is stored. A timer may move in that order at any time, and
-// would then be missed. The export therefore reads views of table and store from one instant, and keeps them between pages.
-
 // skippedPerRead is about how many timers a scan passes in the time that a list by ID takes for one.
 const skippedPerRead = 30
 
-// Export is the timers of a namespace as they were at one instant. It is for one goroutine at a time, and must be closed.
+// Export reads the timers of a namespace in the order in which they are stored, which needs no random reads of the disk. A
+// timer may move in that order at any time, so it reads views of one instant (docs/internals/reads.md). It is for one
+// goroutine at a time, and must be closed.
 type Export struct {
 	f                 *FSM
 	namespace, prefix string
@@ -57,19 +55,18 @@ func (e *Export) Reads(namespace, prefix string) bool {
 	return e.namespace == space(namespace) && e.prefix == prefix
 }
 
-// Next returns the next page, of the size that the query allows. It may be empty, and have another one behind it. The
-// caller asks the FSM for Err afterwards.
-func (e *Export) Next(q ListQuery) ListPage {
+// Next returns the next page, of the size that the query allows. It may be empty, and have another one behind it.
+func (e *Export) Next(q ListQuery) (ListPage, error) {
 	q.applyLimits()
 	page := &exportPage{query: q}
 	for e.table != nil && page.hasRoom() {
 		e.readTable(page)
 	}
-	more := true
-	if e.table == nil {
-		more = e.readStore(page)
+	if e.table != nil {
+		return ListPage{Timers: page.timers, More: true}, nil
 	}
-	return ListPage{Timers: page.timers, More: more}
+	more, err := e.readStore(page)
+	return ListPage{Timers: page.timers, More: more}, err
 }
 
 // Close gives the views up.
@@ -139,7 +136,7 @@ func (e *Export) readTable(page *exportPage) {
 }
 
 // readStore fills a page with timers of the store, and reports whether any are left.
-func (e *Export) readStore(page *exportPage) (more bool) {
+func (e *Export) readStore(page *exportPage) (more bool, err error) {
 	var batch view
 	var records []record
 	flush := func() {
@@ -151,8 +148,7 @@ func (e *Export) readStore(page *exportPage) (more bool) {
 		})
 		batch, records = view{}, records[:0]
 	}
-	// An error stops the replica, which the caller asks for.
-	_ = e.onDisk.scan(e.key, prefixEnd(recordPrefix), func(c *coldRecord) bool {
+	err = e.onDisk.scan(e.key, prefixEnd(recordPrefix), func(c *coldRecord) bool {
 		more = !page.hasRoom()
 		if more {
 			e.key = appendRecordKey(nil, c.at, c.name)
@@ -170,7 +166,7 @@ func (e *Export) readStore(page *exportPage) (more bool) {
 		return true
 	})
 	flush()
-	return more
+	return more, err
 }
 
 // underLock does one step of a page with mu held, and then lets the timers that are due go first.

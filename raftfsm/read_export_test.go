@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,7 +16,7 @@ func exported(t *testing.T, e *Export, page ListQuery, between func()) []string 
 	defer e.Close()
 	var all []Status
 	for more := true; more; between() {
-		next := e.Next(page)
+		next := must(e.Next(page))
 		if page.Limit > 0 && len(next.Timers) > page.Limit {
 			t.Fatalf("a page has %d timers, want at most %d", len(next.Timers), page.Limit)
 		}
@@ -94,4 +95,22 @@ func TestExportReadsEachFarTimerOnce(t *testing.T) {
 	if w.keys > 30 {
 		t.Errorf("%d keys were read to find that out", w.keys)
 	}
+}
+
+// A failed read of a store that a snapshot has replaced does not stop the replica, so it must not look like the end.
+func TestExportTellsOfAFailedRead(t *testing.T) {
+	t.Parallel()
+	g := newColdLeader(t, 0, 1)
+	g.spillTimers(30)
+	export := g.f.OpenExport("", "")
+	defer export.Close()
+	if err := g.f.Restore(persist(t, must(g.f.SnapshotToPersist()))); err != nil {
+		t.Fatal(err)
+	}
+	broken := errors.New("input/output error")
+	g.stores().BeforeRead = func() error { return broken }
+	if page, err := export.Next(ListQuery{}); !errors.Is(err, broken) || g.f.Err() != nil {
+		t.Errorf("got %d timers and %v; the replica has %v", len(page.Timers), err, g.f.Err())
+	}
+	g.stores().BeforeRead = nil
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// An export keeps views of the shard open between its pages (raftfsm.Export). A view holds on to memory and files that
-// the shard has long replaced, so there are few of them, and none stays for long. An export that gets no view, or has lost
-// it, lists the shard by ID from the beginning. That is slower and repeats timers, but it needs no state and always ends.
+// This file keeps each raftfsm.Export between its pages. An export that gets none, or has lost it, lists the shard by ID
+// from the beginning. That is slower and repeats timers, but it needs no state and always ends.
 
 const (
-	// maxExports is how many exports of one replica have views at a time.
-	maxExports = 2
+	// maxExports is how many exports of one replica have views at a time. Each holds on to memory and files that the shard
+	// has replaced since. The parts of one export all read a shard that a split has added, and the Go SDK has four.
+	maxExports = 4
 	// exportIdleTimeout is how long views wait for their next page, and exportLifetime how long they last at most.
 	exportIdleTimeout = 15 * time.Second
 	exportLifetime    = 15 * time.Minute
@@ -57,8 +57,12 @@ func (s *Shard) exportPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.Li
 		return s.listPage(ctx, q)
 	}
 
-	page := export.Next(q)
-	err := s.checkRead()
+	page, err := export.Next(q)
+	if err != nil { // the store may be one that a snapshot has replaced; otherwise the list fails too
+		s.exports.end(export)
+		return s.listPage(ctx, q)
+	}
+	err = s.checkRead()
 	if err == nil && q.View == "" { // what a split takes away later is in the views
 		err = s.known(q.Shards)
 	}
