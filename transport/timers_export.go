@@ -7,12 +7,12 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/convert"
 )
 
-// An export is a list that reads one shard after the other, each in the order that is fastest for it. A split needs no
-// care: a new shard has a higher number than any other, so the timers that it has taken over are read again at the end.
+// An export is a list that reads one shard after the other, each in the order that is fastest for it. A shard that a
+// split adds has a higher number than any other, so the timers that it has taken over are read at the end.
 
 const (
 	// exportPageBytes ends a page of an export, with the timer that reaches it. A shard cannot take part of a page back,
@@ -32,7 +32,7 @@ func (t *timerService) export(ctx context.Context, r *carillonv1.ListRequest) (*
 		return t.exportFrom(ctx, r, at)
 	}
 	parts := int(r.Parts)
-	if onOneShard(r.Prefix) {
+	if hasHashTag(r.Prefix) {
 		parts = 1
 	}
 	starts := convert.ExportStarts(parts, t.server.backend.Shards())
@@ -45,9 +45,6 @@ func (t *timerService) export(ctx context.Context, r *carillonv1.ListRequest) (*
 	}
 	return resp, nil
 }
-
-// onOneShard reports whether one shard has all timers with a prefix, because that has a whole hash tag.
-func onOneShard(prefix string) bool { return carillonv1.HashTag(prefix) != prefix }
 
 // exportFrom returns the page that begins at a position.
 func (t *timerService) exportFrom(
@@ -93,12 +90,12 @@ func (t *timerService) exportShard(
 	ctx context.Context, query raftfsm.ListQuery, at *convert.ExportPosition,
 ) (page raftfsm.ListPage, done bool, err error) {
 	backend := t.server.backend
-	only := onOneShard(query.Prefix)
-	if only {
+	onOneShard := hasHashTag(query.Prefix)
+	if onOneShard {
 		at.Shard = backend.ShardOf(query.Namespace, query.Prefix)
 	}
-	if at.Shard > 0 && at.Shard >= backend.Shards() {
-		return page, false, fmt.Errorf("%w: this node does not know shard %d yet", shard.ErrUnavailable, at.Shard)
+	if err := t.learnOfShard(ctx, query.Namespace, at.Shard); err != nil {
+		return page, false, err
 	}
 	query.View = at.View
 	query.After = at.After
@@ -108,7 +105,7 @@ func (t *timerService) exportShard(
 	}
 
 	at.Shards = max(at.Shards, backend.Shards()) // the shard may have told of a split
-	if only && at.Shard != backend.ShardOf(query.Namespace, query.Prefix) {
+	if onOneShard && at.Shard != backend.ShardOf(query.Namespace, query.Prefix) {
 		at.View, at.After = "", ""
 		return page, false, nil
 	}
@@ -116,7 +113,23 @@ func (t *timerService) exportShard(
 		at.View, at.After = page.View, page.Last
 		return page, false, nil
 	}
-	return page, only || !at.NextShard(), nil
+	return page, onOneShard || !at.NextShard(), nil
+}
+
+// learnOfShard makes sure that this node knows the shard of a cursor, which another node may have heard of first. A list
+// asks all shards, and they tell of their splits.
+func (t *timerService) learnOfShard(ctx context.Context, namespace string, number int) error {
+	backend := t.server.backend
+	if number < backend.Shards() {
+		return nil
+	}
+	if _, err := backend.List(ctx, raftfsm.ListQuery{Namespace: namespace, Limit: 1}); err != nil {
+		return err
+	}
+	if number >= backend.Shards() {
+		return apierr.Invalid("cursor", fmt.Sprintf("(of shard %d)", number), "next_cursor of an export of this cluster")
+	}
+	return nil
 }
 
 func (t *timerService) level() uint32 {
@@ -125,3 +138,5 @@ func (t *timerService) level() uint32 {
 	}
 	return raftfsm.NewestLevel
 }
+
+func hasHashTag(prefix string) bool { return carillonv1.HashTag(prefix) != prefix }

@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -75,19 +77,28 @@ func TestExportReadsShardAfterShard(t *testing.T) {
 	}
 }
 
-// A node that has not heard of a split must not end an export that another node has told of more shards.
-func TestExportDoesNotEndBeforeAShardThatItHasHeardOf(t *testing.T) {
+// splitBackend has a 17th shard, of which it hears only when it lists.
+type splitBackend struct {
+	fakeBackend
+	heard atomic.Int32
+}
+
+func (b *splitBackend) Shards() int { return b.fakeBackend.Shards() + int(b.heard.Load()) }
+
+func (b *splitBackend) List(context.Context, raftfsm.ListQuery) (raftfsm.ListPage, error) {
+	b.heard.Store(1)
+	return raftfsm.ListPage{}, nil
+}
+
+// A node that has not heard of a split must neither end an export before the new shard nor refuse to read that.
+func TestExportGoesOnAtANodeThatHasNotHeardOfASplit(t *testing.T) {
 	t.Parallel()
 	request := &carillonv1.ListRequest{Export: true}
 	request.Cursor = convert.ExportCursor(request, convert.ExportPosition{Shard: 15, Shards: 17, Parts: 1, FirstShards: 16})
-	h := serve(t, testConfig(), &fakeBackend{})
-	resp, err := h.timers.List(t.Context(), request)
-	if err != nil || resp.NextCursor == "" {
-		t.Fatalf("got %v, %v; want a further page", resp, err)
-	}
-	request.Cursor = resp.NextCursor
-	if _, err := h.timers.List(t.Context(), request); status.Code(err) != codes.Unavailable {
-		t.Errorf("got %v, want that the node does not know the shard", err)
+	backend := &splitBackend{}
+	backend.onShard = func(s int, _ raftfsm.ListQuery) (raftfsm.ListPage, error) { return pageOf(fmt.Sprint(s)), nil }
+	if got, want := exportPages(serve(t, testConfig(), backend), request), []string{"15 16"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -113,7 +124,7 @@ func TestExportRefusesWhatItCannotDo(t *testing.T) {
 	t.Parallel()
 	h := serve(t, testConfig(), &fakeBackend{})
 	cursorOf := func(prefix string, shard int) string {
-		at := convert.ExportPosition{Shard: shard, Shards: 16, Parts: 1, FirstShards: 16}
+		at := convert.ExportPosition{Shard: shard, Shards: 17, Parts: 1, FirstShards: 16}
 		return convert.ExportCursor(&carillonv1.ListRequest{Prefix: prefix}, at)
 	}
 	for _, c := range []struct {

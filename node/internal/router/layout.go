@@ -50,8 +50,7 @@ func (r *Router) withLayout(ctx context.Context, do func(directory.Layout) error
 			return err
 		}
 		if shards := min(moved.Shards, directory.MaxShards); shards > layout.Count {
-			// If a lower number wins a race here, the shard reports the higher one again.
-			r.reportedShards.Store(max(r.reportedShards.Load(), int32(shards)))
+			r.noteShards(int32(shards))
 			continue
 		}
 
@@ -62,6 +61,16 @@ func (r *Router) withLayout(ctx context.Context, do func(directory.Layout) error
 		loop.Sleep(ctx, splitPoll)
 		if ctx.Err() != nil || !r.deps.Monotonic().Before(deadline) {
 			return err
+		}
+	}
+}
+
+// noteShards raises reportedShards. It must never fall: an export asks for it after a read, to learn where it ends.
+func (r *Router) noteShards(shards int32) {
+	for {
+		known := r.reportedShards.Load()
+		if known >= shards || r.reportedShards.CompareAndSwap(known, shards) {
+			return
 		}
 	}
 }

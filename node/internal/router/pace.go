@@ -52,7 +52,7 @@ func (r *Router) PacesLists() bool { return r.lists.delivered.Load() }
 
 // paceList holds a page back until it is its turn, but for no more than half of the time that the call has left.
 func (r *Router) paceList(ctx context.Context, query raftfsm.ListQuery, page raftfsm.ListPage) {
-	if query.After == "" && len(page.Timers) <= smallPage {
+	if query.After == "" && query.View == "" && len(page.Timers) <= smallPage {
 		return
 	}
 	now := r.deps.Monotonic()
