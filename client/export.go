@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -39,17 +41,17 @@ type export struct {
 
 // readPart reads from a cursor to the end of its part. The first page of all names the other parts.
 func (e *export) readPart(ctx context.Context, cursor string) {
+	request := &carillonv1.ListRequest{
+		Namespace: e.client.cfg.Namespace,
+		Prefix:    e.prefix,
+		Limit:     maxBatchItems,
+		Cursor:    cursor,
+		Export:    true,
+		Parts:     exportParts,
+	}
 	shard := anyNode
-	for more := true; more; more = cursor != "" {
-		request := &carillonv1.ListRequest{
-			Namespace: e.client.cfg.Namespace,
-			Prefix:    e.prefix,
-			Limit:     maxBatchItems,
-			Cursor:    cursor,
-			Export:    true,
-			Parts:     exportParts,
-		}
-		pb, err := callUnary(ctx, e.client, "export", &op{ofShard: true, shard: shard}, (*endpoint).List, request, nil)
+	for more := true; more; more = request.Cursor != "" {
+		pb, err := e.readPage(ctx, request, shard)
 		for _, other := range pb.GetPartCursors() {
 			e.parts.Go(func() { e.readPart(ctx, other) })
 		}
@@ -60,6 +62,19 @@ func (e *export) readPart(ctx context.Context, cursor string) {
 			e.fail(err)
 			return
 		}
-		cursor, shard = pb.NextCursor, int(pb.NextShard)
+		request.Cursor = pb.NextCursor
+		shard = int(pb.NextShard)
 	}
+}
+
+// readPage asks the leader of a shard. A node of an earlier version refuses the fields of an export. While there is such a
+// node, the others answer with a list by ID, so the request goes on as one.
+func (e *export) readPage(ctx context.Context, request *carillonv1.ListRequest, shard int) (*carillonv1.ListResponse, error) {
+	pb, err := callUnary(ctx, e.client, "export", &op{ofShard: true, shard: shard}, (*endpoint).List, request, nil)
+	refused, ok := errors.AsType[*InvalidError](err)
+	if ok && request.Export && strings.HasPrefix(refused.Value, "unknown field") {
+		request.Export, request.Parts = false, 0
+		return e.readPage(ctx, request, anyNode)
+	}
+	return pb, err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/carillon-timers/carillon/client"
 )
 
-// The fake node knows no export, as those of a release do not: it answers with a list by ID, in one part.
+// The fake node refuses the fields of an export, as that of a release does.
 func TestExportFromAnOlderNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, "n1")
@@ -37,8 +37,8 @@ func TestExportFromAnOlderNode(t *testing.T) {
 		c.took()
 		full := errors.New("disk full")
 		err = cl.Export(t.Context(), "", func([]client.TimerStatus) error { return full })
-		if pages := len(c.took()); !errors.Is(err, full) || pages != 1 {
-			t.Errorf("got %v after %d pages, want %v after the first", err, pages, full)
+		if pages := len(c.took()); !errors.Is(err, full) || pages != 2 {
+			t.Errorf("got %v after %d calls, want %v after the refusal and one page", err, pages, full)
 		}
 	})
 }

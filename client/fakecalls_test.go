@@ -153,6 +153,9 @@ func (n *node) List(_ context.Context, r *carillonv1.ListRequest) (*carillonv1.L
 	if err := n.heard("list", r.GetCursor(), "", r); err != nil {
 		return nil, err
 	}
+	if r.GetExport() {
+		return nil, fail(codes.InvalidArgument, "INVALID_FIELD", map[string]string{"field": "ListRequest", "value": "unknown field 36"})
+	}
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	response := &carillonv1.ListResponse{}

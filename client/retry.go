@@ -21,7 +21,7 @@ type op struct {
 	id        string // the timer's ID; empty if any node can serve the call
 	namespace string // the timer's, if it is not the client's
 	aboutNode bool   // the response is the serving node's own view; see configuredNode
-	ofShard   bool   // the call is about the shard that the op was made with
+	ofShard   bool   // shard is preset, and its leader is preferred
 	writes    bool
 	scans     bool // the node may have to look at all timers
 	stream    bool // it is a worker's stream
