@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -47,20 +49,23 @@ It does not include calendars or the history of runs.`,
 func export(ctx context.Context, s *conn.Session, prefix string) error {
 	out := bufio.NewWriterSize(s.Out, writeBytes)
 	err := printSorted(ctx, s, prefix, out)
-	if errors.Is(err, linesort.ErrNoRoom) {
+	if errors.Is(err, linesort.ErrTempFile) {
 		render.Warn(s.Errs, err.Error()+"; exporting at the pace of a list, which is much slower")
 		err = printListed(ctx, s, prefix, out)
 	}
+	flushErr := out.Flush() // also after an error, so that the last line is whole
 	if err != nil {
-		return err
+		return fmt.Errorf("the export is incomplete: %w", err)
 	}
-	return out.Flush()
+	return flushErr
 }
 
 func printSorted(ctx context.Context, s *conn.Session, prefix string, out io.Writer) error {
 	sorter := linesort.New(sortBytes)
 	defer sorter.Close()
+	read := &progress{report: s.Progress()}
 	err := s.Export(ctx, prefix, func(page []client.TimerStatus) (err error) {
+		read.add(len(page))
 		var line []byte
 		for i := range page {
 			line, err = appendLine(line[:0], &page[i])
@@ -76,7 +81,24 @@ func printSorted(ctx context.Context, s *conn.Session, prefix string, out io.Wri
 	if err != nil {
 		return err
 	}
+	if read.timers == 0 {
+		s.Notef("no timers to export")
+	}
 	return sorter.WriteAll(ctx, out)
+}
+
+// progress tells how many timers have been read, since no line is printed before the last.
+type progress struct {
+	mu     sync.Mutex
+	report func(format string, args ...any) // guarded by mu
+	timers int                              // guarded by mu
+}
+
+func (p *progress) add(timers int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.timers += timers
+	p.report("%s timers read", render.Thousands(int64(p.timers)))
 }
 
 func printListed(ctx context.Context, s *conn.Session, prefix string, out io.Writer) error {

@@ -38,7 +38,7 @@ func merge(ctx context.Context, runs []run, to io.Writer) error {
 			return err
 		}
 	}
-	return ctx.Err()
+	return context.Cause(ctx)
 }
 
 // head is the entry of a run that is next to be merged.

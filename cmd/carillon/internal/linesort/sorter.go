@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// ErrNoRoom is wrapped by the error of a temporary file that cannot be created or written. No line has been passed on then.
-var ErrNoRoom = errors.New("no room to sort in a temporary file (see TMPDIR)")
+// ErrTempFile is wrapped by the error of a temporary file that cannot be created or written. No line has been passed on then.
+var ErrTempFile = errors.New("cannot sort in a temporary file (see TMPDIR)")
 
 // Sorter collects lines, and writes them in the order of their keys. It must be closed.
 type Sorter struct {
@@ -45,7 +45,7 @@ func (s *Sorter) Add(key string, line []byte) error {
 	err := s.runs.write(s.sorted())
 	s.text, s.items = s.text[:0], s.items[:0]
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+		return fmt.Errorf("%w: %w", ErrTempFile, err)
 	}
 	return nil
 }

@@ -49,8 +49,8 @@ func TestOnlyWhatExceedsMemoryNeedsAFile(t *testing.T) {
 	if err := sorter.Add("a", []byte("one\n")); err != nil {
 		t.Fatal(err)
 	}
-	if err := sorter.Add("b", []byte("and two\n")); !errors.Is(err, ErrNoRoom) || !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v, want ErrNoRoom with its cause", err)
+	if err := sorter.Add("b", []byte("and two\n")); !errors.Is(err, ErrTempFile) || !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want ErrTempFile with its cause", err)
 	}
 }
 
