@@ -25,5 +25,6 @@
 //
 // Goroutines: a Loop has its workers, which Run starts and waits for. Any goroutine may use Take, Lead, Follow, Stats
 // and the feed. Locks are taken in the order Loop.mu, wheelState.mu, Exec.mu, the table's own; callbacks run under none
-// of them, but for LeaseHeld. The feed is pushed to under the table's lock, and takes no lock but its own.
+// of them, except that Take calls LeaseHeld under Exec.mu. The feed is pushed to under the table's lock, and takes no lock
+// but its own.
 package executor

@@ -24,7 +24,7 @@ const (
 	// checksumBytes is the size of the separator and the checksum. A position that leaves no room for them goes without.
 	checksumBytes = 9
 
-	expectedCursor = "next_cursor of the page before, for the same namespace, prefix, filter and sort; " +
+	expectedCursor = "next_cursor of the page before, for the same namespace, prefix, filter, sort and export; " +
 		"without it the list starts again"
 )
 

@@ -649,8 +649,8 @@ class TimerStatus:
     retry_due: datetime | None
     """RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It
     is unset unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported
-    in a back-off has no failed attempt, so it shows retry_due in every state until its next attempt ends; if
-    it is frozen, as if resumed now.
+    in a back-off has no failed attempt, so it shows retry_due in every state until its next attempt ends.
+    While such a repeat is frozen, retry_due is now plus time_left.
     """
     finished: datetime | None
     """Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."""

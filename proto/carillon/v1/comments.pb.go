@@ -388,7 +388,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timers.Get":
 		return "Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a linearizable read."
 	case "carillon.v1.Timers.List":
-		return "List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same."
+		return "List returns the timers of a namespace that are not finished, page by page, by default in the order of their IDs. A call looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same."
 	case "carillon.v1.Timers.ListFinished":
 		return "ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID that was used several times, only the last timer is kept."
 	case "carillon.v1.Timers.Cancel":
@@ -528,7 +528,7 @@ func Comment(name string) string {
 	case "carillon.v1.TimerStatus.rule_due":
 		return "RuleDue is the time of a repeat's present run by its rule, if that is not the due time: the start of its window, or the run that follows a FireNow."
 	case "carillon.v1.TimerStatus.retry_due":
-		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported in a back-off has no failed attempt, so it shows retry_due in every state until its next attempt ends; if it is frozen, as if resumed now."
+		return "RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported in a back-off has no failed attempt, so it shows retry_due in every state until its next attempt ends. While such a repeat is frozen, retry_due is now plus time_left."
 	case "carillon.v1.TimerStatus.finished":
 		return "Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished."
 	case "carillon.v1.TimerStatus.retrying":
@@ -628,9 +628,9 @@ func Comment(name string) string {
 	case "carillon.v1.ListRequest.limit":
 		return "Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB."
 	case "carillon.v1.ListRequest.cursor":
-		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone."
+		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter, sort and export; empty starts. It stays good when timers are gone."
 	case "carillon.v1.ListRequest.export":
-		return "Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few milliseconds later, as during a backup. It takes no filter and no sort. A timer may come again, as after a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out."
+		return "Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few milliseconds later, as during a backup. It takes a prefix, but no filter and no sort. A timer may come again, as after a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out."
 	case "carillon.v1.ListRequest.parts":
 		return "Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time."
 	case "carillon.v1.Filter":

@@ -1302,7 +1302,8 @@ type TimerStatus struct {
 	RuleDue *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=rule_due,json=ruleDue,proto3" json:"rule_due,omitempty"`
 	// RetryDue is when the back-off of a paused timer ends; after a resume it is not delivered before then. It is unset
 	// unless the timer is paused, is not frozen, and has a failed attempt. A repeat that was imported in a back-off has no
-	// failed attempt, so it shows retry_due in every state until its next attempt ends; if it is frozen, as if resumed now.
+	// failed attempt, so it shows retry_due in every state until its next attempt ends. While such a repeat is frozen,
+	// retry_due is now plus time_left.
 	RetryDue *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=retry_due,json=retryDue,proto3" json:"retry_due,omitempty"`
 	// Finished is when the timer was acked, cancelled, expired or died; unset while it is not finished.
 	Finished *timestamppb.Timestamp `protobuf:"bytes,35,opt,name=finished,proto3" json:"finished,omitempty"`
@@ -2607,13 +2608,14 @@ type ListRequest struct {
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Limit is the most timers of the page, 1 to 1,000; 0 means 100. A page also ends at 1 MiB.
 	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Cursor is next_cursor of the page before, for the same namespace, prefix, filter and sort; empty starts. It stays good when timers are gone.
+	// Cursor is next_cursor of the page before, for the same namespace, prefix, filter, sort and export; empty starts. It stays
+	// good when timers are gone.
 	Cursor string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Filter *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	Sort   Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
 	// Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few
-	// milliseconds later, as during a backup. It takes no filter and no sort. A timer may come again, as after a failover, a
-	// split or 15 seconds without a call. A timer that exists throughout is never left out.
+	// milliseconds later, as during a backup. It takes a prefix, but no filter and no sort. A timer may come again, as after
+	// a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out.
 	Export bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
 	// Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time.
 	Parts         int32 `protobuf:"varint,37,opt,name=parts,proto3" json:"parts,omitempty"`

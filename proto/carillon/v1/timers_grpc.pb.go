@@ -64,8 +64,8 @@ type TimersClient interface {
 	// Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a
 	// linearizable read.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
-	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
+	// List returns the timers of a namespace that are not finished, page by page, by default in the order of their IDs. A call
+	// looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID
 	// that was used several times, only the last timer is kept.
@@ -297,8 +297,8 @@ type TimersServer interface {
 	// Get returns one timer, also a finished one while it is retained, and a dead one while it has a dead letter. It is a
 	// linearizable read.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// List returns the timers of a namespace that are not finished, in the order of their IDs, page by page. A call looks at a
-	// bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
+	// List returns the timers of a namespace that are not finished, page by page, by default in the order of their IDs. A call
+	// looks at a bounded number of timers, so with a filter a page may be short, or empty, and have a next cursor all the same.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// ListFinished returns the finished timers that a namespace with a retention keeps, newest first, page by page. Of an ID
 	// that was used several times, only the last timer is kept.
