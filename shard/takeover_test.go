@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -226,4 +228,44 @@ func TestTakeOverAfterOneWithAShorterLog(t *testing.T) {
 			}, overNetwork(t, &network))
 		})
 	}
+}
+
+// A leader resigned and was elected again while a survivor waited for its turn. That survivor then deposed it.
+func TestTakeOverSparesALeaderThatIsElectedAgain(t *testing.T) {
+	t.Parallel()
+	var network *memnet.Network
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		time.Sleep(time.Second)
+		epoch := leader.shard.Epoch()
+		second := c.others(leader)[(1+int(leader.shard.c.ID))%2]
+		second.wg.Go(func() { second.shard.PeerLost(t.Context(), leader.id) })
+		time.Sleep(10 * time.Millisecond)
+		if err := leader.peers.(group.Campaigner).Campaign(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		if now := c.leader(); now != leader || now.shard.Epoch() != epoch+1 {
+			t.Errorf("%s leads in epoch %d, want %s in %d", now.id, now.shard.Epoch(), leader.id, epoch+1)
+		}
+	}, overNetwork(t, &network))
+}
+
+// A leader that stalled in a transfer sent its request after it had been replaced. Raft stands for election whoever asks.
+func TestLateTransferDeposesNobody(t *testing.T) {
+	t.Parallel()
+	var network *memnet.Network
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		time.Sleep(time.Second)
+		epoch, former := leader.shard.Epoch(), c.others(leader)[0]
+		for _, target := range c.others(former) {
+			request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+			err := former.peers.TimeoutNow("", raft.ServerAddress(target.id), request, &raft.TimeoutNowResponse{})
+			time.Sleep(time.Second)
+			if now := c.leader(); err == nil || now.shard.Epoch() != epoch {
+				t.Fatalf("%s was asked and answered %v; %s leads in epoch %d, want %d", target.id, err, now.id, now.shard.Epoch(), epoch)
+			}
+		}
+	}, overNetwork(t, &network))
 }

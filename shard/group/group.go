@@ -208,6 +208,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	if t, ok := d.Transport.(termTelling); ok {
 		t.OnTerm(r.lease.noteTerm)
 	}
+	if t, ok := d.Transport.(transferChecking); ok {
+		t.OnTransfer(r.checkTransfer)
+	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
 	if files, ok := stores.Snapshots.(*snapshotFiles); ok {

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -56,6 +57,7 @@ func (r *replica) takeOver(ctx context.Context, node string, needed func() bool)
 	if turn < 0 {
 		return
 	}
+	term := running.CurrentTerm()
 	if leader := r.Leader(); leader != node {
 		// One that was told before may have asked for a vote already, in vain: then no leader is known any more, and
 		// this replica is next, even if it was told too late for a first turn.
@@ -69,8 +71,8 @@ func (r *replica) takeOver(ctx context.Context, node string, needed func() bool)
 			return
 		}
 	}
-	// By now another may have been elected.
-	if leader := r.Leader(); leader != node && leader != "" {
+	// By now another may have been elected, or that node again.
+	if leader := r.Leader(); leader != "" && (leader != node || running.CurrentTerm() != term) {
 		return
 	}
 	if r.snapshots.isReceiving() {
@@ -79,6 +81,15 @@ func (r *replica) takeOver(ctx context.Context, node string, needed func() bool)
 	if running.State() == raft.Follower && needed() && campaigner.Campaign(ctx) == nil {
 		r.log.Info("leader lost or resigned; starting an election", "leader", node)
 	}
+}
+
+// checkTransfer refuses a leadership transfer from a node that has been replaced. Such a request names no term, and Raft
+// would stand for election whoever sends it.
+func (r *replica) checkTransfer(from raft.ServerAddress) error {
+	if leader := r.Leader(); leader != "" && leader != string(from) {
+		return fmt.Errorf("no leadership transfer from %s: %s leads", from, leader)
+	}
+	return nil
 }
 
 // Started is closed when Run has read the log and started Raft.

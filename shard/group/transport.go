@@ -19,6 +19,11 @@ type termTelling interface {
 	OnTerm(f func(term uint64))
 }
 
+// transferChecking is a transport that asks before it passes the request of a leadership transfer on to Raft.
+type transferChecking interface {
+	OnTransfer(check func(from raft.ServerAddress) error)
+}
+
 // contactTransport notes for the lease what is answered. Heartbeats that arrive go to Raft's own loop: beside it, as
 // Raft's fast path would have it, they change the term without the loop's knowledge.
 type contactTransport struct {

@@ -20,15 +20,16 @@ var (
 // groupTransport is the raft.Transport of one group. It has no WithPeers: Raft does not call it, and the peers of a
 // node are reached through Resolve.
 type groupTransport struct {
-	mux       *Mux
-	id        uint32
-	consumer  chan raft.RPC
-	ctx       context.Context // ends with Close
-	cancel    context.CancelCauseFunc
-	wake      chan struct{} // holds at most one signal for the feeder
-	onBroken  atomic.Pointer[func(node raft.ServerAddress)]
-	onTerm    atomic.Pointer[func(term uint64)]
-	minLogEnd atomic.Pointer[logEnd]
+	mux        *Mux
+	id         uint32
+	consumer   chan raft.RPC
+	ctx        context.Context // ends with Close
+	cancel     context.CancelCauseFunc
+	wake       chan struct{} // holds at most one signal for the feeder
+	onBroken   atomic.Pointer[func(node raft.ServerAddress)]
+	onTerm     atomic.Pointer[func(term uint64)]
+	onTransfer atomic.Pointer[func(from raft.ServerAddress) error]
+	minLogEnd  atomic.Pointer[logEnd]
 
 	mu      sync.Mutex
 	queue   []*inbound // guarded by mu
@@ -263,6 +264,20 @@ func (g *groupTransport) tellTerm(request any) {
 	case *raft.RequestVoteRequest:
 		(*f)(r.Term)
 	}
+}
+
+// OnTransfer sets a function that may refuse another node's request to take over the leadership. It must not block.
+func (g *groupTransport) OnTransfer(check func(from raft.ServerAddress) error) {
+	g.onTransfer.Store(&check)
+}
+
+// checkTransfer calls that function. Other requests pass.
+func (g *groupTransport) checkTransfer(from string, request any) error {
+	_, isTransfer := request.(*raft.TimeoutNowRequest)
+	if check := g.onTransfer.Load(); isTransfer && check != nil {
+		return (*check)(raft.ServerAddress(from))
+	}
+	return nil
 }
 
 // Campaign makes the replica stand for election at once, as TimeoutNow from a leader would. It returns when Raft has

@@ -47,6 +47,10 @@ func (c *conn) serveRaft(h header, timeout time.Duration, body []byte) error {
 		c.respondError(h, err)
 		return nil
 	}
+	if err := g.checkTransfer(c.remote.node, command); err != nil {
+		c.respondError(h, err)
+		return nil
+	}
 	in := &inbound{conn: c, header: h, command: command, bytes: len(body), deadline: now().Add(timeout)}
 	if err := g.enqueue(in); err != nil {
 		c.mux.stats.busy.Add(1)
