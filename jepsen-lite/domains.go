@@ -116,6 +116,7 @@ func (o *operator) awaitSpread() client.ClusterStatus {
 	status := o.until("the cluster survives a domain", func(s client.ClusterStatus) bool {
 		return s.Survives.Summary == survivesADomain && s.MembersAlive == len(o.cluster.Nodes) && len(s.Moves) == 0
 	})
+	o.awaitMapVersion(status.MapVersion)
 	o.do(func() error {
 		shards, err := o.nemesis.Client.Shards(o.ctx)
 		for _, shard := range shards {
@@ -131,6 +132,17 @@ func (o *operator) awaitSpread() client.ClusterStatus {
 	})
 	o.log("the cluster survives %s", status.Survives.Summary)
 	return status
+}
+
+// awaitMapVersion waits until every node has applied a version of the shard map. Each node answers from its own copy, and
+// a follower's may be a moment behind.
+func (o *operator) awaitMapVersion(version int64) {
+	for _, p := range o.cluster.Nodes {
+		o.until(fmt.Sprintf("%s has version %d of the shard map", p.Name, version), func(client.ClusterStatus) bool {
+			metrics, err := p.Metrics(o.ctx)
+			return err == nil && metrics.Sum("carillon_map_version") >= float64(version)
+		})
+	}
 }
 
 func (o *operator) nodesIn(zone string) []*local.Node {
