@@ -174,7 +174,7 @@ alerts: build ## break real clusters under Prometheus, and check which alerts fi
 jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (half an hour); those of disks that fill or hang only as root
+jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (40 min); those of disks that fill or hang only as root
 	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(FAR_DRILLS) $(TRAPS))
 
 scenario-%:
