@@ -51,6 +51,30 @@ func TestAnUndoMayLeaveATimeThatAHolidayHides(t *testing.T) {
 	}
 }
 
+// A job resumed a timer, and the misfire policy chose its run then. The undo paused the timer as it was, which the list does
+// not tell from putting it back. The model then held the run against the time of a later resume.
+func TestAnUndoMayLeaveARunThatAResumeHasChosen(t *testing.T) {
+	t.Parallel()
+	const start = 20_000 * day
+	for run, tooLate := range map[millis]bool{start + 2*hour: false, start + hour: true} {
+		tenant := newTenant("tenant")
+		tm := newTimer("a", settings{rule: rule{start: start, every: hour}}, noInterval)
+		tenant.timers["a"] = tm
+		tm.adopt(start, start)
+		tm.pause(false, nil, exactly(start-minute))
+		before := tm.copy()
+		tm.resume(exactly(start + 2*hour + minute))
+		tm.adopt(start+2*hour, start+2*hour)
+		tenant.undo(&job{action: "resume"}, change{before: before, version: tm.version}, exactly(start+2*hour+2*minute))
+		tm = tenant.timer("a")
+		tm.adopt(run, run)
+		tm.resume(exactly(start + 3*hour + minute))
+		if got := tm.tooLate(nil); got != tooLate {
+			t.Errorf("the run of %s is too late: %v, want %v", show(run), got, tooLate)
+		}
+	}
+}
+
 // Once its back-off is over, catching up gives an imported run its own time again. The model looked for that on the grid.
 func TestAnImportedRetryMayBeCaughtUpOffTheGrid(t *testing.T) {
 	t.Parallel()

@@ -119,6 +119,7 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		if unchanged && left.delivery == nil {
 			asItIs := tm.copy()
 			t.putBack(c.before, at)
+			t.timer(tm.id).mayBeJudgedAs(left)
 			t.timer(tm.id).otherwise = asItIs // if it has been due, it is paused as it is
 		} else {
 			tm.otherwise = left // it may be another timer of the ID
@@ -132,15 +133,21 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		// A calendar may have re-armed the timer, which is a change, and the list does not show a paused timer's next run.
 		t.timer(tm.id).mayHaveChanged = left.state == paused && left.rule.skipHolidays || left.mayHaveChanged
 		if left.rule.recurs() || left.mayHaveChanged || left.nextDue().from <= at.to+2*second {
-			if left.judged != 0 && c.before.judged == 0 {
-				t.timer(tm.id).judged = left.judged // both outcomes can show the same run, which may be judged already
-			}
+			t.timer(tm.id).mayBeJudgedAs(left)
 			onHoliday := func(chosen interval) bool { return t.holidays.has(chosen.from) }
 			if left.rule.skipHolidays && slices.ContainsFunc(left.chosen, onHoliday) { // both can show the run after that day
 				t.timer(tm.id).chosen = slices.Concat(t.timer(tm.id).chosen, left.chosen)
 			}
 			t.timer(tm.id).orElse(left) // its rule has moved it, or the cluster cannot rule out a delivery
 		}
+	}
+}
+
+// mayBeJudgedAs is for a timer that an undo has put back, or else has left as the other one. Both can show the same run,
+// which the misfire policy may have judged already.
+func (t *timer) mayBeJudgedAs(left *timer) {
+	if t.judged == 0 {
+		t.judged = left.judged
 	}
 }
 
