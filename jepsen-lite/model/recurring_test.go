@@ -59,7 +59,7 @@ func TestAnUndoMayLeaveARunThatAResumeHasChosen(t *testing.T) {
 	for run, tooLate := range map[millis]bool{start + 2*hour: false, start + hour: true} {
 		tenant := newTenant("tenant")
 		tm := newTimer("a", settings{rule: rule{start: start, every: hour}}, noInterval)
-		tenant.timers["a"] = tm
+		tenant.put(tm, exactly(start-hour))
 		tm.adopt(start, start)
 		tm.pause(false, nil, exactly(start-minute))
 		before := tm.copy()
