@@ -40,15 +40,15 @@ It does not include calendars or the history of runs.`,
 	}
 	prefix := cmd.Flags().String("prefix", "", "only timers whose ID starts with this `text`")
 	return conn.LongTimerCommand(cmd, func(ctx context.Context, s *conn.Session, _ []string) error {
-		return export(ctx, s, *prefix)
+		return export(ctx, s, *prefix, sortBytes)
 	})
 }
 
 // export prints the timers with a prefix. The cluster gives them fastest in no order, so they are sorted here. Where
 // there is no room for that, the cluster lists them by ID, slowly.
-func export(ctx context.Context, s *conn.Session, prefix string) error {
+func export(ctx context.Context, s *conn.Session, prefix string, memoryBytes int) error {
 	out := bufio.NewWriterSize(s.Out, writeBytes)
-	err := printSorted(ctx, s, prefix, out)
+	err := printSorted(ctx, s, prefix, memoryBytes, out)
 	if errors.Is(err, linesort.ErrTempFile) {
 		render.Warn(s.Errs, err.Error()+"; exporting at the pace of a list, which is much slower")
 		err = printListed(ctx, s, prefix, out)
@@ -60,8 +60,8 @@ func export(ctx context.Context, s *conn.Session, prefix string) error {
 	return flushErr
 }
 
-func printSorted(ctx context.Context, s *conn.Session, prefix string, out io.Writer) error {
-	sorter := linesort.New(sortBytes)
+func printSorted(ctx context.Context, s *conn.Session, prefix string, memoryBytes int, out io.Writer) error {
+	sorter := linesort.New(memoryBytes)
 	defer sorter.Close()
 	read := &progress{report: s.Progress()}
 	err := s.Export(ctx, prefix, func(page []client.TimerStatus) (err error) {
