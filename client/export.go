@@ -13,8 +13,8 @@ import (
 const exportParts = 4
 
 // Export passes all unfinished timers whose ID has a prefix to use, a page at a time and in no order. Several calls of use
-// run at once. Unlike List, it does not slow down while timers fire, so those may be a few milliseconds later, as during a
-// backup.
+// run at once. Unlike List, it does not slow down while timers fire, so it delays them about as much as a backup
+// does.
 //
 // A timer that exists throughout is never left out. A timer may come more than once, as after a failover or a split, or if
 // use takes more than 15 seconds. The first error of use ends the export. The other errors are those of ListPage.

@@ -630,7 +630,7 @@ func Comment(name string) string {
 	case "carillon.v1.ListRequest.cursor":
 		return "Cursor is next_cursor of the page before, for the same namespace, prefix, filter, sort and export; empty starts. It stays good when timers are gone."
 	case "carillon.v1.ListRequest.export":
-		return "Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few milliseconds later, as during a backup. It takes a prefix, but no filter and no sort. A timer may come again, as after a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out."
+		return "Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. It delays them about as much as a backup does. It takes a prefix, but no filter and no sort. A timer may come again, as after a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out."
 	case "carillon.v1.ListRequest.parts":
 		return "Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time."
 	case "carillon.v1.Filter":

@@ -2613,8 +2613,8 @@ type ListRequest struct {
 	Cursor string  `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Filter *Filter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	Sort   Sort    `protobuf:"varint,35,opt,name=sort,proto3,enum=carillon.v1.Sort" json:"sort,omitempty"`
-	// Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. Those may then be a few
-	// milliseconds later, as during a backup. It takes a prefix, but no filter and no sort. A timer may come again, as after
+	// Export lists as fast as the cluster can, in no order, and does not slow down while timers fire. It delays them about
+	// as much as a backup does. It takes a prefix, but no filter and no sort. A timer may come again, as after
 	// a failover, a split or 15 seconds without a call. A timer that exists throughout is never left out.
 	Export bool `protobuf:"varint,36,opt,name=export,proto3" json:"export,omitempty"`
 	// Parts lets an export be divided into up to so many parts, at most 16, which the caller can read at the same time.
