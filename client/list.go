@@ -104,7 +104,7 @@ type Page struct {
 // ListPage returns one page of timers. Errors: *InvalidError, *NotSupportedError, ErrUnavailable, ErrClosed.
 func (c *Client) ListPage(ctx context.Context, q ListQuery) (Page, error) {
 	where := "" // any node will do
-	if carillonv1.HashTag(q.Prefix) != q.Prefix {
+	if carillonv1.HasHashTag(q.Prefix) {
 		where = q.Prefix // all these timers are on one shard, so its leader is asked
 	}
 	request := &carillonv1.ListRequest{

@@ -50,8 +50,8 @@ func (f *FSM) OpenExport(namespace, prefix string) *Export {
 	}
 }
 
-// Reads reports whether the export is that of a namespace and a prefix.
-func (e *Export) Reads(namespace, prefix string) bool {
+// Selects reports whether the export was opened for a namespace and a prefix.
+func (e *Export) Selects(namespace, prefix string) bool {
 	return e.namespace == space(namespace) && e.prefix == prefix
 }
 

@@ -45,14 +45,14 @@ type openExport struct {
 func (s *Shard) exportPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	var export *openExport
 	if q.View == "" {
-		export = s.exports.begin(s.fsm, q, s.d.Now())
+		export = s.exports.begin(s.fsm, q, s.d.Monotonic())
 	} else {
 		export = s.exports.take(q.View)
 	}
 	if export == nil {
 		return s.listPage(ctx, q)
 	}
-	if !export.Reads(q.Namespace, q.Prefix) || s.d.Now().Sub(export.opened) > exportLifetime {
+	if !export.Selects(q.Namespace, q.Prefix) || s.d.Monotonic().Sub(export.opened) > exportLifetime {
 		s.exports.end(export)
 		return s.listPage(ctx, q)
 	}

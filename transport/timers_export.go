@@ -32,7 +32,7 @@ func (t *timerService) export(ctx context.Context, r *carillonv1.ListRequest) (*
 		return t.exportFrom(ctx, r, at)
 	}
 	parts := int(r.Parts)
-	if hasHashTag(r.Prefix) {
+	if carillonv1.HasHashTag(r.Prefix) {
 		parts = 1
 	}
 	starts := convert.ExportStarts(parts, t.server.backend.Shards())
@@ -90,7 +90,7 @@ func (t *timerService) exportShard(
 	ctx context.Context, query raftfsm.ListQuery, at *convert.ExportPosition,
 ) (page raftfsm.ListPage, done bool, err error) {
 	backend := t.server.backend
-	onOneShard := hasHashTag(query.Prefix)
+	onOneShard := carillonv1.HasHashTag(query.Prefix)
 	if onOneShard {
 		at.Shard = backend.ShardOf(query.Namespace, query.Prefix)
 	}
@@ -138,5 +138,3 @@ func (t *timerService) level() uint32 {
 	}
 	return raftfsm.NewestLevel
 }
-
-func hasHashTag(prefix string) bool { return carillonv1.HashTag(prefix) != prefix }

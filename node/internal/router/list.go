@@ -156,5 +156,5 @@ func eachShardOf(
 
 // onOneShard reports whether one shard has all timers of a query, because its prefix has a whole hash tag.
 func onOneShard(query raftfsm.ListQuery) bool {
-	return !query.Dead && carillonv1.HashTag(query.Prefix) != query.Prefix
+	return !query.Dead && carillonv1.HasHashTag(query.Prefix)
 }

@@ -122,3 +122,19 @@ func TestExportsHaveAPaceOfTheirOwn(t *testing.T) {
 		}
 	}
 }
+
+// A page from a view has no ID to go on from, so a small one passed for a first page, which never waits.
+func TestSmallPagesOfAnExportArePaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := routerOver(&listedShard{timers: []raftfsm.Status{statusOf("a", 0)}})
+		r.TimerDelivered()
+		began := time.Now()
+		for range 2 {
+			sure(r.ListShard(t.Context(), 0, raftfsm.ListQuery{Export: true, View: "view", Limit: 1}))
+		}
+		if waited, want := time.Since(began), time.Second/exportedTimersPerSecond; waited != want {
+			t.Errorf("the second page waited for %v, want %v", waited, want)
+		}
+	})
+}

@@ -42,3 +42,6 @@ func HashTag(id string) string {
 	}
 	return id[open+1 : open+1+length]
 }
+
+// HasHashTag reports whether an ID, or a prefix of IDs, has a whole hash tag. All IDs with such a prefix share a shard.
+func HasHashTag(id string) bool { return HashTag(id) != id }

@@ -74,3 +74,39 @@ func TestLargeExportIsSortedByID(t *testing.T) {
 		t.Errorf("without a temporary file: got %d of %d bytes: %s", len(listed), len(sorted), notes)
 	}
 }
+
+// interruptingWriter ends a context at its first write, as Ctrl-C would.
+type interruptingWriter struct {
+	strings.Builder
+	interrupt context.CancelFunc
+}
+
+func (w *interruptingWriter) Write(b []byte) (int, error) {
+	w.interrupt()
+	return w.Builder.Write(b)
+}
+
+// An interrupted export ended in half a line, and did not say that timers were missing.
+func TestExportSaysWhenItIsEmptyOrIncomplete(t *testing.T) {
+	t.Parallel()
+	c := connectToNewNode(t)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	out, errs := &interruptingWriter{interrupt: interrupt}, &strings.Builder{}
+	session := &conn.Session{Client: c, Out: out, Errs: errs}
+	if err := export(ctx, session, "", sortBytes); err != nil || out.Len() > 0 || !strings.Contains(errs.String(), "no timers") {
+		t.Fatalf("without timers: got %q and the notes %q, %v", out, errs, err)
+	}
+
+	var timers []client.Timer
+	for i := range 1000 {
+		timers = append(timers, client.Timer{ID: fmt.Sprint(i), Queue: "q", After: time.Hour})
+	}
+	if _, err := c.ScheduleBatch(ctx, timers); err != nil {
+		t.Fatal(err)
+	}
+	err := export(ctx, session, "", sortBytes)
+	if err == nil || !strings.Contains(err.Error(), "incomplete") || !strings.HasSuffix(out.String(), "}\n") {
+		t.Errorf("got %v, and output that ends in %q", err, out.String()[max(0, out.Len()-40):])
+	}
+}
