@@ -81,7 +81,7 @@ func (c *hostControl) ended(j *job, outcome Outcome, took time.Duration, stats *
 		c.took += (took - c.took) / tookSmoothing
 		c.baseline += (r.adaptive.baseline.mean() - c.baseline) / tookSmoothing
 	}
-	if outcome == Throttled || outcome.unreachable() {
+	if outcome == Throttled || outcome == Incomplete || outcome.unreachable() {
 		cut := w.overloaded(t.route, r.active)
 		if c.lastOverloaded != nil && c.lastOverloaded != r { // it is not the fault of one route
 			cut = c.window.overloaded(t.host, j.host.active) || cut

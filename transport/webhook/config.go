@@ -37,9 +37,8 @@ const (
 
 	defaultConcurrency = 16
 
-	// dialTimeout bounds looking up the name and connecting, tlsTimeout the handshake, bodyTimeout reading the answer's
-	// body.
-	dialTimeout, tlsTimeout, bodyTimeout = 5 * time.Second, 5 * time.Second, 2 * time.Second
+	// dialTimeout bounds looking up the name and connecting, tlsTimeout the handshake.
+	dialTimeout, tlsTimeout = 5 * time.Second, 5 * time.Second
 )
 
 // Config says how a Poster posts. It is copied in New.
@@ -62,7 +61,7 @@ type Config struct {
 	AutoTotal int
 	// Rate is how many posts one host gets in a second from this node, at most 100,000; 0, the default, means no limit.
 	Rate int
-	// Timeout bounds one post up to the head of the answer, 100 ms to 1 h; 15 s by default, and less if the lease is
+	// Timeout bounds one post up to the end of the response, 100 ms to 1 h; 15 s by default, and less if the lease is
 	// shorter.
 	Timeout time.Duration
 	// Redirects is how many redirects (307 and 308) are followed, 0 to 10; 0 by default: they are failures.

@@ -24,8 +24,8 @@ func TestPhases(t *testing.T) {
 		{"no handshake", "https://silent.example/", nil, TimedOut, "in the TLS handshake", 5 * time.Second},
 		{"no answer", "http://silent.example/", nil, TimedOut, "while waiting for the answer", 15 * time.Second},
 		{"whole", "http://1.1.1.1/", func(c *Config) { c.Timeout = time.Second }, TimedOut, "while connecting", time.Second},
-		{"no body after ok", "http://endless.example/200", nil, OK, "", 0},
-		{"no body after an error", "http://endless.example/500", nil, Failed, "HTTP 500 Internal Server Error: begin", 2 * time.Second},
+		{"no body after ok", "http://endless.example/200", nil, Incomplete, "outcome unknown: HTTP 200 OK", 15 * time.Second},
+		{"no body after an error", "http://endless.example/500", nil, Failed, "HTTP 500 Internal Server Error: begin", 15 * time.Second},
 		{"not HTTP", "http://rubbish.example/", nil, Broken, "malformed", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -1,7 +1,7 @@
 // Package webhook delivers the timers whose target is a URL. It takes them from the shards' ready lists when their host
-// has capacity (poster.go, host.go), posts each (post.go), classifies the response (outcome.go), and acks or retries the
-// timer accordingly (settle.go). The paths of a host (routes.go) share its slots (shares.go, gate.go), whose number is
-// fixed or adapts to the host (adaptive.go, window.go, drain.go).
+// has capacity (poster.go, host.go), posts each (post.go), reads and classifies the response (body.go, outcome.go), and
+// acks or retries the timer accordingly (settle.go). The paths of a host (routes.go) share its slots (shares.go, gate.go),
+// whose number is fixed or adapts to the host (adaptive.go, window.go, drain.go).
 //
 // # Invariants
 //
@@ -13,6 +13,7 @@
 //     been slow may still have spare slots.
 //   - A path is refused a slot only while the host has a post in flight, whose end dispatches again.
 //   - A post ends before its lease: after Config.Timeout, or a quarter of the lease (at most 1 s) before its end.
+//   - A post keeps its slot, and is not settled, until the body of its response has ended or it is given up.
 //   - An attempt is one post. A request is sent again only if it never left, or if HTTP/2 says that it was not processed.
 //   - Logs name only the host, because the URL and the headers may hold secrets.
 //   - A stop ends within Config.StopTimeout: three quarters for posts to finish, an eighth to settle them, and an eighth
@@ -20,7 +21,6 @@
 //
 // # Goroutines
 //
-// Each post has a goroutine that also settles it, and one that reads the rest of the response. Run waits for all of
-// them. No mutex is held while a ready list is asked or a request is sent. A ready list calls its gate, which takes
-// the Poster's mutex.
+// Each post has a goroutine that also settles it. Run waits for all of them. No mutex is held while a ready list is
+// asked or a request is sent. A ready list calls its gate, which takes the Poster's mutex.
 package webhook

@@ -19,12 +19,13 @@ type Outcome int
 
 // Outcomes of a post.
 const (
-	OK          Outcome = iota // 2xx: the delivery is acked
+	OK          Outcome = iota // 2xx with a complete body: the delivery is acked
 	Gone                       // 410: a dead letter at once
 	Throttled                  // 429 or 503; with Retry-After it holds the host, and counts as no attempt
 	Rejected                   // another 4xx
 	Failed                     // another 5xx, or no code of HTTP
 	Redirected                 // a redirect that is not followed
+	Incomplete                 // 2xx whose body did not end: unknown, and a dead letter at once (body.go)
 	Forbidden                  // the address is not allowed
 	Unresolved                 // the name has no address
 	Unconnected                // no connection
@@ -46,6 +47,7 @@ var outcomeNames = [outcomes]string{
 	"rejected",
 	"failed",
 	"redirected",
+	"incomplete",
 	"forbidden",
 	"unresolved",
 	"unconnected",
@@ -60,7 +62,7 @@ var outcomeNames = [outcomes]string{
 func (o Outcome) String() string { return outcomeNames[o] }
 
 // answered reports whether the host has responded.
-func (o Outcome) answered() bool { return o <= Redirected }
+func (o Outcome) answered() bool { return o <= Incomplete }
 
 // unreachable reports whether the host has not responded for a reason that concerns all of its posts.
 func (o Outcome) unreachable() bool { return o >= Unresolved && o <= Broken }

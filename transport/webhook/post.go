@@ -18,10 +18,6 @@ import (
 )
 
 const (
-	// errorTextBytes of an answer are kept as the error text, drainBytes more are read so that the connection can be
-	// used again.
-	errorTextBytes = 1 << 10
-	drainBytes     = 64 << 10
 	// settleShare of a lease, but no more than settleMax, is left for settling when the post ends.
 	settleShare = 4
 	settleMax   = time.Second
@@ -31,7 +27,7 @@ const (
 func (p *Poster) deliver(j *job) {
 	var endSpan func(failure string)
 	j.trace, endSpan = p.config.Tracer.Post(j.Delivery, j.host.name)
-	res, body := p.postRecovering(j)
+	res := p.postRecovering(j)
 	if res.outcome == OK {
 		endSpan("")
 	} else {
@@ -39,44 +35,28 @@ func (p *Poster) deliver(j *job) {
 	}
 	took := p.config.Monotonic().Sub(j.began)
 	p.took[res.outcome].Observe(took.Microseconds())
-	res.uncounted = p.applyRetryAfter(j.host, res) || res.outcome == Returned
-	if body != nil && res.outcome != OK {
-		head, _ := io.ReadAll(io.LimitReader(body.body, errorTextBytes)) // what came before an error is worth keeping, too
-		if text := strings.TrimSpace(string(head)); text != "" {
-			res.text += ": " + text
-		}
-	}
+	res.uncounted = res.uncounted || res.outcome == Returned
 	if res.outcome != OK {
 		p.logFailed(j, res, took)
 	}
-	if body != nil { // the ack does not wait for the rest of the body, the host does
-		p.goroutines.Go(func() {
-			discardBody(body)
-			p.finishPost(j, res.outcome)
-		})
-	} else {
-		p.finishPost(j, res.outcome)
+	p.finishPost(j, res.outcome)
+	if res.outcome == Incomplete && !j.atMostOnce {
+		res.outcome = Gone // it is settled in the same way
 	}
 	p.settle(j, res)
 }
 
 // postRecovering is post that turns a panic into a failure, so that one tenant's timer cannot end the node.
-func (p *Poster) postRecovering(j *job) (res result, body *openBody) {
+func (p *Poster) postRecovering(j *job) (res result) {
 	defer func() {
 		if r := recover(); r != nil {
 			p.count(&p.stats.Panics)
 			p.config.Logger.Error("webhook post panicked",
 				"timer", j.Record.ID, "namespace", j.Record.Namespace, "panic", r, "stack", string(debug.Stack()))
-			res, body = result{outcome: Broken, text: "defect in Carillon"}, nil
+			res = result{outcome: Broken, text: "defect in Carillon"}
 		}
 	}()
 	return p.post(j)
-}
-
-// openBody is the unread body of a response.
-type openBody struct {
-	body   io.ReadCloser
-	cancel func() // ends the request
 }
 
 // timeoutOf is how long a post may take: less than Timeout if the lease ends before.
@@ -88,22 +68,19 @@ func (p *Poster) timeoutOf(j *job) time.Duration {
 	return min(p.config.Timeout, left-min(left/settleShare, settleMax))
 }
 
-// post sends the delivery to its URL, and on where it is redirected to. The answer's body is still open if there is one.
-func (p *Poster) post(j *job) (result, *openBody) {
+// post sends the delivery to its URL, and on where it is redirected to.
+func (p *Poster) post(j *job) result {
 	j.timeout = p.timeoutOf(j)
 	if j.timeout <= 0 {
-		return result{outcome: Returned, text: "its lease was over before it could be posted"}, nil
+		return result{outcome: Returned, text: "its lease was over before it could be posted"}
 	}
 	t, rule := p.config.Policy.parse(j.Record.Extra.GetWebhook())
 	if rule != "" {
-		return result{outcome: Forbidden, text: "webhook: " + rule}, nil
+		return result{outcome: Forbidden, text: "webhook: " + rule}
 	}
-	ctx, cancelCause := context.WithCancelCause(p.posting)
-	deadline := time.AfterFunc(j.timeout, func() { cancelCause(context.DeadlineExceeded) })
-	cancel := func() {
-		deadline.Stop()
-		cancelCause(nil)
-	}
+	ctx, cancel := context.WithCancelCause(p.posting)
+	defer cancel(nil)
+	defer time.AfterFunc(j.timeout, func() { cancel(context.DeadlineExceeded) }).Stop()
 	var phase atomic.Int32 // the phase, set by the transport's goroutines
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { phase.Store(phaseConnect) },
@@ -116,9 +93,7 @@ func (p *Poster) post(j *job) (result, *openBody) {
 		request := p.newRequest(ctx, j, t, hop == 0)
 		response, err := p.transport.RoundTrip(request)
 		if err != nil {
-			res := classifyError(ctx, err, phase.Load())
-			cancel()
-			return res, nil
+			return classifyError(ctx, err, phase.Load())
 		}
 		res := classifyResponse(response, p.config.Now())
 		next, why := p.redirectTarget(response, t, hop)
@@ -130,8 +105,8 @@ func (p *Poster) post(j *job) (result, *openBody) {
 		if why != "" {
 			res.text += ": " + why
 		}
-		deadline.Reset(bodyTimeout)
-		return res, &openBody{body: response.Body, cancel: cancel}
+		res.uncounted = p.applyRetryAfter(j.host, res) // the pause does not wait for the body
+		return p.readBody(ctx, j, response, res)
 	}
 }
 
@@ -200,13 +175,6 @@ func (p *Poster) redirectTarget(response *http.Response, from target, hop int) (
 		return target{}, "it leads from https to http"
 	}
 	return to, ""
-}
-
-// discardBody reads the rest of a body, within limits, and closes it.
-func discardBody(a *openBody) {
-	_, _ = io.CopyN(io.Discard, a.body, drainBytes) // a body that is longer, or breaks, costs the connection
-	_ = a.body.Close()
-	a.cancel()
 }
 
 // cleanText makes text fit to be kept and shown: valid UTF-8 without control characters, not too long.

@@ -331,7 +331,7 @@ func TestHTTP2AndReuse(t *testing.T) {
 					t.Errorf("%s, want %s", request.Proto, c.proto)
 				}
 			}
-			// The connection is free again only after the body is drained, which the next post may overtake.
+			// The transport frees a connection on a goroutine of its own, which the next post may overtake.
 			if len(from) > 3 {
 				t.Errorf("%d connections for ten posts one after the other", len(from))
 			}

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -42,6 +44,7 @@ var errStopping = errors.New("the node stops")
 type Poster struct {
 	config    Config          // set before sharing
 	transport *http.Transport // set before sharing
+	bodyParts *rate.Limiter   // set before sharing; paces the reading of long bodies
 	secrets   atomic.Pointer[Secrets]
 
 	posting       context.Context         // set before sharing; of the posts
@@ -49,7 +52,7 @@ type Poster struct {
 	settling      context.Context         // set before sharing; of what is settled
 	abortSettling context.CancelFunc
 	goroutines    sync.WaitGroup               // the posts
-	took          [outcomes]executor.Histogram // how long posts took until the head of the answer
+	took          [outcomes]executor.Histogram // how long posts took until the end of the response
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -73,7 +76,7 @@ func New(c Config) (*Poster, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	p := &Poster{config: c, hosts: map[string]*host{}}
+	p := &Poster{config: c, hosts: map[string]*host{}, bodyParts: rate.NewLimiter(rate.Every(bodyPartInterval), 1)}
 	p.posting, p.abortPosts = context.WithCancelCause(context.Background())
 	p.settling, p.abortSettling = context.WithCancel(context.Background())
 	p.secrets.Store(&Secrets{})
@@ -90,7 +93,11 @@ func New(c Config) (*Poster, error) {
 		// A proxy would be dialled instead of the address that was checked.
 		Proxy: nil,
 		// A connection that a receiver has left without a word is found out, not waited for again and again.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: c.Timeout, PingTimeout: dialTimeout},
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout:           c.Timeout,
+			PingTimeout:               dialTimeout,
+			MaxReceiveBufferPerStream: streamBufferBytes,
+		},
 	}
 	return p, nil
 }

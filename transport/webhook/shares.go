@@ -55,7 +55,7 @@ func (u *usage) ended(took time.Duration, outcome Outcome, now time.Time) {
 		u.took = took
 	}
 	u.took += (took - u.took) / tookSmoothing
-	if outcome == TimedOut { // however short the time-out is
+	if outcome == TimedOut || outcome == Incomplete { // however short the time-out is
 		u.took = max(u.took, slowPost)
 	}
 	u.lastEnd, u.progress = now, now

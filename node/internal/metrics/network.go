@@ -98,7 +98,7 @@ func webhookTable(s *webhook.Stats) table {
 	}
 	var t table
 	t.add("webhook_seconds", durations,
-		"Time from the start of a webhook request to its response headers, by outcome.", "outcome")
+		"Time from the start of a webhook request to the end of its response, by outcome.", "outcome")
 	t.add("webhook_active", s.Active, "Webhook deliveries that are being sent, or whose result is being recorded.")
 	t.add("webhook_concurrency", s.Concurrency,
 		"The highest limit of requests in flight that a webhook host has at present. A path's limit can be lower.")
