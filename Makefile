@@ -182,7 +182,7 @@ scenario-%:
 
 # The first and the last release, for the scenarios old-binary and upgrade.
 bin/carillon-first: RELEASE_COMMIT := 2de8481
-bin/carillon-previous: RELEASE_COMMIT := 083086d
+bin/carillon-previous: RELEASE_COMMIT := e275664
 bin/carillon-first bin/carillon-previous:
 	dir=$$(mktemp -d) && git archive $(RELEASE_COMMIT) | tar -x -C $$dir && CGO_ENABLED=0 go build -C $$dir -trimpath -o $(abspath $@) ./cmd/carillon && rm -r $$dir
 

@@ -10,7 +10,7 @@ import (
 )
 
 // previousLevel is the feature level of Options.Previous.
-const previousLevel = 3
+const previousLevel = 4
 
 var holdFlag = fmt.Sprint("--hold-feature-level=", previousLevel)
 

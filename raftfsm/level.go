@@ -11,7 +11,7 @@ import (
 
 // NewestLevel is the highest feature level that this version knows. What the log, snapshots and the directory may hold
 // depends on the level, see docs/internals/cluster-changes.md#feature-levels.
-const NewestLevel = 4
+const NewestLevel = 5
 
 // Level is the feature level of the state: what a leader may write into the log.
 func (f *FSM) Level() uint32 {
