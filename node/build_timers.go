@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -76,8 +77,9 @@ func (n *Node) newClockService() *testclock.Service {
 			}
 			return nil
 		},
-		Get:       n.router.Get,
-		QuotaUsed: n.limits.QuotaUsage,
+		Get:        n.router.Get,
+		MissPassed: func(ctx context.Context) string { return n.deadlines.MissPassed(ctx) }, // it is built later
+		QuotaUsed:  n.limits.QuotaUsage,
 	})
 }
 

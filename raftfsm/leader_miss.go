@@ -10,11 +10,13 @@ import (
 
 // PassedDeadline is a timer none of whose runs has succeeded in time, and which is not missed yet.
 type PassedDeadline struct {
+	// ID is that of the timer with the deadline.
+	ID string
 	// Run is the timer that has to succeed: the timer itself, or the run that it has made a timer of its own.
 	Run Status
 
-	namespace, id string
-	deadline      deadline
+	namespace string
+	deadline  deadline
 	// due is the due time that waits for a success, and health that of the timer.
 	due    int64
 	health *logv1.Health
@@ -31,8 +33,10 @@ func (f *FSM) PassedDeadlines(most int) []PassedDeadline {
 	}
 	var passed []PassedDeadline
 	for namespace, deadlines := range f.s.deadlines {
-		deadlines.eachUntil(f.readerNow(namespace), func(slot uint32) bool {
-			if r := f.s.table.at(slot); len(passed) < most && f.owns(&r) && f.calendarsAgree(&r) {
+		now := f.readerNow(namespace)
+		deadlines.eachUntil(now, func(slot uint32) bool {
+			r := f.s.table.at(slot)
+			if at, open := f.missedAt(&r); open && at <= now && len(passed) < most {
 				passed = append(passed, f.passedDeadline(slot, &r))
 			}
 			return len(passed) < most
@@ -41,24 +45,28 @@ func (f *FSM) PassedDeadlines(most int) []PassedDeadline {
 	return passed
 }
 
-// calendarsAgree says that the deadline of a timer does not come from a due time that a calendar has excluded since, or
-// may have. Called with mu held.
-func (f *FSM) calendarsAgree(r *record) bool {
+// missedAt is when this leader makes a timer missed, unless a run succeeds. That is its deadline, but none counts from a
+// due time that a calendar has excluded since, or may have. Called with mu held.
+func (f *FSM) missedAt(r *record) (at int64, open bool) {
+	d, open := f.s.table.deadlineOf(r)
+	if !open || !f.owns(r) {
+		return 0, false
+	}
 	c := f.s.table.body(r)
 	x := c.more()
 	repeat := x.Repeat
 	if repeat.GetExcept() == "" || f.o.Repeats == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
-		return true
+		return d.at, true
 	}
 	if !f.ready(repeat) {
-		return false
+		return 0, false
 	}
 	if !f.excluded(repeat, repeat.TickMs) {
-		return true
+		return d.at, true
 	}
 	// Without a consumer the timer stays at that due time, so the run after it must be judged from here.
 	next, ok := f.o.Repeats.Next(repeat, repeat.TickMs)
-	return ok && next+x.Reporting.SucceedWithinMs <= f.readerNow(f.s.table.namespace(r))
+	return max(d.at, next+x.Reporting.SucceedWithinMs), ok
 }
 
 // passedDeadline is called with mu held.
@@ -67,9 +75,9 @@ func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
 	status := f.pending(slot, r)
 	timer := status.Record
 	p := PassedDeadline{
+		ID:        timer.ID,
 		Run:       status,
 		namespace: timer.Namespace,
-		id:        timer.ID,
 		deadline:  d,
 		due:       cmp.Or(timer.Extra.Health.GetAwaitedMs(), timer.Due),
 		health:    timer.Extra.Health,
@@ -98,7 +106,7 @@ func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
 func (p PassedDeadline) Miss(waits string) *Command {
 	return &Command{Kind: &logv1.Command_Miss{Miss: &logv1.Miss{
 		Namespace: p.namespace,
-		Id:        p.id,
+		Id:        p.ID,
 		SinceMs:   p.deadline.since,
 		Reason:    p.reason(waits),
 	}}}

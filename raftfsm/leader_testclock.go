@@ -40,7 +40,8 @@ func (f *FSM) describeTestTime(info *DueInfo) {
 
 // TestClockScan is what a test clock has to know of a namespace.
 type TestClockScan struct {
-	// ID is that of the timer to which something happens first, at Due; empty if there is none.
+	// ID is that of the timer to which something happens first, at Due: it is due, expires or becomes missed. It is empty
+	// if there is none.
 	ID  string
 	Due int64
 	// Sum changes when any timer does.
@@ -72,6 +73,9 @@ func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, qu
 			if quotaLeft.Timers < 1 || quotaLeft.Bytes < c.runQuotaBytes() {
 				due = expiry
 			}
+		}
+		if at, open := f.missedAt(&r); open && at > now { // the caller has seen to those that have passed
+			due = min(due, at)
 		}
 		o.Sum += r.revision * r.accepted
 		if o.ID == "" || due < o.Due {

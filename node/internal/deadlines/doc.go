@@ -7,5 +7,5 @@
 //   - Nothing here is stored. A command that is lost is proposed again, by this leader or the next.
 //   - A shard that is slow to commit holds up no other.
 //
-// Goroutines: Run has one, and one for each shard whose commands are in flight.
+// Goroutines: Run has one, and one for each shard whose commands are in flight. MissPassed runs on its caller's.
 package deadlines

@@ -69,6 +69,22 @@ func (w *Watcher) Run(ctx context.Context) {
 	})
 }
 
+// MissPassed returns when all timers whose deadline has passed are missed, so that a test clock need not wait for the
+// next check. If the context ends first, it returns the ID of a timer that is not.
+func (w *Watcher) MissPassed(ctx context.Context) (left string) {
+	for id, shard := range w.deps.Shards() {
+		for passed := shard.PassedDeadlines(1); len(passed) > 0; passed = shard.PassedDeadlines(1) {
+			if ctx.Err() != nil {
+				return passed[0].ID
+			}
+			if w.missBatch(ctx, id, shard) == 0 {
+				loop.Sleep(ctx, checkEvery)
+			}
+		}
+	}
+	return ""
+}
+
 // missBatch makes some timers of a shard missed, and returns how many.
 func (w *Watcher) missBatch(ctx context.Context, id int, shard Shard) (missed int) {
 	var commands []*raftfsm.Command

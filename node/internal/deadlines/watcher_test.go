@@ -3,6 +3,7 @@ package deadlines
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -22,7 +23,7 @@ type fakeShard struct {
 func (s *fakeShard) PassedDeadlines(most int) []raftfsm.PassedDeadline {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return make([]raftfsm.PassedDeadline, min(most, s.passed))
+	return slices.Repeat([]raftfsm.PassedDeadline{{ID: "late"}}, min(most, s.passed))
 }
 
 func (s *fakeShard) Propose(ctx context.Context, commands []*raftfsm.Command) ([]raftfsm.Result, error) {
@@ -66,6 +67,28 @@ func TestAShardThatHangsHoldsUpNoOtherAndIsAskedAgain(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if hanging.missed() != 1 || hanging.reasons[0] != "no worker" {
 			t.Errorf("after the time-out the reasons are %q", hanging.reasons)
+		}
+	})
+}
+
+func TestMissPassedNeedsNoCheck(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const many = 2*batchSize + 1
+		shard := &fakeShard{passed: many, hangs: true}
+		w := New(Config{CommitTimeout: time.Minute}, Deps{
+			Shards:     func() map[int]Shard { return map[int]Shard{0: shard} },
+			WaitReason: func(raftfsm.Status) string { return "no worker" },
+			Logger:     slog.New(slog.DiscardHandler),
+		})
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if left := w.MissPassed(short); left != "late" {
+			t.Errorf("on a shard that hangs %q is left, want the timer's ID", left)
+		}
+		began := time.Now()
+		if left := w.MissPassed(t.Context()); left != "" || shard.missed() != many || time.Since(began) > 0 {
+			t.Errorf("%d are missed after %v and %q is left, want %d at once", shard.missed(), time.Since(began), left, many)
 		}
 	})
 }

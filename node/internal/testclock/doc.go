@@ -10,6 +10,7 @@
 //     timers fire, so that a crash sets it back by no more than raftfsm.ClockBackMillis.
 //   - Advance does not pass a due time before all timers that were due earlier are settled. So a timer that a handler
 //     schedules fires in its turn, as it would in real time.
+//   - Advance stops at each deadline of succeed_within, so a timer becomes missed at exactly that time.
 //   - A data directory is created with test clocks or without, and stays so.
 //   - A server with test clocks is a single node, so all shards are local.
 //

@@ -41,6 +41,8 @@ type Deps struct {
 	Local func(shard int) Shard
 	// Get reads a timer, with the reason why it waits.
 	Get func(ctx context.Context, namespace, id string) (raftfsm.Status, error)
+	// MissPassed makes the timers missed whose deadline has passed. If the context ends first, it names one that is not.
+	MissPassed func(ctx context.Context) (left string)
 	// QuotaUsed is what a namespace uses of its quotas.
 	QuotaUsed func(ctx context.Context, namespace string) raftfsm.Usage
 }
@@ -112,8 +114,8 @@ func (s *Service) parseTarget(namespace string, request *carillonv1.AdvanceClock
 	return target, nil
 }
 
-// advanceTo moves the clock from due time to due time, and waits at each until its timers are settled. If the context ends
-// first, it returns the ID of a timer that is not.
+// advanceTo moves the clock to each due time and deadline in turn, and waits there until its timers are settled. If the
+// context ends first, it returns the ID of a timer that is not.
 //
 // The shards are scanned one after another while consumers go on scheduling, so one scan may miss a timer. Only two scans
 // in a row that agree show that all is at rest.
@@ -129,6 +131,10 @@ func (s *Service) advanceTo(ctx context.Context, namespace string, target int64)
 				return "", err
 			}
 			saved = now
+		}
+		// Before the scan fires anything: a run that is due at a deadline comes too late in real time too.
+		if left := s.deps.MissPassed(ctx); left != "" {
+			return left, nil
 		}
 		next, err := s.scan(ctx, namespace)
 		switch {
@@ -153,7 +159,7 @@ func (s *Service) advanceTo(ctx context.Context, namespace string, target int64)
 	}
 }
 
-// scan finds the timer of a namespace that is due first, and has the shards fire what is due.
+// scan finds the timer of a namespace to which something happens first, and has the shards fire what is due.
 func (s *Service) scan(ctx context.Context, namespace string) (raftfsm.TestClockScan, error) {
 	var scan raftfsm.TestClockScan
 	state := s.deps.State()

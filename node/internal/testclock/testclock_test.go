@@ -88,7 +88,8 @@ func newService(t *testing.T) (*Service, []*fakeShard) {
 		Get: func(context.Context, string, string) (raftfsm.Status, error) {
 			return raftfsm.Status{Waits: "no worker"}, nil
 		},
-		QuotaUsed: func(context.Context, string) raftfsm.Usage { return raftfsm.Usage{Timers: 3} },
+		MissPassed: func(context.Context) string { return "" },
+		QuotaUsed:  func(context.Context, string) raftfsm.Usage { return raftfsm.Usage{Timers: 3} },
 	}), shards
 }
 
