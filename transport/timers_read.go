@@ -54,12 +54,15 @@ func (t *timerService) ListRuns(ctx context.Context, r *carillonv1.ListRunsReque
 	}
 	env := t.server.Env().In(r.Namespace)
 	now := env.Now.UnixMilli()
-	if env.TestClock != nil {
-		status = convert.InTestTime(status, now)
-	}
 	separate, err := t.separateRuns(ctx, status)
 	if err != nil {
 		return nil, err
+	}
+	if env.TestClock != nil {
+		status = convert.InTestTime(status, now)
+		for i, run := range separate {
+			separate[i] = convert.InTestTime(run, now)
+		}
 	}
 	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, separate, now), Timer: t.timerStatus(status)}, nil
 }

@@ -213,8 +213,7 @@ func (g *Gateway) call(ctx context.Context, method string, route route, r *http.
 		if err != nil {
 			return apiError(err)
 		}
-		env := g.server.Env()
-		jsonWarnings, err := jsonreq.Decode(body, request, clockFor(body, env), env.Zones)
+		jsonWarnings, err := decodeRequest(body, request.(proto.Message), g.server.Env())
 		warnings = append(warnings, jsonWarnings...)
 		if err != nil {
 			return apiError(err)

@@ -65,6 +65,16 @@ export function relative(instant) {
 }
 
 /**
+ * For what goes by real time, also beside a test clock.
+ * @param {string} [instant]
+ */
+export function ago(instant) {
+  if (!instant) return "–";
+  const seconds = (Date.now() - Date.parse(instant)) / 1000;
+  return seconds < 1 ? "now" : `${span(seconds)} ago`;
+}
+
+/**
  * "2030-01-31 08:00:00.000", in the browser's zone.
  * @param {string | number} instant
  */

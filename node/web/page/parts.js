@@ -55,8 +55,12 @@ export const excerpt = (text, kind = "error") => text && h(`code.excerpt.${kind}
 /** @param {Record<string, string>} pairs */
 export const tags = (pairs = {}) => Object.entries(pairs).map(([key, value]) => h("code.tag", {}, `${key}=${value}`));
 
-/** @param {string} [instant] */
-export const time = (instant) => instant && h("time", { datetime: instant }, local(instant).slice(0, 19), " ", h("small", {}, relative(instant)));
+/**
+ * @param {string} [instant]
+ * @param {(instant: string) => string} [fromNow]
+ */
+export const time = (instant, fromNow = relative) =>
+  instant && h("time", { datetime: instant }, local(instant).slice(0, 19), " ", h("small", {}, fromNow(instant)));
 
 /** @param {...Child} content */
 export const empty = (...content) => h("p.empty", {}, content);

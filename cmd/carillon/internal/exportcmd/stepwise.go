@@ -58,7 +58,7 @@ func (l *timerLine) timer() client.Timer {
 // importPaused must keep a timer with a past due time from firing before it is paused. So it schedules the timer as
 // late as possible, pauses it, and only then sets its due time.
 func importPaused(ctx context.Context, s *conn.Session, l *timerLine) (client.Scheduled, error) {
-	t, soon := l.timer(), time.Now().Add(time.Minute)
+	t, soon := l.timer(), s.Now().Add(time.Minute)
 	move := client.Move{Due: t.Due}
 	if l.TimeLeft > 0 {
 		move = client.Move{After: l.TimeLeft}

@@ -74,10 +74,21 @@ func (o *finishedOptions) read(cmd *cobra.Command, _ []string) (err error) {
 	if err != nil {
 		return err
 	}
+	_, sinceIsRelative := input.FromNow(o.since)
+	_, untilIsRelative := input.FromNow(o.until)
+	if sinceIsRelative == untilIsRelative { // else their order depends on the namespace's clock, which only run knows
+		if err := o.checkOrder(); err != nil {
+			return err
+		}
+	}
+	return o.limit.check(cmd.Flags())
+}
+
+func (o *finishedOptions) checkOrder() error {
 	if o.since != "" && o.until != "" && o.query.Before.Before(o.query.From) {
 		return exit.Invalid("--until", o.until, "a time after --since")
 	}
-	return o.limit.check(cmd.Flags())
+	return nil
 }
 
 // pastTime reads a timestamp for which only the past makes sense, so that "12h" means the same as "-12h".
@@ -89,6 +100,9 @@ func pastTime(times *instant.Parser, flag, text string) (time.Time, error) {
 }
 
 func (o *finishedOptions) run(ctx context.Context, s *conn.Session, _ []string) error {
+	if err := o.checkOrder(); err != nil {
+		return err
+	}
 	header := []string{"ID", "OUTCOME", "FINISHED", "DUE", "TARGET", "FAILED"}
 	printer := &listPrinter{w: s.Out, output: s.Format, header: header, cells: finishedCells}
 	var page client.FinishedPage

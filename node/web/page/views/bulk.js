@@ -2,7 +2,7 @@
 
 import { ask } from "../api.js";
 import { h, live } from "../dom.js";
-import { count, counted, relative } from "../format.js";
+import { ago, count, counted, relative } from "../format.js";
 import { badge, button, card, choice, field, form, heading, sure, table, tell, time, valuesOf } from "../parts.js";
 import { filterFields, filterOf } from "./timers.js";
 
@@ -21,7 +21,7 @@ export default function bulk(params) {
       h("small.block", {}, j.warnings?.join(". "))],
     State: (j) => badge(j.state, TONES[j.state]),
     Progress: (j) => (j.state.startsWith("undo") ? progress(j.undone, j.changed) : progress(j.changed, j.planned)),
-    Started: (j) => time(j.started),
+    Started: (j) => time(j.started, ago),
     Actions: (j) => [h("div", {}, j.state === "running" && order("Stop", "jobs/stop", j)), // each in its own place: one must not turn into the other
       h("div", {}, ["done", "stopped"].includes(j.state) && j.undoUntil && order("Undo", "jobs/undo", j))],
   }, "No jobs.")), 1000);

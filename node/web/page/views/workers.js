@@ -2,7 +2,7 @@
 
 import { ask } from "../api.js";
 import { h, live } from "../dom.js";
-import { count, counted, span } from "../format.js";
+import { ago, count, counted, span } from "../format.js";
 import { card, heading, queueLink, table } from "../parts.js";
 import { lacksWorker, queuesWithWorkers } from "./queues.js";
 
@@ -21,16 +21,6 @@ export default function workers() {
       card("", connected),
     ];
   })];
-}
-
-/**
- * By real time, also beside a test clock.
- * @param {string} [instant]
- */
-function ago(instant) {
-  if (!instant) return "–";
-  const seconds = (Date.now() - Date.parse(instant)) / 1000;
-  return seconds < 1 ? "now" : `${span(seconds)} ago`;
 }
 
 /** @param {string} [queue] */
