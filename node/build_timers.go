@@ -78,6 +78,7 @@ func (n *Node) newClockService() *testclock.Service {
 			return nil
 		},
 		Get:        n.router.Get,
+		PostsOnce:  n.webhooks.PostsOnce,
 		MissPassed: func(ctx context.Context) string { return n.deadlines.MissPassed(ctx) }, // it is built later
 		QuotaUsed:  n.limits.QuotaUsage,
 	})

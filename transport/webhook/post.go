@@ -25,6 +25,9 @@ const (
 
 // deliver posts a delivery and settles it.
 func (p *Poster) deliver(j *job) {
+	if j.atMostOnce {
+		defer p.postedOnce(j)
+	}
 	var endSpan func(failure string)
 	j.trace, endSpan = p.config.Tracer.Post(j.Delivery, j.host.name)
 	res := p.postRecovering(j)

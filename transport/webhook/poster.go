@@ -61,6 +61,8 @@ type Poster struct {
 	active       int                      // what was taken and is not settled, over all hosts
 	payloadBytes int                      // the moving average of their payloads
 	waitingHosts []*host                  // that could post if active were not at its limit
+	taking       int                      // the takes whose posts have not started yet
+	postingOnce  map[*job]bool            // the posts of at-most-once timers, until they are settled
 	stats        Stats                    // what is counted one by one
 	logLimiters  [outcomes + 1]logLimiter // the last lines about failures; the last class is what could not be settled
 }
@@ -76,7 +78,12 @@ func New(c Config) (*Poster, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	p := &Poster{config: c, hosts: map[string]*host{}, bodyParts: rate.NewLimiter(rate.Every(bodyPartInterval), 1)}
+	p := &Poster{
+		config:      c,
+		bodyParts:   rate.NewLimiter(rate.Every(bodyPartInterval), 1),
+		hosts:       map[string]*host{},
+		postingOnce: map[*job]bool{},
+	}
 	p.posting, p.abortPosts = context.WithCancelCause(context.Background())
 	p.settling, p.abortSettling = context.WithCancel(context.Background())
 	p.secrets.Store(&Secrets{})
@@ -149,19 +156,25 @@ func (p *Poster) dispatch(h *host) {
 		h.active += n
 		p.active += n
 		p.goroutines.Add(1) // a stop waits for what is being taken
+		p.taking++
 		taken := h.ready.TakeThrough(gate, &p.mu, n)
 		unused := n - taken.Count()
 		h.active -= unused
 		p.active -= unused
 		h.rate.refund(unused)
 		if c := taken.Completion; c != nil {
-			p.goroutines.Go(func() { p.postCompleted(gate, c) })
+			p.taking++
+			p.goroutines.Go(func() {
+				defer p.tookCompleted()
+				p.postCompleted(gate, c)
+			})
 		} else {
 			gate.release()
 		}
 		for _, d := range taken.Deliveries {
 			p.start(h, d)
 		}
+		p.taking--
 		p.goroutines.Done()
 		if unused > 0 {
 			p.dispatchWaitingHosts() // capacity that was reserved is free again
@@ -241,6 +254,9 @@ func (p *Poster) start(h *host, d executor.Delivery) {
 	j.route.occupy(j.began)
 	if h.adaptive != nil {
 		j.tickets = h.adaptive.started(j.route, h.active)
+	}
+	if j.atMostOnce {
+		p.postingOnce[j] = true
 	}
 	p.goroutines.Go(func() { p.deliver(j) })
 }

@@ -43,6 +43,8 @@ type Deps struct {
 	Get func(ctx context.Context, namespace, id string) (raftfsm.Status, error)
 	// MissPassed makes the timers missed whose deadline has passed. If the context ends first, it names one that is not.
 	MissPassed func(ctx context.Context) (left string)
+	// PostsOnce reports whether the webhook of an at-most-once timer is being posted, and its ID if that is known.
+	PostsOnce func(namespace string) (id string, busy bool)
 	// QuotaUsed is what a namespace uses of its quotas.
 	QuotaUsed func(ctx context.Context, namespace string) raftfsm.Usage
 }
@@ -137,15 +139,26 @@ func (s *Service) advanceTo(ctx context.Context, namespace string, target int64)
 			return left, nil
 		}
 		next, err := s.scan(ctx, namespace)
-		switch {
-		case err != nil:
+		if err != nil {
 			return "", err
-		case next.ID != "" && next.Due <= now:
+		}
+		unsettled, posts := s.deps.PostsOnce(namespace) // after the scan, which does not find such a timer
+		if next.ID != "" && next.Due <= now {
+			unsettled = next.ID
+		}
+		switch {
+		case unsettled != "":
 			loop.Sleep(ctx, settleBackoff.Delay(waits/scansPerDelay))
 			if ctx.Err() != nil {
-				return next.ID, nil
+				return unsettled, nil
 			}
 			waits++
+			previous = nil
+			continue
+		case posts: // its completion is being committed, and only then is it known by name
+			loop.Sleep(context.WithoutCancel(ctx), settleBackoff.Min)
+			previous = nil
+			continue
 		case previous == nil || next != *previous:
 			// Something may still be going on: scan again.
 		case next.ID == "" || next.Due > target:

@@ -88,6 +88,7 @@ func newService(t *testing.T) (*Service, []*fakeShard) {
 		Get: func(context.Context, string, string) (raftfsm.Status, error) {
 			return raftfsm.Status{Waits: "no worker"}, nil
 		},
+		PostsOnce:  func(string) (string, bool) { return "", false },
 		MissPassed: func(context.Context) string { return "" },
 		QuotaUsed:  func(context.Context, string) raftfsm.Usage { return raftfsm.Usage{Timers: 3} },
 	}), shards
@@ -138,6 +139,34 @@ func TestAdvanceNamesATimerThatIsNotSettled(t *testing.T) {
 		}
 		if took := time.Since(began); took != maxWait {
 			t.Errorf("it waited for %v", took)
+		}
+	})
+}
+
+// An at-most-once timer is gone from its shard before its webhook is posted. The clock went on meanwhile.
+func TestAdvanceWaitsForAnAtMostOnceWebhook(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		service, shards := newService(t)
+		shards[0].timers["once"] = time.Hour
+		shards[0].settle = func(string) bool { return true }
+		began := time.Now()
+		service.deps.PostsOnce = func(string) (id string, busy bool) {
+			switch took := time.Since(began); {
+			case len(shards[0].timers) > 0 || took > maxWait+time.Second:
+				return "", false
+			case took < time.Millisecond:
+				return "", true
+			}
+			return "once", true
+		}
+		response, err := service.Advance(t.Context(), oneDay)
+		if err != nil || !response.Now.AsTime().Equal(start.Add(time.Hour)) || response.WaitsFor != `timer "once": no worker` {
+			t.Errorf("during the post: got %v, %v", response, err)
+		}
+		response, err = service.Advance(t.Context(), oneDay)
+		if err != nil || !response.Now.AsTime().Equal(start.Add(25*time.Hour)) || response.WaitsFor != "" {
+			t.Errorf("after it: got %v, %v", response, err)
 		}
 	})
 }
