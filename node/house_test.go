@@ -71,7 +71,9 @@ var mayImport = map[string][]string{
 	cli + "tenantcmd": {
 		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "proto/input", "transport/certs",
 	},
-	cli + "doctorcmd":  {"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "node/archive"},
+	cli + "doctorcmd": {
+		"client", cli + "cliflag", cli + "conn", cli + "exit", cli + "render", "node/archive", "transport/redact",
+	},
 	cli + "contextcmd": {cli + "cliflag", cli + "conn", cli + "render", cli + "settings"},
 	cli + "benchcmd": {
 		"cmd/carillon/bench", cli + "cliflag", cli + "conn", cli + "exit", cli + "render",
@@ -101,6 +103,7 @@ var mayImport = map[string][]string{
 		"transport/internal/roster",
 		"transport/internal/transfer",
 		"transport/auth",
+		"transport/redact",
 		"transport/tracing",
 		"proto/input",
 		"shard",
@@ -113,8 +116,10 @@ var mayImport = map[string][]string{
 	},
 	"transport/apierr":  {"transport/auth", "shard", "raftfsm", "proto/carillon/v1", "proto/input"},
 	"transport/jsonreq": {"shard/recur", "proto/input", "proto/carillon/v1"},
+	"transport/redact":  {"raftfsm"},
 	"transport/convert": {
 		"transport/apierr",
+		"transport/redact",
 		"shard",
 		"shard/executor",
 		"shard/recur",
@@ -150,10 +155,11 @@ var mayImport = map[string][]string{
 	"transport/certs":   {"proto/carillon/v1", "proto/input"},
 	"node/archive":      {"proto/input"},
 	"node/web":          {},
-	"transport/tracing": {"raftfsm", "shard/executor", "proto/carillonlog/v1"},
+	"transport/tracing": {"transport/redact", "raftfsm", "shard/executor", "proto/carillonlog/v1"},
 	"transport/peer":    {"wheel/backoff"},
 	"transport/webhook": {
 		"wheel/backoff",
+		"transport/redact",
 		"transport/tracing",
 		"proto/input",
 		"shard",

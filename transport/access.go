@@ -112,20 +112,24 @@ func requirementOf(method string) requirement {
 	return requirement{role: auth.Admin, scope: scopeCluster}
 }
 
-// grantKey is the context key of a call's *auth.Grant.
-type grantKey struct{}
-
-// grantOf returns the grant of an authenticated call. It is nil, which allows everything, if the node requires no tokens.
-func grantOf(ctx context.Context) *auth.Grant {
-	grant, _ := ctx.Value(grantKey{}).(*auth.Grant)
-	return grant
+// maySchedule tells of which timers the caller sees the credentials.
+func (s *Server) maySchedule(ctx context.Context) convert.MaySchedule {
+	grant := auth.GrantOf(ctx)
+	if grant == nil && s.config.Authenticate != nil { // the context is not that of a call
+		return nil
+	}
+	grant, err := grant.For(auth.Schedule)
+	if err != nil {
+		return nil
+	}
+	return func(namespace, id string) bool { return grant.Covers(namespace, id) == nil }
 }
 
 func secretOf(ctx context.Context) string { return auth.Bearer(header(ctx, "authorization")) }
 
 // authenticate adds the caller's grant to the context of a call.
 func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
-	if s.config.Authenticate == nil || grantOf(ctx) != nil {
+	if s.config.Authenticate == nil || auth.GrantOf(ctx) != nil {
 		return ctx, nil
 	}
 	grant, err := s.config.Authenticate(secretOf(ctx))
@@ -140,7 +144,7 @@ func (s *Server) authenticate(ctx context.Context) (context.Context, error) {
 	if err != nil {
 		return ctx, err
 	}
-	return context.WithValue(ctx, grantKey{}, grant), nil
+	return auth.WithGrant(ctx, grant), nil
 }
 
 // checkCaller checks the token and the role of a call. It runs before the request is read. The grant in the context
@@ -158,11 +162,11 @@ func (s *Server) checkCaller(ctx context.Context, method string) (context.Contex
 	case need.role == "":
 		return ctx, nil
 	case need.scope == scopeCluster:
-		return ctx, checkClusterRole(grantOf(ctx), need.role)
+		return ctx, checkClusterRole(auth.GrantOf(ctx), need.role)
 	}
-	grant, err := grantOf(ctx).For(need.role)
-	if grant != grantOf(ctx) {
-		ctx = context.WithValue(ctx, grantKey{}, grant)
+	grant, err := auth.GrantOf(ctx).For(need.role)
+	if grant != auth.GrantOf(ctx) {
+		ctx = auth.WithGrant(ctx, grant)
 	}
 	return ctx, err
 }
@@ -174,7 +178,7 @@ func checkClusterRole(grant *auth.Grant, role string) error { return grant.Allow
 // authorizedCommands.
 func (s *Server) authorize(ctx context.Context, method string, request any) (context.Context, error) {
 	ctx, err := s.checkCaller(ctx, method)
-	grant := grantOf(ctx)
+	grant := auth.GrantOf(ctx)
 	if err != nil || grant == nil {
 		return ctx, err
 	}
@@ -222,7 +226,7 @@ func subjectOf(request any) (namespace, id string) {
 // authorizedCommands makes the commands of a batch. An item that the caller's grant does not cover fails alone, because
 // the SDK joins calls that have nothing to do with each other.
 func authorizedCommands[R any](ctx context.Context, items []R, command func(R) (*raftfsm.Command, error)) commandAt {
-	grant := grantOf(ctx)
+	grant := auth.GrantOf(ctx)
 	return func(i int) (*raftfsm.Command, error) {
 		if grant != nil {
 			if err := grant.Covers(subjectOf(items[i])); err != nil {
@@ -241,7 +245,7 @@ type tokenReader struct {
 }
 
 func (s *Server) tokenReader(ctx context.Context) tokenReader {
-	return tokenReader{signer: s.signer(), grant: grantOf(ctx)}
+	return tokenReader{signer: s.signer(), grant: auth.GrantOf(ctx)}
 }
 
 func (s *Server) signer() *auth.Signer {

@@ -12,11 +12,15 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
 	"github.com/carillon-timers/carillon/transport/auth"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // maxDenialLines bounds the denied calls that are logged per second, because anybody can cause them.
@@ -49,9 +53,7 @@ func (s *Server) audit(ctx context.Context, method string, request any, err erro
 	}
 	switch role := requirementOf(method).role; {
 	case role == auth.Admin && !strings.Contains(method, "/List"):
-		message, _ := request.(proto.Message) // a stream has no request
-		text, _ := protojson.Marshal(message) // no admin's request has a field for a secret or a payload
-		s.logAudit(ctx, method, err, "request", apierr.Truncate(auth.Redact(string(text)), apierr.MaxMessageBytes))
+		s.logAudit(ctx, method, err, "request", requestText(request, err))
 	case role == auth.Schedule && s.config.AuditTimers:
 		namespace, id := subjectOf(request)
 		if namespace == "" {
@@ -60,6 +62,47 @@ func (s *Server) audit(ctx context.Context, method string, request any, err erro
 		s.logAudit(ctx, method, err,
 			"namespace", apierr.Truncate(namespace, raftfsm.MaxNamespaceBytes),
 			"id", apierr.Truncate(id, raftfsm.MaxIDBytes))
+	}
+}
+
+// requestText returns an admin's request as JSON, without what may be a secret. err is the outcome of the call.
+func requestText(request any, err error) string {
+	message, _ := request.(proto.Message) // a stream has no request
+	if message == nil {
+		return "{}"
+	}
+	message = proto.Clone(message)
+	_ = protorange.Range(message.ProtoReflect(), func(at protopath.Values) error { // only the function could fail it
+		last := at.Index(-1)
+		switch value := last.Value.Interface().(type) {
+		case []byte:
+			replaceValue(at, protoreflect.ValueOfBytes(nil))
+		case string:
+			field := last.Step.FieldDescriptor()
+			switch {
+			case len(value) > apierr.MaxMessageBytes:
+				value = "(" + apierr.ByteCount(len(value)) + ")"
+			case err != nil && field != nil && field.Name() == "notify": // it may be a URL without a scheme
+				value = redact.Marker
+			}
+			replaceValue(at, protoreflect.ValueOfString(auth.Redact(redact.URL(value))))
+		}
+		return nil
+	})
+	text, _ := protojson.Marshal(message) // a request that is not valid UTF-8 is logged without its text
+	return apierr.Truncate(string(text), apierr.MaxMessageBytes)
+}
+
+// replaceValue replaces the value at the end of a path in its message, list or map.
+func replaceValue(at protopath.Values, value protoreflect.Value) {
+	parent := at.Index(-2).Value
+	switch step := at.Index(-1).Step; step.Kind() {
+	case protopath.FieldAccessStep:
+		parent.Message().Set(step.FieldDescriptor(), value)
+	case protopath.ListIndexStep:
+		parent.List().Set(step.ListIndex(), value)
+	case protopath.MapIndexStep:
+		parent.Map().Set(step.MapIndex(), value)
 	}
 }
 
@@ -93,7 +136,7 @@ func (s *Server) auditDenial(ctx context.Context, call string, err error) {
 
 func (s *Server) logAudit(ctx context.Context, call string, err error, details ...any) {
 	who := ""
-	if grant := grantOf(ctx); grant != nil {
+	if grant := auth.GrantOf(ctx); grant != nil {
 		who = grant.Name
 	}
 	from := ""

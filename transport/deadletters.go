@@ -110,9 +110,10 @@ func (d *deliveryService) listNewestLetters(
 		return nil, err
 	}
 	resp := &carillonv1.ListDeadLettersResponse{Total: page.Count}
-	resp.Letters, resp.NextCursor = pageByTime(page, checksum, func(status raftfsm.Status) *carillonv1.DeadLetter {
-		return deadLetter(backend.ShardOf(query.Namespace, status.Record.Extra.GetDead().GetId()), status)
-	})
+	show := func(ctx context.Context, status raftfsm.Status) *carillonv1.DeadLetter {
+		return d.deadLetter(ctx, backend.ShardOf(query.Namespace, status.Record.Extra.GetDead().GetId()), status)
+	}
+	resp.Letters, resp.NextCursor = pageByTime(ctx, page, checksum, show)
 	groups := page.Groups.Sorted()
 	for _, group := range groups[:min(len(groups), maxErrorGroups)] {
 		resp.Groups = append(resp.Groups, &carillonv1.ErrorGroup{
@@ -149,7 +150,7 @@ func (d *deliveryService) listLettersByShard(
 			return nil, err
 		}
 		for _, status := range page.Timers {
-			letter := deadLetter(last.shard, status)
+			letter := d.deadLetter(ctx, last.shard, status)
 			size += letter.SizeVT()
 			if n := len(resp.Letters); n == query.Limit || (n > 0 && size > maxMessageBytes) {
 				resp.NextCursor = convert.Cursor(last.String(), checksum)
@@ -169,21 +170,17 @@ func (d *deliveryService) listLettersByShard(
 }
 
 // deadLetter shows a dead letter as the timer that it was.
-func deadLetter(s int, status raftfsm.Status) *carillonv1.DeadLetter {
+func (d *deliveryService) deadLetter(ctx context.Context, s int, status raftfsm.Status) *carillonv1.DeadLetter {
 	dead := status.Record.Extra.GetDead()
-	letter := &carillonv1.DeadLetter{
+	return &carillonv1.DeadLetter{
 		Key:       letterKey{shard: s, key: status.Record.ID}.String(),
-		Timer:     convert.TimerStatus(status, s).Timer,
+		Timer:     convert.TimerStatusFor(d.server.maySchedule(ctx), status, s).Timer,
 		Reason:    carillonv1.DeadReason(dead.GetReason()),
 		LastError: status.Record.LastError,
 		Attempts:  int32(dead.GetAttempts()),
 		Died:      convert.Timestamp(dead.GetAtMs()),
 		Shard:     int32(s),
 	}
-	// A shard stores a dead letter under its key, in a namespace that begins with NUL.
-	letter.Timer.Namespace = strings.TrimPrefix(letter.Timer.Namespace, "\x00")
-	letter.Timer.Id = dead.GetId()
-	return letter
 }
 
 func (d *deliveryService) Redrive(ctx context.Context, r *carillonv1.RedriveRequest) (*carillonv1.RedriveResponse, error) {

@@ -21,6 +21,8 @@
 //
 //   - Token and role are checked before a request is read. A method that access.go does not list needs the role admin for
 //     the whole cluster. TestEveryMethodRefusesBeforeItReads walks the contract.
+//   - A response shows a timer's credentials only to a caller that may schedule it, and the audit log shows no more of a
+//     URL than its host. node.TestSecretsStayHidden walks the contract.
 //   - Nothing that breaks a limit, or that this version does not know, reaches the backend. In a batch this holds for
 //     each item; a batch that is too large is refused whole.
 //   - A large request that is refused for overload was not decoded (package admission). Unary requests and stream

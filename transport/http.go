@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/carillon-timers/carillon/transport/apierr"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 // This file has the methods by which package httpapi makes calls; see httpapi.Server.
@@ -39,7 +40,7 @@ func (s *Server) CheckCaller(ctx context.Context, method string) (context.Contex
 func (s *Server) CheckClusterRole(ctx context.Context, role, path string) error {
 	ctx, err := s.authenticate(ctx)
 	if err == nil {
-		err = checkClusterRole(grantOf(ctx), role)
+		err = checkClusterRole(auth.GrantOf(ctx), role)
 	}
 	if isDenial(err) {
 		s.auditDenial(ctx, path, err)

@@ -53,7 +53,6 @@ func (s *Server) interceptUnary(
 			}
 		}
 		resp, err = handler(ctx, req)
-		redactCredentials(grantOf(ctx), resp)
 		return err
 	})
 	m.took.Observe(s.config.Now().Sub(start).Microseconds())

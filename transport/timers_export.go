@@ -67,7 +67,7 @@ func (t *timerService) exportFrom(
 			break // the next call meets it again, and what has been read is not lost
 		}
 		for _, status := range page.Timers {
-			timer := t.timerStatus(status)
+			timer := t.timerStatus(ctx, status)
 			resp.Timers = append(resp.Timers, timer)
 			query.Limit--
 			query.Bytes -= timer.SizeVT()

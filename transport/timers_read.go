@@ -10,6 +10,7 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/convert"
 )
 
@@ -18,12 +19,13 @@ func (t *timerService) Get(ctx context.Context, r *carillonv1.GetRequest) (*cari
 	if err != nil {
 		return nil, err
 	}
-	return &carillonv1.GetResponse{Timer: t.timerStatus(status)}, nil
+	return &carillonv1.GetResponse{Timer: t.timerStatus(ctx, status)}, nil
 }
 
-// timerStatus returns a timer as clients see it, with its shard and with its due time in its own zone.
-func (t *timerService) timerStatus(s raftfsm.Status) *carillonv1.TimerStatus {
-	status := convert.TimerStatus(s, t.server.backend.ShardOf(s.Record.Namespace, s.Record.ID))
+// timerStatus returns a timer as the caller may see it, with its shard and with its due time in its own zone.
+func (t *timerService) timerStatus(ctx context.Context, s raftfsm.Status) *carillonv1.TimerStatus {
+	shard := t.server.backend.ShardOf(s.Record.Namespace, s.Record.ID)
+	status := convert.TimerStatusFor(t.server.maySchedule(ctx), s, shard)
 	if zone := convert.ZoneOf(status.Timer, t.server.config.Zones); zone != nil {
 		status.LocalDue = zone.Show(s.Record.Due)
 	}
@@ -44,7 +46,7 @@ func (t *timerService) Explain(ctx context.Context, r *carillonv1.ExplainRequest
 	if describe := t.server.config.QueueLimits; describe != nil {
 		queueLimits = describe(status.Record.Namespace, status.Record.Queue)
 	}
-	return &carillonv1.ExplainResponse{Timer: t.timerStatus(status), Events: convert.Events(status, now, queueLimits)}, nil
+	return &carillonv1.ExplainResponse{Timer: t.timerStatus(ctx, status), Events: convert.Events(status, now, queueLimits)}, nil
 }
 
 func (t *timerService) ListRuns(ctx context.Context, r *carillonv1.ListRunsRequest) (*carillonv1.ListRunsResponse, error) {
@@ -64,7 +66,7 @@ func (t *timerService) ListRuns(ctx context.Context, r *carillonv1.ListRunsReque
 			separate[i] = convert.InTestTime(run, now)
 		}
 	}
-	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, separate, now), Timer: t.timerStatus(status)}, nil
+	return &carillonv1.ListRunsResponse{Runs: convert.Runs(status, separate, now), Timer: t.timerStatus(ctx, status)}, nil
 }
 
 // separateRuns returns the oldest pending runs that a recurring timer has made timers of their own.
@@ -97,13 +99,13 @@ func (t *timerService) List(ctx context.Context, r *carillonv1.ListRequest) (*ca
 		return nil, err
 	}
 	if query.ByTime != nil {
-		timers, cursor := pageByTime(page, convert.ListChecksum(r), t.timerStatus)
+		timers, cursor := pageByTime(ctx, page, convert.ListChecksum(r), t.timerStatus)
 		return &carillonv1.ListResponse{Timers: timers, NextCursor: cursor, Total: page.Count}, nil
 	}
 	resp := &carillonv1.ListResponse{}
 	size := 0
 	for _, status := range page.Timers {
-		timer := t.timerStatus(status)
+		timer := t.timerStatus(ctx, status)
 		size += timer.SizeVT()
 		if n := len(resp.Timers); n > 0 && (size > maxMessageBytes || n == query.Limit) {
 			resp.NextCursor = convert.Cursor(resp.Timers[n-1].Timer.Id, convert.ListChecksum(r))
@@ -168,7 +170,7 @@ func (t *timerService) ListFinished(
 		return nil, err
 	}
 	resp := &carillonv1.ListFinishedResponse{Total: page.Count}
-	resp.Timers, resp.NextCursor = pageByTime(page, checksum, t.timerStatus)
+	resp.Timers, resp.NextCursor = pageByTime(ctx, page, checksum, t.timerStatus)
 	if retention := t.server.config.Retention; retention != nil && retention(namespace) > 0 {
 		resp.Retention = convert.Duration(retention(namespace))
 	}
@@ -178,11 +180,11 @@ func (t *timerService) ListFinished(
 
 // pageByTime converts as many timers of a list by time as fit into a response, and returns the cursor behind them.
 func pageByTime[T interface{ SizeVT() int }](
-	page raftfsm.ListPage, checksum string, show func(raftfsm.Status) T,
+	ctx context.Context, page raftfsm.ListPage, checksum string, show func(context.Context, raftfsm.Status) T,
 ) (items []T, cursor string) {
 	size := 0
 	for i, status := range page.Timers {
-		item := show(status)
+		item := show(ctx, status)
 		size += item.SizeVT()
 		if i > 0 && size > maxMessageBytes {
 			return items, convert.TimeCursor(page.Timers[i-1].Position(), checksum)
@@ -208,7 +210,7 @@ func (t *timerService) Count(ctx context.Context, r *carillonv1.CountRequest) (*
 
 // Preview is open to any token, unless it could reveal the calendars of a namespace.
 func (t *timerService) Preview(ctx context.Context, r *carillonv1.PreviewRequest) (*carillonv1.PreviewResponse, error) {
-	if grant := grantOf(ctx); grant != nil && r.Repeat.GetExcept() != "" {
+	if grant := auth.GrantOf(ctx); grant != nil && r.Repeat.GetExcept() != "" {
 		if err := grant.CoversSome(convert.Namespace(r.Namespace)); err != nil {
 			return nil, err
 		}

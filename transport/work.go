@@ -271,7 +271,7 @@ func (w *work) subscribe(start *carillonv1.WorkStart) error {
 	if err := convert.CheckWorkStart(start); err != nil {
 		return err
 	}
-	if err := grantOf(w.ctx).Covers(subjectOf(start)); err != nil {
+	if err := auth.GrantOf(w.ctx).Covers(subjectOf(start)); err != nil {
 		return err
 	}
 	if err := w.stream.SetHeader(metadata.Pairs(leavingHeader, "1")); err != nil {

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -55,6 +56,20 @@ type Grant struct {
 	parts []*Grant
 	// inUse is the role that For was called with.
 	inUse string
+}
+
+// grantKey is the context key of a call's *Grant.
+type grantKey struct{}
+
+// WithGrant returns the context of a call that has a grant.
+func WithGrant(ctx context.Context, g *Grant) context.Context {
+	return context.WithValue(ctx, grantKey{}, g)
+}
+
+// GrantOf returns the grant of an authenticated call. It is nil, which allows everything, if the node requires no tokens.
+func GrantOf(ctx context.Context) *Grant {
+	g, _ := ctx.Value(grantKey{}).(*Grant)
+	return g
 }
 
 // Valid refuses a grant that was revoked or has expired.

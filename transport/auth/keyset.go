@@ -104,13 +104,18 @@ func fetch(ctx context.Context, address string) ([]byte, error) {
 		Timeout:       fetchTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
+	// Errors are logged, so they leave out the user, the password and the query.
+	shown := url.URL{Scheme: request.URL.Scheme, Host: request.URL.Host, Path: request.URL.Path}
 	response, err := client.Do(request)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL = shown.String()
+	}
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", request.URL.Redacted(), response.Status)
+		return nil, fmt.Errorf("%s answers %s", shown.String(), response.Status)
 	}
 	return io.ReadAll(io.LimitReader(response.Body, maxDocumentBytes))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/apierr"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // This file has the settings by which a client asks to know how a timer's runs go: keep_runs, succeed_within and notify.
@@ -53,17 +54,26 @@ func NoticeTarget(notify string, checkURL func(url string) (origin string, err e
 		return nil, nil
 	case notify == NoNotices:
 		return &logv1.NoticeTarget{}, nil
-	case !strings.Contains(notify, "://") && mistypedNotify.MatchString(notify):
-		expected := fmt.Sprintf("the name of one queue, a URL that begins with http:// or https://, or %q", NoNotices)
-		return nil, apierr.Invalid(field, apierr.Quote(notify), expected)
 	case !strings.Contains(notify, "://"):
-		return &logv1.NoticeTarget{Queue: notify}, CheckText(field, notify, raftfsm.MaxQueueBytes)
+		return &logv1.NoticeTarget{Queue: notify}, checkNoticeQueue(field, notify)
 	}
 	queue, err := webhookQueue(notify, checkURL)
 	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
 		invalid.Field = field
+		invalid.Value = apierr.Quote(redact.URL(notify)) // errors end up in logs
 	}
 	return &logv1.NoticeTarget{Queue: queue, Webhook: notify}, err
+}
+
+func checkNoticeQueue(field, queue string) error {
+	if err := CheckText(field, queue, raftfsm.MaxQueueBytes); err != nil {
+		return err
+	}
+	if mistypedNotify.MatchString(queue) {
+		expected := fmt.Sprintf("the name of one queue, a URL that begins with http:// or https://, or %q", NoNotices)
+		return apierr.Invalid(field, apierr.Quote(queue), expected)
+	}
+	return nil
 }
 
 // PublicNotify is the inverse of NoticeTarget.

@@ -1,9 +1,11 @@
 package convert
 
 import (
+	"strings"
 	"testing"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
 // A URL without its scheme became a queue that nobody read.
@@ -34,5 +36,24 @@ func TestAnApplyThatDeletesAHistoryWarns(t *testing.T) {
 		if got := historyWarning(&carillonv1.Timer{KeepRuns: c.keepRuns}, c.changes); (got != "") != c.warns {
 			t.Errorf("%+v: the warning is %q", c, got)
 		}
+	}
+}
+
+// The pattern for mistakes once ran over megabytes, before their length was checked.
+func TestALongNotifyIsRefusedForItsLength(t *testing.T) {
+	t.Parallel()
+	_, err := NoticeTarget(strings.Repeat("a", 3<<20)+",", nil)
+	if want := "(3145729 bytes): expected at most 255 bytes"; err == nil || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %.300v, want it to end with %s", err, want)
+	}
+}
+
+func TestTheErrorAboutANotifyURLShowsOnlyItsHost(t *testing.T) {
+	t.Parallel()
+	refuse := func(url string) (string, error) { return "", apierr.Invalid("webhook", url, "another host") }
+	_, err := NoticeTarget("https://chat.example/services/secret", refuse)
+	const want = `invalid notify "https://chat.example/CARILLON-REDACTED": expected another host`
+	if err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // This file turns what a shard stores of a timer into what clients see.
@@ -16,8 +17,43 @@ import (
 // localTimeLayout is followed by the name of the zone.
 const localTimeLayout = "2006-01-02 15:04:05.999 "
 
-// TimerStatus returns a timer as clients see it. A dead letter is shown as the timer that it was.
+// TimerStatus returns a timer as any reader may see it: without its credentials. A dead letter is shown as the timer
+// that it was.
 func TimerStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
+	return TimerStatusFor(nil, s, shard)
+}
+
+// MaySchedule reports whether a caller may schedule a timer, which entitles it to the timer's credentials.
+type MaySchedule func(namespace, id string) bool
+
+// TimerStatusFor is TimerStatus, but with the credentials if the caller may schedule the timer. A nil caller may not.
+// Every stored timer that becomes part of a response passes through here.
+func TimerStatusFor(caller MaySchedule, s raftfsm.Status, shard int) *carillonv1.TimerStatus {
+	if dead := s.Record.Extra.GetDead(); dead != nil {
+		// A shard stores a dead letter under its key, in a namespace that begins with NUL.
+		timer := *s.Record
+		timer.Namespace = strings.TrimPrefix(timer.Namespace, "\x00")
+		timer.ID = dead.Id
+		s.Record = &timer
+	}
+	status := wholeStatus(s, shard)
+	if caller == nil || !caller(s.Record.Namespace, s.Record.ID) {
+		hideCredentials(status.Timer, s.Record)
+	}
+	return status
+}
+
+func hideCredentials(t *carillonv1.Timer, stored *raftfsm.Record) {
+	fillTarget(t, stored.Queue, redact.Webhook(stored))
+	t.Notify = redact.URL(t.Notify)
+	for name := range t.Headers {
+		if redact.Header(stored, name) {
+			t.Headers[name] = redact.Marker
+		}
+	}
+}
+
+func wholeStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 	record := s.Record
 	status := &carillonv1.TimerStatus{
 		Timer: &carillonv1.Timer{

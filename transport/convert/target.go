@@ -8,6 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/apierr"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // webhookQueuePrefix begins the name of the queue in which webhook timers are stored. The origin of the URL follows:
@@ -16,14 +17,11 @@ import (
 // plain queue whose name begins with "http://" cannot be named in a filter.
 const webhookQueuePrefix = "\x00"
 
-// Redacted stands in the place of a webhook's credential that the caller may not see.
-const Redacted = "CARILLON-REDACTED"
-
 // StoredQueue returns the stored name of the queue that a client names. A name that begins like a URL is the origin of
-// a webhook.
+// a webhook. A URL with more than an origin names no queue, and loses the rest because a job shows its filter to readers.
 func StoredQueue(name string) string {
 	if strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") {
-		return webhookQueuePrefix + name
+		return webhookQueuePrefix + redact.URL(name)
 	}
 	return name
 }
@@ -35,6 +33,11 @@ func isWebhookQueue(queue string) bool { return strings.HasPrefix(queue, webhook
 
 // setTarget sets the queue in which the shard stores the timer, and the URL of a webhook.
 func setTarget(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
+	for name, value := range t.Headers {
+		if value == redact.Marker {
+			return errRedacted("headers[" + apierr.Quote(name) + "]")
+		}
+	}
 	if t.GetWebhook() != "" {
 		return setWebhook(s, t, env)
 	}
@@ -51,17 +54,10 @@ func setWebhook(s *logv1.Schedule, t *carillonv1.Timer, env Env) (err error) {
 		return err
 	}
 	extraOf(s).Webhook = t.GetWebhook()
-	if env.CheckWebhookHeaders != nil {
-		if err := env.CheckWebhookHeaders(t.ContentType, t.Headers); err != nil {
-			return err
-		}
+	if env.CheckWebhookHeaders == nil {
+		return nil
 	}
-	for name, value := range t.Headers {
-		if value == Redacted {
-			return errRedacted("headers[" + apierr.Quote(name) + "]")
-		}
-	}
-	return nil
+	return env.CheckWebhookHeaders(t.ContentType, t.Headers)
 }
 
 // webhookQueue checks the URL of a webhook, and returns the queue of its timers. checkURL is Config.CheckWebhookURL.
@@ -79,15 +75,15 @@ func webhookQueue(url string, checkURL func(url string) (origin string, err erro
 		return "", err
 	case len(origin) > maxOriginBytes:
 		return "", apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(maxOriginBytes))
-	case strings.Contains(url, Redacted):
+	case strings.Contains(url, redact.Marker):
 		return "", errRedacted("webhook")
 	}
 	return webhookQueuePrefix + origin, nil
 }
 
-// errRedacted refuses a webhook that was exported with a read-only token: it would be posted without its credentials.
+// errRedacted refuses a timer that was exported with a read-only token: it would be delivered without its credentials.
 func errRedacted(field string) error {
-	return apierr.Invalid(field, Redacted, "the real credential; export with a token that has the role schedule")
+	return apierr.Invalid(field, redact.Marker, "the real credential; export with a token that has the role schedule")
 }
 
 // fillTarget is the inverse of setTarget. Of a finished webhook timer only the origin is left.

@@ -22,6 +22,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // flushTimeout is how long a stop waits for the collector.
@@ -113,7 +114,7 @@ type loggingExporter struct {
 func (l *loggingExporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	err := l.SpanExporter.ExportSpans(ctx, spans)
 	if err != nil && !l.failing {
-		l.log.Warn("failed to export traces", "error", err)
+		l.log.Warn("failed to export traces", "error", redact.URLsIn(err.Error()))
 	}
 	l.failing = err != nil
 	return nil

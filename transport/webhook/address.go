@@ -285,6 +285,9 @@ var userInfo = regexp.MustCompile(`//[^/@]*:.*@|//[^/]*@`)
 
 // withoutCredentials is a URL as an error may repeat it: errors end up in logs.
 func withoutCredentials(raw string) string {
+	if len(raw) > MaxURLBytes {
+		return "(" + strconv.Itoa(len(raw)) + " bytes)"
+	}
 	raw = userInfo.ReplaceAllLiteralString(raw, "//...@")
 	if base, _, hasQuery := strings.Cut(raw, "?"); hasQuery {
 		return base + "?..."

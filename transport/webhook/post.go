@@ -15,6 +15,7 @@ import (
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 const (
@@ -34,6 +35,7 @@ func (p *Poster) deliver(j *job) {
 	if res.outcome == OK {
 		endSpan("")
 	} else {
+		res.text = redact.Echoes(j.Record, res.text)
 		endSpan(res.text)
 	}
 	took := p.config.Monotonic().Sub(j.began)

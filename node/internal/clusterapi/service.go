@@ -10,7 +10,9 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
+	"github.com/carillon-timers/carillon/transport/auth"
 	"github.com/carillon-timers/carillon/transport/convert"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // Views is what a Service needs of *overview.Viewer.
@@ -67,9 +69,20 @@ type Service struct {
 // New returns a Service.
 func New(deps Deps) *Service { return &Service{deps: deps} }
 
-// Status sums up the cluster.
+// Status sums up the cluster. Every token may ask, so only the cluster's admins see more of a URL than its host.
 func (s *Service) Status(ctx context.Context, _ *carillonv1.StatusRequest) (*carillonv1.StatusResponse, error) {
-	return s.deps.Views.Status(ctx), nil
+	status := s.deps.Views.Status(ctx)
+	if auth.GrantOf(ctx).Allows(auth.Admin, auth.All, "") == nil {
+		return status, nil
+	}
+	if backups := status.Backups; backups != nil {
+		backups.Destination = redact.URL(backups.Destination)
+		backups.LastLocation = redact.URL(backups.LastLocation)
+	}
+	for _, problem := range status.Troubles {
+		problem.Reason = redact.URLsIn(problem.Reason)
+	}
+	return status, nil
 }
 
 // Members lists the nodes.

@@ -8,6 +8,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/transport/auth"
 )
 
 func TestAnUnknownLogLevelReachesNoNode(t *testing.T) {
@@ -15,6 +16,29 @@ func TestAnUnknownLogLevelReachesNoNode(t *testing.T) {
 	_, err := New(Deps{}).SetLogLevel(t.Context(), &carillonv1.SetLogLevelRequest{Level: "loud"})
 	if invalid, ok := errors.AsType[*shard.InvalidError](err); !ok || invalid.Field != "level" {
 		t.Errorf("got %v", err)
+	}
+}
+
+// backedUp is a cluster that has a backup in a bucket.
+type backedUp struct{ Views }
+
+func (backedUp) Status(context.Context) *carillonv1.StatusResponse {
+	return &carillonv1.StatusResponse{Backups: &carillonv1.BackupStatus{LastLocation: "s3://bucket/prod/1.backup"}}
+}
+
+// A worker's token once read where the backups are.
+func TestOnlyTheClustersAdminsSeeWhereABackupIs(t *testing.T) {
+	t.Parallel()
+	for grant, want := range map[*auth.Grant]string{
+		nil: "s3://bucket/prod/1.backup",
+		{Roles: []string{auth.Admin}, Namespaces: []string{auth.All}}: "s3://bucket/prod/1.backup",
+		{Roles: []string{auth.Admin}, Namespaces: []string{"shop"}}:   "s3://bucket/CARILLON-REDACTED",
+		{Roles: []string{auth.Work}, Namespaces: []string{auth.All}}:  "s3://bucket/CARILLON-REDACTED",
+	} {
+		status, err := New(Deps{Views: backedUp{}}).Status(auth.WithGrant(t.Context(), grant), nil)
+		if got := status.GetBackups().GetLastLocation(); got != want || err != nil {
+			t.Errorf("%+v: got %s, %v, want %s", grant, got, err, want)
+		}
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"regexp"
-	"slices"
 	"strings"
 	"sync"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/conn"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/render"
+	"github.com/carillon-timers/carillon/transport/redact"
 )
 
 // bundle is the contents of a support bundle. What cannot be had is listed in it, and does not keep the rest out.
@@ -109,7 +108,8 @@ func (b *bundle) add(name string, err error, data []byte) {
 	case path.Ext(name) == ".pprof":
 		b.files[name] = data
 	default:
-		b.files[name] = cutURLs(data)
+		// The nodes cut the URLs in their settings, but the text of a problem or an error can quote one too.
+		b.files[name] = []byte(redact.URLsIn(string(data)))
 	}
 }
 
@@ -119,24 +119,4 @@ func (b *bundle) addJSON(name string, err error, value any) {
 		err = errors.Join(render.JSON(&line, value), json.Indent(&indented, line.Bytes(), "", "  "))
 	}
 	b.add(name, err, indented.Bytes())
-}
-
-// urlPattern matches a URL in text or JSON. Its groups are the scheme, the user and password, the host, and the rest.
-var urlPattern = regexp.MustCompile(`([A-Za-z][A-Za-z0-9+.-]*://)([^\s"\\]*@)?([^\s"\\/?#]*)([^\s"\\]*)`)
-
-// cutURLs leaves only the scheme and the host of each URL. The nodes do that to their settings, but the text of a
-// problem or an error can quote a URL too.
-func cutURLs(text []byte) []byte {
-	return urlPattern.ReplaceAllFunc(text, func(url []byte) []byte {
-		parts := urlPattern.FindSubmatch(url)
-		scheme, credentials, host, rest := parts[1], parts[2], parts[3], parts[4]
-		const hidden = "(hidden)"
-		if bytes.ContainsAny(credentials, "/?#") { // the @ may be in the path or the query, so what follows is no host
-			return slices.Concat(scheme, []byte(hidden))
-		}
-		if len(rest) > 1 {
-			rest = []byte("/" + hidden)
-		}
-		return slices.Concat(scheme, host, rest)
-	})
 }

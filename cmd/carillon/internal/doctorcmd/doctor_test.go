@@ -216,7 +216,9 @@ func TestURLsInABundleKeepOnlySchemeAndHost(t *testing.T) {
 		`https://idp.example/?a=me@secret`:                     `https://(hidden)`,
 		`https://me:sec@ret@idp.example`:                       `https://idp.example`,
 	} {
-		if got := string(cutURLs([]byte(text))); got != want {
+		b := &bundle{files: map[string][]byte{}}
+		b.add("status.json", nil, []byte(text))
+		if got := string(b.files["status.json"]); got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
