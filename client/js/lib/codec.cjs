@@ -6,10 +6,10 @@
 
 const { Buffer } = require("node:buffer");
 const { randomUUID } = require("node:crypto");
-const { isMap, isUint8Array } = require("node:util").types;
+const { isUint8Array } = require("node:util").types;
 const { ENUM_PREFIXES, MESSAGES } = require("./contract.cjs");
 const { invalid } = require("./errors.cjs");
-const { isObject, noSuch } = require("./options.cjs");
+const { isObject, noSuch, opaqueType } = require("./options.cjs");
 const { instantText, spanText } = require("./time.cjs");
 
 /** @typedef {import("./api.js").Json} Json */
@@ -97,9 +97,10 @@ function encodeText(field, value) {
 
 /** @param {string} field @param {unknown} value */
 function encodeMap(field, value) {
-  if (!isObject(value)) throw invalid(field, value, "expected an object of strings");
+  const hasPairs = ["Map", "Headers", "URLSearchParams"].includes(opaqueType(value) ?? "");
+  if (!hasPairs && !isObject(value)) throw invalid(field, value, "expected an object of strings");
   /** @type {[unknown, unknown][]} */
-  const entries = isMap(value) ? [.../** @type {Map<unknown, unknown>} */ (value)] : Object.entries(value);
+  const entries = hasPairs ? [.../** @type {Map<unknown, unknown>} */ (value)] : Object.entries(Object(value));
   return Object.fromEntries(entries
     .filter(([, text]) => text !== undefined)
     .map(([key, text]) => [encodeText(field, key), encodeText(`${field}[${JSON.stringify(key)}]`, text)]));

@@ -66,7 +66,7 @@ async function waitForJob(jobs, name, timeout) {
 /** @param {Caller} caller @param {unknown} target @param {number} patience @returns {Promise<Date>} */
 async function advanceClock(caller, target, patience) {
   // The calls below are repeated, so they need a target that does not count from a clock that moves.
-  const isAbsolute = isObject(target) || (typeof target === "string" && /^\s*\d{4}-/.test(target));
+  const isAbsolute = typeof target === "object" || (typeof target === "string" && /^\s*\d{4}-/.test(target));
   let to = target;
   if (!isAbsolute) {
     const by = milliseconds("by", target);

@@ -4,6 +4,7 @@
 const { isAnyArrayBuffer, isDate, isUint8Array } = require("node:util").types;
 const { fieldName } = require("./codec.cjs");
 const { invalid } = require("./errors.cjs");
+const { payloadJson } = require("./json.cjs");
 const { isObject, noSuch } = require("./options.cjs");
 const { inZone } = require("./time.cjs");
 
@@ -131,7 +132,7 @@ class RequestBuilder {
       this.#put("timer", "payload", name, new Uint8Array(payload));
       this.parts.timer.contentType ??= "application/octet-stream";
     } else {
-      this.#put("timer", "text", name, jsonOf(name, payload));
+      this.#put("timer", "text", name, payloadJson(name, payload, (text) => (this.warnings[0] ??= text)));
       this.parts.timer.contentType ??= "application/json";
     }
   }
@@ -191,18 +192,6 @@ function hasAny(part, ...fields) {
 function entriesOf(name, value) {
   if (!isObject(value)) throw invalid(name, value, "expected an object");
   return Object.entries(value).filter(([, field]) => field !== undefined && field !== null);
-}
-
-/** @param {string} name @param {unknown} payload */
-function jsonOf(name, payload) {
-  let why = "it has no JSON";
-  try {
-    const text = JSON.stringify(payload);
-    if (text !== undefined) return text;
-  } catch (error) {
-    why = String(error);
-  }
-  throw invalid(name, payload, `expected a text, a Uint8Array or a JSON value (${why})`);
 }
 
 /**

@@ -1,6 +1,7 @@
 // Refuses options that do not exist. An ignored option is a silent wrong result.
 "use strict";
 
+const { isBoxedPrimitive, isMap, isNativeError, isSet, isTypedArray } = require("node:util").types;
 const { invalid } = require("./errors.cjs");
 
 /**
@@ -17,9 +18,24 @@ function checkOptions(options, known) {
   return options;
 }
 
-/** @param {unknown} value @returns {value is Record<string, any>} */
+/**
+ * Whether a value is an object whose properties are its content.
+ * @param {unknown} value @returns {value is Record<string, any>}
+ */
 function isObject(value) {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  return typeof value === "object" && value !== null && !Array.isArray(value) && !opaqueType(value);
+}
+
+/**
+ * The type of an object whose content is not in its properties, such as "Map" or "Promise"; undefined for any other value.
+ * @param {any} value @returns {string | undefined}
+ */
+function opaqueType(value) {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
+  if (typeof value.then === "function") return "Promise";
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (type === "Object" || isTypedArray(value) || isBoxedPrimitive(value)) return undefined;
+  return isMap(value) || isSet(value) || isNativeError(value) || Object.keys(value).length === 0 ? type : undefined;
 }
 
 /**
@@ -47,4 +63,4 @@ function editDistance(a, b) {
   return row[b.length];
 }
 
-module.exports = { checkOptions, isObject, noSuch };
+module.exports = { checkOptions, isObject, opaqueType, noSuch };

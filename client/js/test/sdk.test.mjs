@@ -73,6 +73,57 @@ test("payloads, and what is not there", async () => {
   assert.deepEqual([await c.get("none"), await c.cancel("none")], [null, false]);
 });
 
+// A Map, a Set and a promise were stored as {}, and NaN as null.
+test("a payload that JSON would lose is refused, also nested and by the outbox", async () => {
+  const c = server.client();
+  const outbox = new carillon.Outbox({ query: async () => assert.fail("the statement was sent") });
+  const lost = [
+    new Map([["a", 1]]), new Set([1]), Promise.resolve(1), { then() {} }, new WeakMap(), /a/, new Blob(["a"]), [1].values(),
+    Object.assign(new Error("no"), { code: 1 }), new URLSearchParams("a=1"), new DataView(new ArrayBuffer(1)),
+    NaN, -Infinity, new Date(NaN),
+  ];
+  for (const value of lost) {
+    for (const to of [c, outbox]) {
+      await assert.rejects(to.schedule("x", { after: "1h", queue: "q", payload: value }), /\(payload is .* cannot hold/);
+      const nested = { after: "1h", queue: "q", data: { a: [0, { b: value }] } };
+      await assert.rejects(to.schedule("x", nested), { name: "InvalidArgumentError", message: /\(data\.a\[1\]\.b is / });
+    }
+  }
+  assert.equal(await c.count(), 0);
+});
+
+test("a payload that JSON can hold is stored, with a warning if a part of it is left out", async () => {
+  /** @type {unknown[]} */
+  const warnings = [];
+  const c = server.client({ warn: (_, text) => warnings.push(text) });
+  const point = new (class { x = 1; })();
+  const sorted = Object.assign(new Set([1]), { toJSON: () => [1] });
+  const whole = { point, again: point, sorted, at: new Date(0), url: new URL("http://a/"), no: undefined, empty: [{}, [], null] };
+  for (const payload of [whole, { total() {} }, [new (class {})()]]) {
+    await c.schedule("x", { after: "1h", queue: "q", payload, ifExists: "replace" });
+    assert.equal((await c.get("x"))?.text, JSON.stringify(payload));
+  }
+  assert.deepEqual(warnings, [
+    "payload.total is a function, which JSON leaves out",
+    "payload[0] has no public fields and no toJSON method, so its JSON is {}",
+  ]);
+});
+
+// They were read as objects without properties, so a promise of a filter matched every timer.
+test("labels, headers and options that are no plain objects are read or refused", async () => {
+  const c = server.client();
+  /** @type {any[]} */
+  const [headers, labels, promise] = [new Headers({ a: "1" }), new Map([["b", "2"]]), Promise.resolve({ c: "3" })];
+  await c.schedule("x", { after: "1h", queue: "q", headers, labels });
+  const timer = await c.get("x");
+  assert.deepEqual([timer?.headers, timer?.labels], [{ a: "1" }, { b: "2" }]);
+  await assert.rejects(c.schedule("y", { after: "1h", queue: "q", labels: promise }), /invalid labels Promise/);
+  await assert.rejects(c.count({ labels: promise }), /labels Promise/);
+  await assert.rejects(async () => c.count(promise), /Promise/);
+  await assert.rejects(async () => all(c.list(promise)), /Promise/);
+  await assert.rejects(async () => c.planJob("cancel", promise), /Promise/);
+});
+
 test("a write whose answer is lost has the effect of one", async () => {
   /** @type {number[]} */
   const revisions = [];
@@ -103,12 +154,14 @@ test("a result is a note if it is a text or plain data", async () => {
   const c = server.client();
   /** @type {Record<string, unknown>} */
   const results = { json: { n: [1, "ü"] }, zero: 0, none: null, instance: new Map(), bigint: 1n, surrogate: "a\ud800" };
+  results.nested = [new Map([["a", new Set([1])]]), new Error("no"), NaN, new Headers({ authorization: "secret" })];
   for (const id of Object.keys(results)) await c.schedule(id, { after: 0, queue: "q", keepRuns: 1 });
   const worker = c.worker("q", ({ id }) => results[id]);
   await c.advanceClock(0).finally(() => worker.stop());
   const runs = (await Promise.all(Object.keys(results).map((id) => c.runs(id)))).flat();
   assert.ok(runs.every(({ outcome }) => outcome === "succeeded"));
-  assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "1", "a\ufffd"]);
+  const nested = '[{"a":[1]},"Error: no","NaN","(a Headers)"]';
+  assert.deepEqual(runs.map(({ note }) => note), ['{"n":[1,"ü"]}', "0", "", "", "1", "a\ufffd", nested]);
 });
 
 test("an error is recorded with its causes", async () => {

@@ -17,6 +17,7 @@ const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inspect, types } = require("node:util");
 const threads = require("node:worker_threads");
 const { Refuse, RetryAfter, errorOf, invalid } = require("../errors.cjs");
+const { noteJson } = require("../json.cjs");
 const { deliveryOf } = require("../records.cjs");
 const { milliseconds, spanText } = require("../time.cjs");
 const { servePump } = require("./pump.cjs");
@@ -197,9 +198,9 @@ function noteOf(result) {
     if (result === undefined || result === null) return undefined;
     const plain = [Object.prototype, Array.prototype, null];
     if (typeof result === "object" && !plain.includes(Object.getPrototypeOf(result))) return undefined;
-    const text = typeof result === "string" || typeof result === "bigint"
+    const text = typeof result === "string" || typeof result === "bigint" || typeof result === "number"
       ? String(result)
-      : JSON.stringify(result, (_, value) => (typeof value === "bigint" ? String(value) : value)) ?? "";
+      : noteJson(result);
     const bytes = Buffer.alloc(MAX_NOTE_BYTES);
     return bytes.toString("utf8", 0, bytes.write(text)); // write leaves out a character that does not fit
   } catch {
