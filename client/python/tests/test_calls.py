@@ -12,10 +12,15 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
+from uuid import UUID
 
 import pytest
 
@@ -85,6 +90,42 @@ def test_payloads_and_what_is_not_there(carillon_client: Client) -> None:
         assert timer and (timer.payload, timer.due) == (stored, datetime(2090, 1, 31, 8, tzinfo=timezone.utc))
         assert c.cancel("x")
     assert (c.get("none"), c.cancel("none")) == (None, False)
+
+
+def test_a_json_payload_is_utf8(carillon_client: Client) -> None:
+    """36 KB of Chinese text were refused as 72 KB of escapes."""
+    c = carillon_client
+    payload = {"text": "漢" * 21_000, "half": "\\\ud800 😀"}
+    c.schedule("x", after="1h", queue="q", payload=payload)
+    timer = c.get("x")
+    assert timer and timer.json() == payload
+    assert timer.text.endswith(r'漢", "half": "\\\ud800 😀"}')
+
+
+def test_a_payload_takes_the_types_of_a_note_and_dataclasses(carillon_client: Client) -> None:
+    class State(Enum):
+        PAID = "paid"
+
+    @dataclass
+    class Order:
+        id: UUID
+        state: State
+        lines: list[object]
+
+    order = Order(UUID(int=1), State.PAID, [Decimal("1.50"), datetime(2030, 1, 31, 8), "grün"])
+    want = f'{{"id": "{order.id}", "state": "paid", "lines": ["1.50", "2030-01-31T08:00:00", "grün"]}}'
+    carillon_client.schedule("x", after="1h", queue="q", payload=order)
+    timer = carillon_client.get("x")
+    assert timer and timer.text == want
+
+    cursor = Mock(spec=["execute"])
+    carillon.Outbox(cursor).schedule("x", after="1h", queue="q", payload=order)
+    _, (_, body, _) = cursor.execute.call_args.args
+    assert json.loads(body)["text"] == want
+
+    for lost, name in [({1}, "set"), (object(), "object"), (Order, "type"), (b"a", "bytes")]:
+        with pytest.raises(InvalidArgumentError, match=f"invalid payload .* cannot hold a value of type {name}"):
+            carillon_client.schedule("y", after="1h", queue="q", payload={"a": [lost]})
 
 
 def test_a_list_is_filtered(carillon_client: Client) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import inspect
-import json
 from collections.abc import Iterable, Mapping
 from datetime import date
 from typing import Any, Literal, Union
 
 from .._codec import Json, field_name, no_such
+from .._json import payload_json
 from .._time import Instant, Span, in_zone, with_own_zone
 from ..errors import invalid
 
@@ -193,11 +193,7 @@ class RequestBuilder:
         elif isinstance(payload, str):
             self._put("timer", "text", argument, payload)
         else:
-            try:
-                text = json.dumps(payload, allow_nan=False)
-            except (TypeError, ValueError) as error:
-                raise invalid(argument, payload, f"expected text, bytes or a JSON value ({error})") from None
-            self._put("timer", "text", argument, text)
+            self._put("timer", "text", argument, payload_json(argument, payload))
             timer.setdefault("content_type", "application/json")
 
     def _add_part(self, part: str, fields: object) -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import datetime
-import decimal
 import functools
 import inspect
 import json
@@ -13,11 +11,11 @@ import os
 import queue
 import sys
 import threading
-import uuid
 from collections.abc import Callable, Sequence
 
 from .._call import log
 from .._codec import Json
+from .._json import WRITTEN_AS_TEXT, value_text
 from .._time import span_text
 from ..errors import InvalidArgumentError, Refuse, RetryAfter
 from ..records import Delivery
@@ -153,20 +151,14 @@ def _note(delivery: Delivery, result: object) -> str:
 
 def _result_text(result: object) -> str:
     """An instance of any other class gives no text: it is likely to be what the handler's last call happened to return."""
-    if isinstance(result, (str, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID)):
-        return _value_text(result)
+    if isinstance(result, (str, *WRITTEN_AS_TEXT)):
+        return value_text(result)
     if not isinstance(result, (dict, list, tuple, int, float)):
         return ""
     try:
-        return json.dumps(result, ensure_ascii=False, separators=(",", ":"), default=_value_text)
+        return json.dumps(result, ensure_ascii=False, separators=(",", ":"), default=value_text)
     except (TypeError, ValueError):  # a key that JSON cannot have, or a cycle
         return repr(result)
-
-
-def _value_text(value: object) -> str:
-    if isinstance(value, (datetime.date, datetime.time)):
-        return value.isoformat()
-    return value if isinstance(value, str) else str(value)
 
 
 def _nack(delivery: Delivery, error: BaseException) -> Json:
