@@ -44,10 +44,15 @@ func Decode(body []byte, request any, clock input.Clock, zones *recur.Zones) ([]
 		}
 		if broken != nil {
 			err = broken // which has its position in the original body
+		} else if wrong := blame(normalized, descriptor, clock); wrong != nil {
+			return nil, wrong
 		}
 		cause := err.Error()
 		expected += ": " + strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
 		return nil, invalid("body", "JSON of "+input.ByteCount(len(body)), expected)
+	}
+	if err := passNamespace(notes.namespace, request); err != nil {
+		return nil, err
 	}
 	switch r := request.(type) {
 	case *carillonv1.ScheduleRequest:
@@ -98,6 +103,9 @@ type jsonNotes struct {
 	warnings []string
 	// unknownField is the error about the first field that its message does not have.
 	unknownField error
+	// namespace is that of a body whose message has no field for it; hasNamespace says that it has been read.
+	namespace    string
+	hasNamespace bool
 	// written has the timestamps that name a zone or an offset, or are a date alone, by their path: "timer.repeat.start".
 	written map[string]input.Written
 }

@@ -2,6 +2,7 @@ package jsonreq
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -31,6 +32,8 @@ type normalizer struct {
 	copied int
 
 	clock input.Clock
+	// blames makes the walk try each value on protobuf's JSON, which is slow, and refuse the first that is wrong.
+	blames bool
 	// path has the names of the fields around the current value.
 	path []string
 	// err ends the walk.
@@ -51,10 +54,21 @@ func normalize(in []byte, message protoreflect.MessageDescriptor, clock input.Cl
 	switch {
 	case n.err != nil && n.err != errMalformed:
 		return nil, n.notes, n.err
-	case n.copied == 0:
+	case n.err != nil, n.copied == 0:
 		return in, n.notes, nil
 	}
 	return append(n.out, in[n.copied:]...), n.notes, nil
+}
+
+// blame finds the field for which protobuf has refused a normalized text; nil if it finds none. Protobuf's own error has
+// only a position.
+func blame(normalized []byte, message protoreflect.MessageDescriptor, clock input.Clock) error {
+	n := normalizer{in: normalized, clock: clock, blames: true}
+	n.walkMessage(message)
+	if n.err == errMalformed {
+		return nil
+	}
+	return n.err
 }
 
 // peek skips white space and returns the next character, or 0 at the end.
@@ -114,6 +128,9 @@ func (n *normalizer) skipValue() []byte {
 		}
 		n.pos++
 	}
+	if len(n.path) == 0 && n.pos == len(n.in) && len(bytes.TrimSpace(n.in[:start])) == 0 {
+		return n.in[start:] // the whole body
+	}
 	n.err = errMalformed // a value inside a message is always followed by something
 	return nil
 }
@@ -130,9 +147,13 @@ func unquote(value []byte) (text string) {
 }
 
 func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
+	if !n.enter("{}", "an object") {
+		return
+	}
 	var payloadWarning, contentType string
 	oneofs := make(map[protoreflect.Name]protoreflect.Name) // the field that is set, by its oneof
-	n.forEach('{', '}', func(int) {
+	n.forEach('{', '}', func(i int) {
+		start := n.pos
 		name := unquote(n.skipValue())
 		n.expect(':')
 		if n.err != nil {
@@ -142,11 +163,15 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 		if field == nil {
 			field = m.Fields().ByTextName(name)
 		}
+		if name == "namespace" && len(n.path) == 0 && takesNamespace[m.Name()] && !n.notes.hasNamespace {
+			n.liftNamespace(start, i == 0)
+			return
+		}
 		if field == nil && n.notes.unknownField == nil {
 			n.notes.unknownField = unknownFieldError(m, name)
 		}
 		isNull := n.peek() == 'n'
-		if field == nil || field.IsMap() || isNull {
+		if field == nil || isNull {
 			n.skipValue()
 			return
 		}
@@ -159,14 +184,13 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 		}
 		n.path = append(n.path, string(field.Name()))
 		switch {
+		case field.IsMap():
+			n.walkMap(field)
 		case field.IsList():
-			n.forEach('[', ']', func(i int) {
-				n.path[len(n.path)-1] = fmt.Sprintf("%s[%d]", field.Name(), i)
-				n.walkValue(field)
-			})
+			n.walkList(field)
 		case field.Name() == "content_type":
-			contentType = unquote(n.skipValue())
-		case field.Name() == "payload":
+			contentType = unquote(n.walkScalar(field))
+		case field.Name() == "payload" && n.peek() == '"':
 			payloadWarning = n.walkPayload()
 		default:
 			n.walkValue(field)
@@ -178,6 +202,16 @@ func (n *normalizer) walkMessage(m protoreflect.MessageDescriptor) {
 	}
 }
 
+func (n *normalizer) walkList(field protoreflect.FieldDescriptor) {
+	if !n.enter("[]", "an array") {
+		return
+	}
+	n.forEach('[', ']', func(i int) {
+		n.path[len(n.path)-1] = fmt.Sprintf("%s[%d]", field.Name(), i)
+		n.walkValue(field)
+	})
+}
+
 func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 	message := field.Message()
 	var read func(text string) (string, error)
@@ -187,7 +221,7 @@ func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 	case field.Enum() != nil && n.peek() == '"':
 		read = func(text string) (string, error) { return normalizeEnum(field.Enum(), text) }
 	case message == nil:
-		value := n.skipValue()
+		value := n.walkScalar(field)
 		if expected := nonZeroFields[field.FullName()]; expected != "" && zeroNumber.Match(value) {
 			n.err = invalid(n.fieldName(), "0", expected)
 		}
@@ -220,8 +254,13 @@ func (n *normalizer) walkValue(field protoreflect.FieldDescriptor) {
 
 // replace puts a string in the place of the value that was read last, from start on.
 func (n *normalizer) replace(start int, text string) {
-	n.out = fmt.Appendf(append(n.out, n.in[n.copied:start]...), "%q", text)
-	n.copied = n.pos
+	n.splice(start, n.pos, strconv.Quote(text))
+}
+
+// splice puts a piece of JSON in the place of in[start:end].
+func (n *normalizer) splice(start, end int, piece string) {
+	n.out = append(append(n.out, n.in[n.copied:start]...), piece...)
+	n.copied = end
 }
 
 func (n *normalizer) refuse(value, reason string) {
@@ -236,7 +275,10 @@ func (n *normalizer) fieldName() string {
 			names = append(names, name)
 		}
 	}
-	return strings.Join(names, ".")
+	if len(names) == 0 && len(n.path) > 0 {
+		return n.path[len(n.path)-1]
+	}
+	return cmp.Or(strings.Join(names, "."), "body")
 }
 
 // zeroNumber matches a JSON number that is 0. Protobuf's JSON also accepts numbers in quotes.
@@ -259,11 +301,18 @@ func normalizeEnum(enum protoreflect.EnumDescriptor, text string) (string, error
 	if values.ByName(protoreflect.Name(name)) != nil {
 		return name, nil
 	}
+	return "", errors.New("expected " + enumWords(enum))
+}
+
+// enumWords lists the values of an enum for an error.
+func enumWords(enum protoreflect.EnumDescriptor) string {
+	values := enum.Values()
+	prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED")
 	var words []string
 	for i := 1; i < values.Len(); i++ {
 		words = append(words, strings.ToLower(strings.TrimPrefix(string(values.Get(i).Name()), prefix)))
 	}
-	return "", errors.New("expected one of " + strings.Join(words, ", "))
+	return "one of " + strings.Join(words, ", ")
 }
 
 // protoDuration is a duration as protobuf's JSON has it.

@@ -110,6 +110,58 @@ func TestUnknownFieldsAreExplained(t *testing.T) {
 	}
 }
 
+// PHP's empty arrays and numbers got protobuf's error, which has no field. So did a namespace in the body of an ack.
+func TestLooseBodies(t *testing.T) {
+	t.Parallel()
+	schedule, batch := &carillonv1.ScheduleRequest{}, &carillonv1.ScheduleBatchRequest{}
+	ack, list := &carillonv1.AckRequest{}, &carillonv1.ListRequest{}
+	for _, c := range []struct {
+		message    proto.Message
+		body, want string // the same request in protobuf's JSON, or the beginning of the error
+	}{
+		{schedule, `{"timer":{"labels":[],"headers":[ ],"retry":[]}}`, `{"timer":{"retry":{}}}`},
+		{schedule, `{"timer":{"id":42,"labels":{"a":7,"b":true}}}`, `{"timer":{"id":"42","labels":{"a":"7","b":"true"}}}`},
+		{list, `{"filter":{"labels":{"a":7},"states":{},"failing":"true"}}`, `{"filter":{"labels":{"a":"7"},"failing":true}}`},
+		{list, `[]`, `{}`},
+		{list, `[1]`, `invalid body "[1]": expected an object`},
+		{list, `{"filter":{"labels":{"a":null}}}`, `invalid filter.labels["a"] "null": expected a text in quotes`},
+		{list, `{"filter":{"failing":1}}`, `invalid filter.failing "1": expected true or false`},
+		{list, `{"filter":{"states":[true]}}`, `invalid filter.states[0] "true": expected one of pending, `},
+		{list, `{"limit":"ten"}`, `invalid limit "ten": expected a whole number`},
+		{list, `{"limit":1e10}`, `invalid limit "1e10": expected a whole number of at most 32 bits`},
+		{schedule, `{"timer":{"labels":["a"]}}`, `invalid labels "[\"a\"]": expected an object of strings`},
+		{schedule, `{"timer":{"labels":{"a":1.50}}}`, `invalid labels["a"] "1.50": expected a text in quotes`},
+		{schedule, `{"timer":{"text":{"a":1}}}`, `invalid text "{\"a\":1}": expected a text in quotes`},
+		{schedule, `{"timer":{"text":"\ud800"}}`, `invalid text "\ufffd": expected a text in UTF-8`},
+		{schedule, `{"timer":{"payload":1234}}`, `invalid payload "1234": expected base64 in quotes`},
+		{schedule, `{"timer":"tea"}`, `invalid timer "tea": expected an object`},
+		{batch, `{"items":[{},{"timer":{"retry":3}}]}`, `invalid items[1].retry "3": expected an object`},
+		{ack, `{"tokens":"a"}`, `invalid tokens "a": expected an array`},
+
+		{ack, `{ "namespace" : "shop" , "tokens":["YQ=="]}`, `{"tokens":["YQ=="]}`},
+		{ack, `{"tokens":["YQ=="] , "namespace":"shop"}`, `{"tokens":["YQ=="]}`},
+		{ack, `{"namespace":"shop",}`, `invalid body JSON of 21 bytes`},
+		{ack, `{"namespace":"a","namespace":"b"}`, `invalid body with the unknown field "namespace"`},
+		{&carillonv1.NackRequest{}, `{"namespace":null}`, `{}`},
+		{&carillonv1.ExtendLeaseRequest{}, `{"namespace":[]}`, `invalid namespace "[]": expected a text`},
+		{&carillonv1.CancelBatchRequest{}, `{"namespace":"a","items":[{}]}`, `{"items":[{"namespace":"a"}]}`},
+		{schedule, `{"timer":{"delay":"1m"},"namespace":"a"}`, `{"timer":{"namespace":"a","delay":"60s"}}`},
+		{batch, `{"namespace":"a","items":[{},{"timer":{}}]}`, `{"items":[{},{"timer":{"namespace":"a"}}]}`},
+		{batch, `{"namespace":"a","items":[{"timer":{"namespace":"b"}}]}`, `invalid namespace "b": expected the namespace of`},
+		{&carillonv1.SplitRequest{}, `{"namespace":"a"}`, `invalid body with the unknown field "namespace"`},
+	} {
+		got, want := c.message.ProtoReflect().New().Interface(), c.message.ProtoReflect().New().Interface()
+		switch err := decodeJSON([]byte(c.body), got, clockAt(time.Now())); {
+		case err != nil:
+			if !strings.HasPrefix(err.Error(), c.want) {
+				t.Errorf("%s:\n got %v\nwant %s", c.body, err, c.want)
+			}
+		case protojson.Unmarshal([]byte(c.want), want) != nil || !proto.Equal(got, want):
+			t.Errorf("%s:\n got %v\nwant %s", c.body, got, c.want)
+		}
+	}
+}
+
 // In a batch the item is named.
 func TestNormalizeOfItems(t *testing.T) {
 	t.Parallel()
@@ -125,6 +177,7 @@ func FuzzNormalize(f *testing.F) {
 	cases := []string{
 		`{"timer":{"id":"x","delay":"3m","payload":"aGk="}}`, `{"timer":[{}],"a":"\`,
 		`{"timer":{"labels":{"a":"}"},"due":1}`, `[]`, `{"timer":{"retry":{"lease":1e3}}}`,
+		`{"namespace":"a","timer":{"id":7,"labels":{"a":1},"retry":[]}}`, `{"plan":"true","namespace":1}`,
 	}
 	for _, s := range cases {
 		f.Add([]byte(s))

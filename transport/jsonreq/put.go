@@ -227,7 +227,7 @@ func putValue(name string, raw json.RawMessage, field protoreflect.FieldDescript
 			return strings.Join(days, ","), nil
 		}
 	}
-	if field.Kind() == protoreflect.StringKind && raw[0] != '"' {
+	if field.Kind() == protoreflect.StringKind && raw[0] != '"' && !wholeNumber.Match(raw) {
 		return nil, invalid(name, input.Quote(string(raw)), "a text in quotes")
 	}
 	if name == "base64" {
