@@ -154,6 +154,7 @@ func (t *timerService) Reschedule(
 	}
 	var warnings convert.Warnings
 	warnings.Add(convert.DelayWarning(r.GetDelay(), env.Now))
+	warnings.Add(convert.PastWarning(r.GetDue(), env.Now))
 	return &carillonv1.RescheduleResponse{
 		Due:              convert.Timestamp(result.Due),
 		Revision:         int64(result.Revision),

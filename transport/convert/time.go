@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -63,6 +64,29 @@ func dueMillis(field string, t *timestamppb.Timestamp, now time.Time) (int64, er
 		return 0, apierr.Invalid(field, formatTimestamp(t), "at most 100 years ahead")
 	}
 	return ms, err
+}
+
+// PastWarning warns of a due time that is more likely to have a wrong year or unit than to be overdue. It is empty for
+// other due times, and for nil.
+func PastWarning(due *timestamppb.Timestamp, now time.Time) string {
+	const year = 365 * 24 * 3600
+	if due == nil || due.Seconds >= now.Unix()-year {
+		return ""
+	}
+	return fmt.Sprintf("the due date %s is more than a year ago, so the timer is due at once; check its year",
+		due.AsTime().Format(time.DateOnly))
+}
+
+// TimerPastWarning is PastWarning for the due time or the local time of a timer. The start of a rule may well lie decades
+// back, as the anchor of its period, so only one before 1900 gets a warning.
+func TimerPastWarning(t *carillonv1.Timer, now time.Time) string {
+	if start := t.Repeat.GetStart(); start != nil && start.AsTime().Year() < 1900 {
+		return fmt.Sprintf("the start %s has passed, so the schedule begins at once; check its year", formatTimestamp(start))
+	}
+	if wall, _, ok := input.Local(t.Local); ok {
+		return PastWarning(timestamppb.New(wall), now)
+	}
+	return PastWarning(t.GetDue(), now)
 }
 
 // delayMillis returns a delay in milliseconds, rounded up. A slightly negative delay counts as 0 (see input.Delay).
