@@ -138,8 +138,8 @@ func looseValue(raw []byte, text string, kind reflect.Kind) []byte {
 
 // looseStringMap quotes the whole numbers and booleans among the values of an object.
 func looseStringMap(raw []byte) []byte {
-	var pairs jsonObject
-	if json.Unmarshal(raw, &pairs) != nil {
+	pairs := jsonObject{}
+	if json.Unmarshal(raw, &pairs) != nil && !emptyArray.Match(raw) {
 		return raw
 	}
 	for key, value := range pairs {

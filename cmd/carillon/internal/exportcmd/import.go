@@ -19,12 +19,16 @@ import (
 // batchSize is how many timers one call imports or lists.
 const batchSize = 1000
 
-const importHelp = `Schedule the timers in a JSON file, in the namespace of --namespace. FILE may be - for standard
-input.
+const importHelp = `Schedule the timers in a JSON or CSV file, in the namespace of --namespace. FILE may be - for
+standard input.
 
 The file has one timer per line, as "carillon export" prints them. Indented objects and arrays work
 too, and so do the field names of the HTTP API (at, in, cron, text). The payload field is plain
 text.
+
+In CSV, the first line names the fields, such as id,at,queue,text. Commas, semicolons or tabs
+separate the cells, and an empty cell is unset. The cells of labels, headers, retry, repeat and json
+are JSON.
 
 If any line cannot be parsed, nothing is scheduled. A timer that is already pending is left as it
 is, unless you give --replace.
@@ -36,7 +40,7 @@ counts of its runs. Its attempts start from 0 again.`
 func NewImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Schedule timers from a file of JSON lines",
+		Short: "Schedule timers from a file of JSON lines or CSV",
 		Long:  importHelp,
 		Example: `  carillon import timers.jsonl
   echo '{"id": "tea", "due": "2030-01-31T08:00:00Z", "queue": "kitchen", "payload": "green"}' | carillon import -`,

@@ -80,7 +80,7 @@ func eachBatch(ctx context.Context, text []byte, now time.Time, do func([]timerL
 	var batch []timerLine
 	reader := timerReader{Parser: instant.NewParser(ctx, "")}
 	reader.Now = now
-	err := eachObject(text, func(number int, raw []byte) error {
+	err := eachTimer(text, func(number int, raw []byte) error {
 		if len(batch) == batchSize {
 			if err := do(batch); err != nil {
 				return err
@@ -131,7 +131,7 @@ type jsonObject map[string]json.RawMessage
 // objectOf parses an object, drops its nulls, and converts keys such as contentType to content_type.
 func objectOf(name string, raw []byte) (jsonObject, error) {
 	var written jsonObject
-	if json.Unmarshal(raw, &written) != nil {
+	if json.Unmarshal(raw, &written) != nil && !emptyArray.Match(raw) {
 		return nil, fmt.Errorf("invalid %s %.60q: expected a JSON object", name, raw)
 	}
 	object := make(jsonObject, len(written))
@@ -149,7 +149,11 @@ func objectOf(name string, raw []byte) (jsonObject, error) {
 	return object, nil
 }
 
-var wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
+var (
+	wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
+	// emptyArray is how PHP writes an empty object.
+	emptyArray = regexp.MustCompile(`^\[\s*\]$`)
+)
 
 // text returns a string without its quotes, and any other value as it is written.
 func (o jsonObject) text(key string) string {

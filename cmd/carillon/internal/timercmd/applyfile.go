@@ -32,9 +32,18 @@ type scheduleFile struct {
 const yamlHint = "YAML must be UTF-8, must be indented with spaces, and needs quotes around a value that begins " +
 	"with *, @ or {"
 
-// read accepts a mapping from IDs to schedules, or a list of schedules with an id field. Either may stand under the key
-// "schedules", and the file may have several documents.
+// read returns the schedules of a file, or says what else the file is.
 func (f scheduleFile) read(ctx context.Context, text []byte) ([]client.Timer, error) {
+	timers, err := f.schedules(ctx, text)
+	if err != nil {
+		return nil, cmp.Or(foreignFileError(f.name, text), err)
+	}
+	return timers, nil
+}
+
+// schedules accepts a mapping from IDs to schedules, or a list of schedules with an id field. Either may stand under the
+// key "schedules", and the file may have several documents.
+func (f scheduleFile) schedules(ctx context.Context, text []byte) ([]client.Timer, error) {
 	documents, err := f.documents(text)
 	if err != nil {
 		return nil, err
@@ -49,6 +58,9 @@ func (f scheduleFile) read(ctx context.Context, text []byte) ([]client.Timer, er
 			}
 			if err != nil {
 				withoutDashes := strings.ReplaceAll(" "+err.Error(), " --", " ") // the file names fields, not flags
+				if t.ID == "" {
+					return nil, exit.Usagef("%s:%d:%s", f.name, fields.Line, withoutDashes)
+				}
 				return nil, exit.Usagef("%s:%d: schedule %q:%s", f.name, fields.Line, t.ID, withoutDashes)
 			}
 			timers = append(timers, t)
@@ -111,7 +123,11 @@ func schedulesOf(all *yaml.Node) iter.Seq2[string, *yaml.Node] {
 // schedule parses one schedule. Even with an error, the timer has its ID if that is known.
 func (f scheduleFile) schedule(ctx context.Context, id string, node *yaml.Node) (client.Timer, error) {
 	if node.Kind == yaml.ScalarNode || node.Kind == yaml.SequenceNode {
-		return client.Timer{ID: id}, errors.New(`expected named fields, such as {cron: "0 2 * * *", queue: reports}`)
+		found := "a list"
+		if node.Kind == yaml.ScalarNode {
+			found = fmt.Sprintf("%.60q", node.Value)
+		}
+		return client.Timer{ID: id}, fmt.Errorf(`expected named fields, such as {cron: "0 2 * * *", queue: reports}; found %s`, found)
 	}
 	var fields map[string]yaml.Node
 	if err := node.Decode(&fields); err != nil {
@@ -120,7 +136,8 @@ func (f scheduleFile) schedule(ctx context.Context, id string, node *yaml.Node) 
 	if id == "" {
 		idField := fields["id"]
 		if err := idField.Decode(&id); err != nil || id == "" {
-			return client.Timer{}, errors.New("missing id")
+			return client.Timer{}, fmt.Errorf("missing id among the fields %.200s: expected a schedule such as %s",
+				strings.Join(slices.Sorted(maps.Keys(fields)), ", "), `{id: nightly, cron: "0 2 * * *", queue: reports}`)
 		}
 		delete(fields, "id")
 	}
