@@ -142,7 +142,7 @@ const (
 
 func (c *spec) dayWords() string {
 	everyDay, everyWeekday := c.day == allDays, c.weekday == allWeekdays
-	both := c.starDay || c.starWeekday
+	both := c.needsBoth()
 	var text string
 	switch {
 	case everyDay && everyWeekday, !both && (everyDay || everyWeekday):

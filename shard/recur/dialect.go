@@ -1,6 +1,7 @@
 package recur
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -44,14 +45,15 @@ func (z *Zones) CronIn(dialect Dialect, expr, zone string) (*Rule, error) {
 	for i, part := range parts {
 		translated, limit := translate(dialect, part)
 		if limit != "" {
-			return nil, &Error{Field: "cron", Value: expr, Limit: limit}
+			return nil, &Error{Field: "cron", Value: expr, Limit: cmp.Or(z.strayHint(expr), limit)}
 		}
 		parts[i] = translated
 	}
 	translated := strings.Join(parts, ";")
 	rule, err := z.Cron(translated, zone)
-	if wrong, ok := errors.AsType[*Error](err); ok && wrong.Field == "cron" && translated != expr {
+	if wrong, ok := errors.AsType[*Error](err); ok && wrong.Field == "cron" {
 		wrong.Value = expr
+		wrong.Limit = cmp.Or(z.strayHint(expr), wrong.Limit)
 	}
 	return rule, err
 }
@@ -75,7 +77,7 @@ func translate(dialect Dialect, expr string) (translated, limit string) {
 	case dialect <= DialectCron || strings.HasPrefix(text, "@"):
 		return expr, ""
 	case dialect == DialectSpring:
-		return expr, checkSpring(fields)
+		return fromSpring(expr)
 	case dialect == DialectQuartz && len(fields) != 6 && len(fields) != 7:
 		return "", fmt.Sprintf(`6 or 7 fields in Quartz, as "0 0 9 ? * MON-FRI"; there are %d`, len(fields))
 	case dialect == DialectAWS && len(fields) != 6:
@@ -88,17 +90,21 @@ func translate(dialect Dialect, expr string) (translated, limit string) {
 
 func isOpen(field string) bool { return field == "*" || field == "?" }
 
-// checkSpring refuses the two things that Spring reads differently.
-func checkSpring(fields []string) (limit string) {
-	switch {
-	case len(fields) != 6:
-		return fmt.Sprintf(`6 fields in Spring, as "0 0 9 * * MON-FRI"; there are %d`, len(fields))
-	case strings.Contains(fields[weekdayField], "*/"):
-		return "the weekdays by name, such as MON,WED,FRI: a step from * does not begin on the same day in Spring"
-	case !isOpen(fields[weekdayField]) && !isOpen(fields[dayField]) && fields[dayField][0] != '*':
-		return `only one of the two day fields: Spring needs both to match, cron either; the first Monday is "0 0 9 ? * MON#1"`
+// fromSpring translates an expression of Spring, in which a day must always match both day fields.
+func fromSpring(expr string) (translated, limit string) {
+	fields := strings.Fields(expr)
+	if len(fields) != 6 {
+		return "", fmt.Sprintf(`6 fields in Spring, as "0 0 9 * * MON-FRI"; there are %d`, len(fields))
 	}
-	return ""
+	day, weekday := fields[dayField], fields[weekdayField]
+	switch {
+	case strings.Contains(weekday, "*/"):
+		return "", "the weekdays by name, such as MON,WED,FRI: a step from * does not begin on the same day in Spring"
+	case isOpen(weekday), isOpen(day), day[0] == '*', strings.HasPrefix(weekday, bothMark):
+		return expr, ""
+	}
+	at := strings.LastIndex(expr, weekday)
+	return expr[:at] + bothMark + expr[at:], ""
 }
 
 // fromQuartz translates six fields in upper case, with or without a year behind them. Weekdays become names.
@@ -139,7 +145,7 @@ func nameWeekdays(field string, sunday int) (named string, ok bool) {
 	if field == "L" && sunday == 1 { // Quartz: the last day of the week
 		return "SAT", true
 	}
-	ok = true
+	ok = !strings.HasPrefix(field, bothMark) // Quartz has none
 	named = weekdayNumber.ReplaceAllStringFunc(field, func(found string) string {
 		digits := strings.TrimLeft(found, "-,")
 		n, isNumber := number(digits)

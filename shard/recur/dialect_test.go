@@ -28,7 +28,11 @@ func TestDialects(t *testing.T) {
 		{DialectQuartz, "0 9 * * 2", "6 or 7 fields"},
 		{DialectAWS, "0 18 ? * 2-6 *", "0 0 18 * * MON-FRI"},
 		{DialectSpring, "0 15 10 ? * 6L", "0 15 10 * * 6L"},
-		{DialectSpring, "0 0 9 1-7 * MON", "Spring needs both"},
+		{DialectSpring, "0 0 9 1-7 * MON", "0 0 9 1-7 * &MON"},
+		{DialectSpring, "0 0 9 1 1 1; 0 0 9 */2 * 1", "0 0 9 1 1 &1; 0 0 9 */2 * 1"},
+		{DialectSpring, "0 0 9 13 * &5", "0 0 9 13 * &5"},
+		{DialectSpring, "0 0 9 1-7 * MON#2", "never matches"},
+		{DialectQuartz, "0 0 9 ? * &2", "from 1 (Sunday) to 7"},
 		{DialectCron, "cron(0 12 * * ? *)", "another dialect is set"},
 		{DialectUnknown, "cron(0 12 * * ? *)", "0 0 12 * * *"},
 		{DialectUnknown, "cron(15 10 ? * 6L *); 0 9 * * 6", "0 15 10 * * FRIL; 0 9 * * 6"},
@@ -44,6 +48,55 @@ func TestDialects(t *testing.T) {
 	}
 	if rule, err := embedded().CronIn(DialectUnknown, "rate(5 minutes)", ""); err != nil || rule.Period() != 300_000 {
 		t.Error(rule, err)
+	}
+}
+
+// Spring's expressions with both day fields were refused, and the same meaning in Celery and systemd had no form.
+func TestBothDayFieldsMayHaveToMatch(t *testing.T) {
+	t.Parallel()
+	from := millis(t, "2030-01-01T00:00:00Z")
+	for expr, want := range map[string][]string{
+		"0 9 13 * &FRI":           {"2030-09-13T09:00:00Z", "2030-12-13T09:00:00Z"},
+		"0 9/24 1-7 * &mon":       {"2030-01-07T09:00:00Z", "2030-02-04T09:00:00Z"}, // which is stored in other words
+		"0 9 L * &SAT,7":          {"2030-03-31T09:00:00Z", "2030-06-30T09:00:00Z"},
+		"0 9 29 2 &MON":           {"2044-02-29T09:00:00Z", "2072-02-29T09:00:00Z"},
+		"0 9 1 10 *; 0 9 13 * &5": {"2030-09-13T09:00:00Z", "2030-10-01T09:00:00Z"},
+	} {
+		s := series(t, series(t, expr, "").Rule.Expr(), "")
+		if got := s.list(from, 2); !slices.Equal(got, want) || !s.Rule.BothDays() || s.Rule.Warning() != "" {
+			t.Errorf("%q, stored as %q: got %v, want %v; warning %q", expr, s.Rule.Expr(), got, want, s.Rule.Warning())
+		}
+	}
+	if series(t, "0 9 13 * 5; 0 9 */2 * 5", "").Rule.BothDays() {
+		t.Error("an expression without & needs feature level 5")
+	}
+}
+
+// A zone or a command behind the fields was reported as a bad day of week, as a year, or as one field too many.
+func TestStrayWordsAreNamed(t *testing.T) {
+	t.Parallel()
+	forms := map[string]Dialect{
+		"0 9 * * * %": DialectUnknown, "0 0 9 * * 1-5 %": DialectCron, "% 0 9 * * *": DialectUnknown,
+		"@daily %": DialectUnknown, "@every 1h (%)": DialectUnknown, "0 9 * * *; 0 8 * * 1 %": DialectUnknown,
+		"0 0 9 * * MON %": DialectSpring, "0 0 9 ? * 2 %": DialectQuartz, "cron(0 9 ? * 2 *) %": DialectUnknown,
+	}
+	zones := []string{"Europe/Berlin", "america/new_york", "Europe/Berln", "US/Pacific", "UTC", "PST", "Japan", "+02:00", "GMT-5"}
+	for form, dialect := range forms {
+		for _, zone := range zones {
+			expr := strings.Replace(form, "%", zone, 1)
+			_, err := embedded().CronIn(dialect, expr, "")
+			if err == nil || !strings.Contains(err.Error(), `the time zone "`+zone+`" belongs in the field zone`) {
+				t.Errorf("%q: %v", expr, err)
+			}
+		}
+	}
+	for expr, want := range map[string]string{
+		"0 9 * * * /usr/bin/backup": "is a command", "0 9 * * MON/WED": "day of week", "0 9 * * MONDAY": "day of week",
+		"+5 * * * *": "minute", "0 25 * MAR SAT": "hour",
+	} {
+		if _, err := embedded().CronIn(DialectUnknown, expr, ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", expr, err, want)
+		}
 	}
 }
 
@@ -78,6 +131,7 @@ func TestDescribe(t *testing.T) {
 		"*/25 9-17 L,1 1,7 *": "at minutes 0, 25 and 50 of hours 9 to 17 on day 1 and the last day of the month, in January and July",
 		"0 9 3 * */7":         "at 09:00 on day 3 of the month, if that is Sunday",
 		"0 9 13 * 5; @hourly": "at 09:00 on day 13 of the month, and also on Friday; and at minute 0 of every hour on every day",
+		"0 9 13 * &5":         "at 09:00 on day 13 of the month, if that is Friday",
 		"@every 90s":          "every 90 seconds",
 	} {
 		if got := series(t, expr, "").Rule.Describe(); got != want {

@@ -12,7 +12,7 @@ func FuzzCron(f *testing.F) {
 	exprs := []string{
 		"0 9 * * 1-5", "*/7 */2 29 2 */3", "@every 1500ms", "@hourly", "5/15 * * JAN-MAR SUN", "0 0 0 1 1 *",
 		"* * * * * *", "", "TZ=", "CRON_TZ=UTC * * * * *", "@", "@every", "\x00", "1-2-3/4/5 * * * *",
-		"59 59 23 31 12 7",
+		"59 59 23 31 12 7", "0 0 13 * &FRI", "0 0 1 * &",
 	}
 	for _, expr := range exprs {
 		f.Add(expr, "America/New_York", int64(1_772_900_000_000), int64(5))

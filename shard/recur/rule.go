@@ -109,11 +109,17 @@ func (z *Zones) several(first, rest, zone string, starStep bool) (*Rule, error) 
 // Extended says that the expression has what the first versions of Carillon do not read.
 func (r *Rule) Extended() bool { return r.next != nil || r.cron.special.any() }
 
+// BothDays says that the expression has "&", which nodes below feature level 5 do not read.
+func (r *Rule) BothDays() bool {
+	return r != nil && (r.cron.bothDays || r.next.BothDays())
+}
+
 // Warning says what is valid in the rule, and likely not meant; mostly empty.
 func (r *Rule) Warning() string {
 	for ; r != nil; r = r.next {
-		if c := &r.cron; c.month != 0 && !c.starDay && !c.starWeekday {
-			return `both day fields are set, so it is due on each day that fits either; the first Monday of a month is "* * MON#1", not "1-7 * 1"`
+		if c := &r.cron; c.month != 0 && !c.needsBoth() {
+			return `both day fields are set, so it is due on each day that fits either; ` +
+				`for days that fit both, write & before the day of week: the first Monday of a month is "1-7 * &MON" or "* * MON#1"`
 		}
 	}
 	return ""

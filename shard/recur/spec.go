@@ -16,8 +16,16 @@ type spec struct {
 	starHour             bool // the hour field begins with "*": real time, not the clock on the wall
 	starDay, starWeekday bool // the field begins with "*": both must match then, else one of them
 	starStep             bool // one of these three holds by a field such as */7, see starstep.go
+	bothDays             bool // the day of week begins with bothMark
 	special              specialDays
 }
+
+// bothMark before the day of week says that a day must match both day fields. It is not "+", which would turn an offset
+// behind five fields into a sixth.
+const bothMark = "&"
+
+// needsBoth says that a day must match both day fields, and not just one of them.
+func (c *spec) needsBoth() bool { return c.starDay || c.starWeekday || c.bothDays }
 
 const blanks = " \t"
 
@@ -79,6 +87,8 @@ func parseSpec(text string, starsIn *Zone) (c spec, plain, limit string) {
 	} else if len(fields) != 6 {
 		return c, "", fmt.Sprintf("5 fields, or 6 with seconds in front, as \"0 9 * * 1-5\"; there are %d", len(fields))
 	}
+	var bothDays bool
+	fields[weekdayField], bothDays = strings.CutPrefix(fields[weekdayField], bothMark)
 	var sets [6]uint64
 	written := slices.Clone(fields)
 	for i, field := range fields {
@@ -96,6 +106,7 @@ func parseSpec(text string, starsIn *Zone) (c spec, plain, limit string) {
 		month:       sets[4],
 		weekday:     sets[5],
 		special:     c.special,
+		bothDays:    bothDays,
 		starHour:    fields[2][0] == '*',
 		starDay:     fields[3][0] == '*',
 		starWeekday: fields[5][0] == '*',
@@ -104,6 +115,9 @@ func parseSpec(text string, starsIn *Zone) (c spec, plain, limit string) {
 		c.keepStars(written, fields, starsIn)
 	}
 	if !slices.Equal(fields, written) {
+		if bothDays {
+			fields[weekdayField] = bothMark + fields[weekdayField]
+		}
 		plain = strings.Join(fields, " ")
 	}
 	if c.weekday&(1<<7) != 0 { // 7 is Sunday, too
@@ -227,7 +241,7 @@ func (c *spec) onDay(day, days, weekday int) bool {
 	if c.special.any() {
 		byDay, byWeekday = byDay || c.special.ofMonth(day, days, weekday), byWeekday || c.special.ofWeek(day, days, weekday)
 	}
-	if c.starDay || c.starWeekday {
+	if c.needsBoth() {
 		return byDay && byWeekday
 	}
 	return byDay || byWeekday

@@ -26,7 +26,7 @@ func (c *spec) keepStars(written, plain []string, zone *Zone) {
 		c.starHour, c.starStep = true, true
 		plain[hourField] = written[hourField]
 	}
-	if c.starDay || c.starWeekday { // both must match anyway
+	if c.needsBoth() {
 		return
 	}
 	if lost(dayField) {

@@ -69,6 +69,7 @@ func storedRule(r *carillonv1.Repeat, rule *recur.Rule) *logv1.Repeat {
 		EveryMs:      rule.Period(), // also of "@every 5s", which is stored as the interval that it is
 		ExtendedCron: rule.Extended(),
 		CronStarStep: rule.StarStep(),
+		CronBothDays: rule.BothDays(),
 		FixedDelay:   r.FixedDelay,
 		MaxCount:     r.MaxCount,
 		Misfire:      uint32(cmp.Or(r.Misfire, carillonv1.Misfire_MISFIRE_ONE)),

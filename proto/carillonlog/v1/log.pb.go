@@ -2798,8 +2798,11 @@ type Repeat struct {
 	// ImportedBackoff says that the present run had failed before the timer was imported. The timer counts no failed attempt,
 	// but its due time is the end of a back-off, and no place in a window.
 	ImportedBackoff bool `protobuf:"varint,36,opt,name=imported_backoff,json=importedBackoff,proto3" json:"imported_backoff,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// CronBothDays says that cron has "&" before a day of week. The text alone has the meaning; the field keeps it from nodes
+	// that cannot read it.
+	CronBothDays  bool `protobuf:"varint,40,opt,name=cron_both_days,json=cronBothDays,proto3" json:"cron_both_days,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repeat) Reset() {
@@ -3031,6 +3034,13 @@ func (x *Repeat) GetRewoundMs() int64 {
 func (x *Repeat) GetImportedBackoff() bool {
 	if x != nil {
 		return x.ImportedBackoff
+	}
+	return false
+}
+
+func (x *Repeat) GetCronBothDays() bool {
+	if x != nil {
+		return x.CronBothDays
 	}
 	return false
 }
@@ -6468,7 +6478,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\xcf\a\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\xfb\a\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -6503,7 +6513,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05armed\x18\" \x01(\v2\x15.carillonlog.v1.ArmedB\x04\x88\xb5\x18\x04R\x05armed\x12#\n" +
 	"\n" +
 	"rewound_ms\x18# \x01(\x03B\x04\x88\xb5\x18\x04R\trewoundMs\x12/\n" +
-	"\x10imported_backoff\x18$ \x01(\bB\x04\x88\xb5\x18\x04R\x0fimportedBackoff\"X\n" +
+	"\x10imported_backoff\x18$ \x01(\bB\x04\x88\xb5\x18\x04R\x0fimportedBackoff\x12*\n" +
+	"\x0ecron_both_days\x18( \x01(\bB\x04\x88\xb5\x18\x05R\fcronBothDays\"X\n" +
 	"\x05Armed\x12\x17\n" +
 	"\atick_ms\x18\x01 \x01(\x03R\x06tickMs\x12\x19\n" +
 	"\bafter_ms\x18\x02 \x01(\x03R\aafterMs\x12\x1b\n" +

@@ -2615,6 +2615,18 @@ func (m *Repeat) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.CronBothDays {
+		i--
+		if m.CronBothDays {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xc0
+	}
 	if m.ImportedBackoff {
 		i--
 		if m.ImportedBackoff {
@@ -6927,6 +6939,9 @@ func (m *Repeat) SizeVT() (n int) {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.RewoundMs))
 	}
 	if m.ImportedBackoff {
+		n += 3
+	}
+	if m.CronBothDays {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -15016,6 +15031,26 @@ func (m *Repeat) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ImportedBackoff = bool(v != 0)
+		case 40:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CronBothDays", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CronBothDays = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -29541,6 +29576,26 @@ func (m *Repeat) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.ImportedBackoff = bool(v != 0)
+		case 40:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CronBothDays", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CronBothDays = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

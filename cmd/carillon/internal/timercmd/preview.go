@@ -24,9 +24,10 @@ A cron expression has five fields: minute, hour, day of month, month and day of 
 in front gives the second. You can also write @yearly, @monthly, @weekly, @daily or @hourly. Months
 and weekdays can be names, and both 0 and 7 mean Sunday.
 
-If both day fields are restricted, a day must match either of them. If one begins with *, a day must
-match both. The day of month can be L (the last day), L-2, 15W (the weekday nearest to the 15th) or
-LW. The day of week can be MON#1 (the first Monday) or FRIL (the last Friday).
+If both day fields are restricted, a day must match either of them. If one begins with *, or the day
+of week with & (13 * &FRI), a day must match both. The day of month can be L (the last day), L-2,
+15W (the weekday nearest to the 15th) or LW. The day of week can be MON#1 (the first Monday) or FRIL
+(the last Friday).
 
 Quartz and AWS number the weekdays from 1 (Sunday), so give --dialect for their expressions.
 cron(...) and rate(...) are read as AWS.
