@@ -121,7 +121,7 @@ func TestGatewayRefuses(t *testing.T) {
 		{"/v1/timers/cancel", `{"id": "full"}`, "LIMIT_REACHED", 429},
 		{"/v1/timers/cancel", `{"id": "paused"}`, "TIMER_PAUSED", 400},
 		{"/v1/timers/cancel", `{"id": ""}`, "INVALID_FIELD id", 400},
-		{"/v1/timers/cancel", `{"id": 7}`, "INVALID_FIELD body", 400},
+		{"/v1/timers/cancel", `{"id": 7.5}`, "INVALID_FIELD id", 400},
 		{"/v1/timers/cancel", `{"id": "x", "idd": "y"}`, "INVALID_FIELD body", 400},
 		{"/v1/timers/cancel", `{"id": "x"`, "INVALID_FIELD body", 400},
 		{"/v1/timers/cancel", `[]`, "INVALID_FIELD body", 400},

@@ -27,7 +27,7 @@ func (n *normalizer) enter(brackets, expected string) bool {
 	}
 	start := n.pos
 	switch value := n.skipValue(); {
-	case emptyValue.Match(value):
+	case emptyValue.Match(value) && len(n.path) > 0: // a whole body [] may mean "no keys", and {} means "all"
 		n.splice(start, n.pos, brackets)
 	case n.blames:
 		n.refuse(shown(value), "expected "+expected)

@@ -122,7 +122,7 @@ func TestLooseBodies(t *testing.T) {
 		{schedule, `{"timer":{"labels":[],"headers":[ ],"retry":[]}}`, `{"timer":{"retry":{}}}`},
 		{schedule, `{"timer":{"id":42,"labels":{"a":7,"b":true}}}`, `{"timer":{"id":"42","labels":{"a":"7","b":"true"}}}`},
 		{list, `{"filter":{"labels":{"a":7},"states":{},"failing":"true"}}`, `{"filter":{"labels":{"a":"7"},"failing":true}}`},
-		{list, `[]`, `{}`},
+		{&carillonv1.PurgeRequest{}, `[]`, `invalid body "[]": expected an object`},
 		{list, `[1]`, `invalid body "[1]": expected an object`},
 		{list, `{"filter":{"labels":{"a":null}}}`, `invalid filter.labels["a"] "null": expected a text in quotes`},
 		{list, `{"filter":{"failing":1}}`, `invalid filter.failing "1": expected true or false`},
