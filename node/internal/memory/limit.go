@@ -65,7 +65,8 @@ func (l Limit) forRuntime() int64 {
 }
 
 // cgroupLimit is the lowest limit of the process's cgroup and of those above it, in version 1 or 2. In a container the
-// path of the cgroup may not exist, and the root of the tree is the container's own.
+// path of the cgroup may not exist, and the root of the tree is the container's own. A limit above that root,
+// such as that of an ECS task, shows only in memory.stat, and only in version 1.
 func cgroupLimit(root fs.FS) int64 {
 	lowest := int64(math.MaxInt64)
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // without the file there are none
@@ -84,6 +85,7 @@ func cgroupLimit(root fs.FS) int64 {
 			for _, file := range files {
 				lowest = min(lowest, readLimit(root, path.Join(tree, group, file)))
 			}
+			lowest = min(lowest, inheritedLimit(root, path.Join(tree, group, "memory.stat")))
 			if group == "/" {
 				break
 			}
@@ -95,7 +97,22 @@ func cgroupLimit(root fs.FS) int64 {
 // readLimit reads a number of bytes. A file that is missing or says "max" limits nothing.
 func readLimit(root fs.FS, name string) int64 {
 	text, _ := fs.ReadFile(root, name)
-	limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return parseLimit(string(text))
+}
+
+// inheritedLimit reads the lowest limit of a cgroup and of all its parents from its memory.stat.
+func inheritedLimit(root fs.FS, name string) int64 {
+	stat, _ := fs.ReadFile(root, name)
+	for line := range strings.Lines(string(stat)) {
+		if value, ok := strings.CutPrefix(line, "hierarchical_memory_limit "); ok {
+			return parseLimit(value)
+		}
+	}
+	return math.MaxInt64
+}
+
+func parseLimit(text string) int64 {
+	limit, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil {
 		return math.MaxInt64
 	}

@@ -25,6 +25,7 @@ func files(contents map[string]string) fstest.MapFS {
 func TestFindLimit(t *testing.T) {
 	t.Parallel()
 	const self, v1, v2 = "proc/self/cgroup", "sys/fs/cgroup/memory/", "sys/fs/cgroup/"
+	const none = "9223372036854771712"
 	container := map[string]string{self: "0::/", v2 + "memory.max": "536870912"}
 	machine, cgroup := Limit{8192 * mib, FromMachine}, Limit{512 * mib, FromCgroup}
 	for name, c := range map[string]struct {
@@ -46,9 +47,21 @@ func TestFindLimit(t *testing.T) {
 			files: map[string]string{self: "5:cpu:/x\n4:memory:/docker/1f", v1 + "memory.limit_in_bytes": "536870912"},
 			want:  cgroup,
 		},
+		"v1, of a parent that the container cannot see": {
+			files: map[string]string{
+				self:                         "4:memory:/ecs/task/container",
+				v1 + "memory.limit_in_bytes": none,
+				v1 + "memory.stat":           "cache 1\nhierarchical_memory_limit 536870912\nhierarchical_memsw_limit 2\n",
+			},
+			want: cgroup,
+		},
 		"v1, no limit": {
-			files: map[string]string{self: "4:memory:/", v1 + "memory.limit_in_bytes": "9223372036854771712"},
-			want:  machine,
+			files: map[string]string{
+				self:                         "4:memory:/",
+				v1 + "memory.limit_in_bytes": none,
+				v1 + "memory.stat":           "hierarchical_memory_limit " + none,
+			},
+			want: machine,
 		},
 		"GOMEMLIMIT below": {runtime: 400 * mib, files: container, want: Limit{400 * mib, FromRuntime}},
 		"GOMEMLIMIT above": {runtime: 600 * mib, files: container, want: cgroup},
