@@ -44,7 +44,7 @@ func (stuckCluster) Backup(_ *carillonv1.BackupRequest, stream grpc.ServerStream
 }
 
 // A backup ran on far beyond --timeout, the status counted 0 timers where it knew of none, and one word took all spare
-// replicas away.
+// replicas away in silence.
 func TestOperatorsAreToldWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -64,7 +64,7 @@ func TestOperatorsAreToldWhatIsWrong(t *testing.T) {
 		{"backup " + file + " --timeout 2s", exit.Unavailable, "no answer within 2s: " + stuckReason},
 		{"cluster status", exit.OK, "no: " + stuckReason},
 		{"cluster status", exit.OK, "unknown"},
-		{"cluster copies 1 --no-wait", exit.Usage, "--fewer-copies"},
+		{"cluster copies 1 --no-wait", exit.OK, "warning: copies 1 deletes all other replicas"},
 		{"cluster copies 1 --no-wait --fewer-copies", exit.OK, "warning: n2 is down"},
 		{"cluster copies 1 --fewer-copies", exit.OK, "The change is done."},
 	} {

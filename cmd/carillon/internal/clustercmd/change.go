@@ -1,10 +1,15 @@
 package clustercmd
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -130,14 +135,14 @@ func newCopiesCommand() *cobra.Command {
 		Args: cliflag.Args("COUNT"),
 	}
 	confirmed := cmd.Flags().Bool("fewer-copies", false,
-		"confirm going down to one replica, where a lost disk means lost timers")
+		"go down to one replica without a question or a warning; a lost disk then means lost timers")
 	return changeCommand(cmd, func(ctx context.Context, s *conn.Session, args []string) (client.ClusterChange, error) {
 		replicas, err := strconv.Atoi(args[0])
 		if err != nil {
 			return client.ClusterChange{}, exit.Invalid("copies", args[0], "1, 3 or 5")
 		}
 		if replicas == 1 && !*confirmed {
-			if err := refuseToDropRedundancy(ctx, s); err != nil {
+			if err := confirmOneReplica(ctx, s, cmd.InOrStdin()); err != nil {
 				return client.ClusterChange{}, err
 			}
 		}
@@ -145,14 +150,39 @@ func newCopiesCommand() *cobra.Command {
 	})
 }
 
-// refuseToDropRedundancy fails if the cluster now has more than one replica of each timer.
-func refuseToDropRedundancy(ctx context.Context, s *conn.Session) error {
+// confirmOneReplica asks a person before the cluster drops all spare replicas. A script gets only the warning.
+func confirmOneReplica(ctx context.Context, s *conn.Session, in io.Reader) error {
 	status, err := s.Status(ctx)
 	if err != nil || status.Copies <= status.Shards {
 		return err
 	}
-	return exit.Usagef("copies 1 deletes all other replicas: a lost disk then loses timers, and a node that is down " +
-		"stops its shards; add --fewer-copies to confirm")
+	s.Notef("warning: copies 1 deletes all other replicas: a lost disk then loses timers, and a node that is down " +
+		"stops its shards")
+	keyboard, isFile := in.(*os.File)
+	if !isFile || render.TerminalOf(keyboard) == nil || render.TerminalOf(s.Errs) == nil {
+		return nil
+	}
+	fmt.Fprint(s.Errs, "Go down to one replica? [y/N] ")
+	if !answersYes(ctx, keyboard) {
+		return exit.Usagef("nothing was changed; answer y, or add --fewer-copies, to confirm")
+	}
+	return nil
+}
+
+// answersYes reads one line. A read from a terminal cannot be interrupted, so after Ctrl-C its goroutine is left to the
+// end of the process.
+func answersYes(ctx context.Context, in io.Reader) bool {
+	answer := make(chan string, 1)
+	new(sync.WaitGroup).Go(func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // without an answer, it is no
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	})
+	select {
+	case word := <-answer:
+		return word == "y" || word == "yes"
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func newSplitCommand() *cobra.Command {
