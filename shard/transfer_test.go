@@ -124,6 +124,24 @@ func TestHandOverThatFailsGoesOn(t *testing.T) {
 	})
 }
 
+// A leader that was cut off lost its term during the transfer, and reported a transfer to nobody.
+func TestIsolatedLeaderReportsNoTransfer(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		for _, wait := range []time.Duration{0, 50, 100, 200, 400, 800} {
+			leader := c.leader()
+			c.cut(leader)
+			time.Sleep(wait * time.Millisecond)
+			if err := leader.shard.Transfer(t.Context(), ""); err == nil {
+				t.Errorf("%d ms after the cut, the transfer has succeeded", wait)
+			}
+			c.heal()
+			time.Sleep(5 * time.Second)
+			c.inStep()
+		}
+	})
+}
+
 // Who leads after a death between two leadership transfers, or was told nothing, dispatches anew; what was told of an
 // epoch before does not count.
 func TestOldWordOfWhatIsOutIsForgotten(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrTransfer: leadership was not handed over; the group goes on as before.
+// ErrTransfer: leadership is not known to have been handed over. The leader goes on, unless it has lost its term.
 var ErrTransfer = errors.New("leadership was not transferred")
 
 // transferTimeouts is how many election time-outs a transfer may take.
@@ -48,8 +48,7 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 	err := r.transferTo(limit, t, to)
 	if err == nil {
 		l.transferring.Store(false)
-		r.log.Info("leadership transferred", "epoch", t.epoch, "to", r.Leader())
-		return nil
+		return r.reportSuccessor(t, to)
 	}
 	// Raft may refuse entries for a while yet. An entry that is applied shows that it is over.
 	l.begun.Store(0)
@@ -60,6 +59,20 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 		l.endTransfer()
 	}
 	return fmt.Errorf("%w: %w", ErrTransfer, err)
+}
+
+// reportSuccessor judges a transfer whose term is over. A term also ends without a transfer, as when the leader is cut
+// off from the others.
+func (r *replica) reportSuccessor(t *term, wanted string) error {
+	switch leader := r.Leader(); {
+	case leader == "":
+		return fmt.Errorf("%w: this node has stepped down, and knows of no new leader", ErrTransfer)
+	case leader == r.c.Node || wanted != "" && leader != wanted:
+		return fmt.Errorf("%w: an election has made %s the leader", ErrTransfer, leader)
+	default:
+		r.log.Info("leadership transferred", "epoch", t.epoch, "to", leader)
+		return nil
+	}
 }
 
 // mayLead says whether leadership can be handed over to a node, or to any if it is empty.
