@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/loop"
@@ -32,9 +33,9 @@ func (s *supervisor) replaceDamagedSnapshots(ctx context.Context, failure error)
 		loop.Sleep(ctx, holdersPoll)
 	}
 	if len(s.holders()) < 2 {
-		if ctx.Err() == nil {
-			s.log.Error("replica snapshots are damaged, and no other node has a replica; "+
-				"put back a copy of the data directory, or restore a backup into a new cluster", "error", failure)
+		if ctx.Err() == nil && !areUnreadableSnapshots(failure) {
+			s.log.Error("replica snapshots are damaged, and no other node has a replica; keep the data directory: "+
+				"an older copy of it, or a backup restored into a new cluster, lacks the newer timers", "error", failure)
 		}
 		return false
 	}
@@ -106,4 +107,10 @@ func isDamagedLog(err error) bool {
 func areDamagedSnapshots(err error) bool {
 	var damaged *group.DamagedError
 	return errors.As(err, &damaged) && damaged.Snapshots
+}
+
+// areUnreadableSnapshots reports damage that is only an I/O error. If another node has a replica, its snapshot is the
+// quickest cure. If none has, the files are the only copy, and they may well be intact once the disk answers again.
+func areUnreadableSnapshots(err error) bool {
+	return areDamagedSnapshots(err) && errors.Is(err, syscall.EIO)
 }

@@ -56,6 +56,20 @@ func TestOnlyReplicaWithDamagedSnapshotsStaysClosed(t *testing.T) {
 	})
 }
 
+// An I/O error closed the only replica for good, and the log advised a restore, which would lose the newer timers.
+func TestOnlyReplicaIsReopenedAfterAnIOError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, "n1")
+		c.awaitReady()
+		r := c.nodes["n1"].Replica(0)
+		unread := &fs.PathError{Op: "read", Path: "000007.sst", Err: syscall.EIO}
+		r.Shard().Fail(&group.DamagedError{Path: "shards/0", Cause: unread, Snapshots: true})
+		c.await("it is reopened", func() bool { return r.Reopened() == 1 })
+		c.awaitReady()
+	})
+}
+
 func TestWhatReopeningCures(t *testing.T) {
 	t.Parallel()
 	unread := &fs.PathError{Op: "open", Path: "000007.sst", Err: syscall.EMFILE}

@@ -101,6 +101,9 @@ func (s *supervisor) supervise(ctx context.Context, runOnce func(context.Context
 			s.log.Info("replica received a snapshot; reopening", "after", delay)
 		case s.discardDamagedLog(ctx, err):
 			s.log.Info("replica log discarded; reopening", "after", delay)
+		case areUnreadableSnapshots(err):
+			s.log.Error("failed to read the only replica; check the disk and keep the data directory; reopening",
+				"error", err, "after", delay)
 		case isPermanent(err):
 			s.failure.set(s.lastStop.get())
 			s.log.Error("replica failed; operator action required", "error", err)

@@ -113,7 +113,7 @@ func failedReplicaRemedy(trouble client.ReplicaTrouble, replicas int) string {
 	const (
 		upgrade = "Upgrade the node if its version is too old. "
 		restore = "Keep the data directory: no other node has this replica. " +
-			"Put back a copy of the directory, or restore a backup into a new cluster."
+			"Put back a copy of the directory, or restore a backup into a new cluster; both lack the newer timers."
 	)
 	switch {
 	case replicas != 1:
