@@ -15,7 +15,7 @@ contents:
   - {src: secrets.conf, dst: /usr/lib/systemd/system/carillon.service.d/secrets.conf}
   - {src: sysusers.conf, dst: /usr/lib/sysusers.d/carillon.conf}
   - {src: share-secrets.sh, dst: /usr/lib/carillon/share-secrets}
-  - {src: node.env, dst: /etc/carillon/node.env, type: config|noreplace}
+  - {src: node.env, dst: /etc/carillon/node.env, type: config|noreplace, file_info: {mode: 0600}} # it may hold keys
   - {src: man/*, dst: /usr/share/man/man1/}
   - {src: extras/*, dst: /usr/share/carillon} # a slash at the end would flatten the folders of the SDKs
   - {src: README.md, dst: /usr/share/doc/carillon/README.md}

@@ -50,6 +50,23 @@ func TestTheDebRingsATimer(t *testing.T) {
 	run(t, "test", "!", "-e", carillon, "-a", "-e", root+"/var/lib/carillon/node.json", "-a", "-e", root+"/etc/carillon/node.env")
 }
 
+// node.env holds the keys of the backup bucket, and every user of the machine could read it.
+func TestTheDebHidesNodeEnv(t *testing.T) {
+	t.Parallel()
+	root, deb := t.TempDir(), artifact(t, ".deb")
+	run(t, "mkdir", "-p", root+"/var/lib/dpkg", root+"/etc")
+	listed := run(t, "sh", "-c", `dpkg --contents "$0" | grep node.env`, deb)
+	contains(t, listed, "-rw------- root/root")
+
+	install := []string{"dpkg", "--root", root, "--log", os.DevNull, "--force-not-root", "--force-script-chrootless", "-i", deb}
+	run(t, install...)
+	env := root + "/etc/carillon/node.env"
+	run(t, "sh", "-c", `echo AWS_SECRET_ACCESS_KEY=secret >>"$0" && cp "$0" "$0.dpkg-old" && chmod 644 "$0"*`, env)
+	run(t, install...)
+	contains(t, run(t, "stat", "-c", "%a", env, env+".dpkg-old"), "600\n600")
+	contains(t, run(t, "cat", env), "=secret")
+}
+
 // dynamicUser does what systemd does before it starts the unit, and returns a user such as it would make up.
 func dynamicUser(t *testing.T, root string) *syscall.Credential {
 	t.Helper()
