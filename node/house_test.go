@@ -22,8 +22,9 @@ import (
 
 const module = "github.com/carillon-timers/carillon"
 
-// sharedBackoff is the one back-off of the module. It imports nothing, and every package may import it.
-const sharedBackoff = "wheel/backoff"
+// shared are the module's one back-off and its one way to make files durable. They import nothing of ours, and every
+// package may import them.
+var shared = []string{"wheel/backoff", "shard/fsync"}
 
 // cli is the parent of the command's packages.
 const cli = "cmd/carillon/internal/"
@@ -172,9 +173,9 @@ var mayImport = map[string][]string{
 	},
 	"shard/tier":               {"raftfsm", "shard/pace"},
 	"shard/pace":               {},
-	"shard/group":              {"shard/executor", "shard/fsync"}, // the executor for its histograms
+	"shard/group":              {"shard/executor"}, // the executor for its histograms
 	"shard/coldstore":          {"raftfsm/cold", "shard/pace"},
-	"shard/segment":            {"shard/fsync"},
+	"shard/segment":            {},
 	"shard/fsync":              {},
 	"shard/recur":              {"proto/input"}, // "@every 1d"
 	"shard/ring":               {"proto/carillon/v1"},
@@ -184,7 +185,7 @@ var mayImport = map[string][]string{
 	"raftfsm/cold/coldtest":    {"raftfsm/cold"},
 	"wheel":                    {},
 	"wheel/timeout":            {"wheel"},
-	sharedBackoff:              {},
+	"wheel/backoff":            {},
 	"wheel/mpsc":               {},
 	"proto/carillon/v1":        {},
 	"proto/carillonlog/v1":     {},
@@ -286,7 +287,7 @@ func TestImportsOnlyGoDown(t *testing.T) {
 		}
 		for _, imported := range p.Imports {
 			ours, isOurs := strings.CutPrefix(imported, module+"/")
-			if isOurs && ours != sharedBackoff && !slices.Contains(allowed, ours) {
+			if isOurs && !slices.Contains(shared, ours) && !slices.Contains(allowed, ours) {
 				t.Errorf("%s imports %s: not an arrow of the tree", name, ours)
 			}
 		}

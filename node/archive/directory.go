@@ -7,10 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-)
 
-// unfinishedSuffix, and a random number, follow the name of a file while it is being written.
-const unfinishedSuffix = ".part"
+	"github.com/carillon-timers/carillon/shard/fsync"
+)
 
 // directory is the storage at a path.
 type directory string
@@ -22,34 +21,20 @@ func (d directory) split() (parent directory, name string) {
 	return directory(filepath.Dir(string(d))), name
 }
 
-// put writes to a temporary file, which only its owner can read, and renames it once it has been synced and checked.
+// put writes a file that only its owner can read. The file gets its name once it has been flushed and checked.
 func (d directory) put(_ context.Context, name string, write func(io.Writer) error, check func(io.Reader) error) error {
-	file, err := os.CreateTemp(string(d), name+unfinishedSuffix)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file.Name())
-	if err := errors.Join(writeAndCheck(file, write, check), file.Close()); err != nil {
-		return err
-	}
-	dir, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(file.Name(), d.locationOf(name)), dir.Sync(), dir.Close())
-}
-
-func writeAndCheck(file *os.File, write func(io.Writer) error, check func(io.Reader) error) error {
-	if err := write(file); err != nil {
-		return err
-	}
-	if err := file.Sync(); err != nil {
-		return err
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	return check(file)
+	return fsync.Replace(d.locationOf(name), func(file *os.File) error {
+		if err := write(file); err != nil {
+			return err
+		}
+		if err := file.Sync(); err != nil { // a network file system may report a failed write only now
+			return err
+		}
+		if _, err := file.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		return check(file)
+	})
 }
 
 func (d directory) open(_ context.Context, name string) (io.ReadCloser, error) {
@@ -81,7 +66,7 @@ func (d directory) remove(_ context.Context, name string) error {
 // MakeDirectory creates the archive if it is a directory that does not exist. A bucket is never created.
 func (a *Archive) MakeDirectory() error {
 	if path, ok := a.storage.(directory); ok {
-		return os.MkdirAll(string(path), 0o700)
+		return fsync.MkdirAll(string(path), 0o700)
 	}
 	return nil
 }

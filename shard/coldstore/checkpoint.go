@@ -3,7 +3,6 @@ package coldstore
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
@@ -11,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 const (
@@ -64,7 +63,7 @@ func (s *store) Checkpoint(dir string) error {
 
 func (s *store) writeCheckpoint(dir string) error {
 	disk, memory := s.files.disk, s.files.FS
-	if err := disk.MkdirAll(dir, dirMode); err != nil {
+	if err := fsync.MkdirAll(dir, dirMode); err != nil {
 		return err
 	}
 	s.files.checkpoint = &checkpoint{dir: dir, tables: map[string]int64{}}
@@ -95,7 +94,7 @@ func (s *store) writeCheckpoint(dir string) error {
 	if err := writeFile(disk, filepath.Join(dir, catalogName), bytes.NewReader(file)); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(disk, dir), syncDir(disk, filepath.Dir(dir)))
+	return fsync.Dir(dir)
 }
 
 // readCheckpointed returns the content of a small file in Pebble's checkpoint.
@@ -111,15 +110,6 @@ func (f *files) readCheckpointed(name string) ([]byte, error) {
 
 func checksumLine(body []byte) []byte {
 	return fmt.Appendf(nil, "%08x\n", crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
-}
-
-// syncDir is fsync.Dir on Pebble's file system, where tests inject faults.
-func syncDir(disk vfs.FS, name string) error {
-	dir, err := disk.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // restore fills an empty file system from a checkpoint. It syncs no directory, since a live store need not last.

@@ -152,12 +152,10 @@ func writeList(snapshotDir string, list fileList) error {
 		return fmt.Errorf("the list of %d attached files has %d bytes: expected at most %d",
 			len(list), len(raw), maxListBytes)
 	}
-	f, err := os.Create(filepath.Join(snapshotDir, listFile))
-	if err != nil {
+	if err := fsync.Dir(filepath.Join(snapshotDir, attachedDir)); err != nil {
 		return err
 	}
-	_, err = f.Write(raw)
-	return errors.Join(err, syncAndClose(f), fsync.Dir(filepath.Join(snapshotDir, attachedDir)), fsync.Dir(snapshotDir))
+	return fsync.WriteFile(filepath.Join(snapshotDir, listFile), raw, 0o666)
 }
 
 // readList returns the files that a snapshot should have; nil if it has none.
@@ -200,5 +198,3 @@ type attachedState struct {
 
 // AttachedDir implements Attached.
 func (a attachedState) AttachedDir() string { return a.dir }
-
-func syncAndClose(f *os.File) error { return errors.Join(f.Sync(), f.Close()) }

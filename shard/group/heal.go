@@ -119,8 +119,12 @@ func storeSnapshot(
 	if err := sink.Close(); err != nil {
 		return err
 	}
-	err = errors.Join(os.RemoveAll(snapshotDir+damagedSuffix), os.Rename(snapshotDir, snapshotDir+damagedSuffix),
-		os.Rename(filepath.Join(received, snapshotsDir), snapshotDir), os.Remove(received), fsync.Dir(dir))
+	err = errors.Join(
+		os.RemoveAll(snapshotDir+damagedSuffix),
+		fsync.Rename(snapshotDir, snapshotDir+damagedSuffix),
+		fsync.Rename(filepath.Join(received, snapshotsDir), snapshotDir),
+		os.Remove(received),
+	)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 const (
@@ -69,6 +71,9 @@ func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logge
 	}
 	err := s.tidy(dir)
 	if err == nil {
+		err = fsync.MkdirAll(s.dir, 0o755) // Raft would make it without a flush
+	}
+	if err == nil {
 		// Raft gets no limit on how many to keep: it would count damaged ones among the newest.
 		s.files, err = raft.NewFileSnapshotStoreWithLogger(dir, math.MaxInt32, logger)
 	}
@@ -83,7 +88,8 @@ func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logge
 func (s *snapshotFiles) tidy(dir string) error {
 	received := filepath.Join(dir, receivedDir)
 	if _, err := os.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
-		if err := os.Rename(filepath.Join(received, snapshotsDir), s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := fsync.Rename(filepath.Join(received, snapshotsDir), s.dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -110,6 +116,7 @@ func (s *snapshotFiles) Create(version raft.SnapshotVersion, index, term uint64,
 		ConfigurationIndex: configurationIndex,
 	}
 	own := &fileSink{SnapshotSink: sink, s: s, dir: filepath.Join(s.dir, sink.ID()+tmpSuffix)}
+	// This also makes the names of metaFile and stateFile durable. Raft has created both, and flushes only their content.
 	if err := writeSum(own.dir, meta); err != nil {
 		return nil, errors.Join(err, own.Cancel())
 	}
@@ -326,19 +333,7 @@ func sumOf(m *raft.SnapshotMeta) string {
 	return fmt.Sprintf("%08x\n", crc32.Checksum(b, castagnoli))
 }
 
-// writeSum writes all of it or nothing.
+// writeSum writes all of it or nothing, and flushes the snapshot's directory.
 func writeSum(snapshotDir string, meta *raft.SnapshotMeta) error {
-	path := filepath.Join(snapshotDir, sumFile)
-	f, err := os.Create(path + tmpSuffix)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(sumOf(meta))
-	if err == nil {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+tmpSuffix, path)
+	return fsync.WriteFile(filepath.Join(snapshotDir, sumFile), []byte(sumOf(meta)), 0o666)
 }

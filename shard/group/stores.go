@@ -16,6 +16,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // Stores are what a replica keeps on disk.
@@ -79,12 +81,15 @@ func boltStores(c Config) (*Stores, error) {
 	if c.Dir == "" {
 		return nil, &InvalidError{"dir", `""`, "must not be empty"}
 	}
-	if err := os.MkdirAll(c.Dir, 0o750); err != nil {
+	if err := fsync.MkdirAll(c.Dir, 0o750); err != nil {
 		return nil, err
 	}
 	bolt, err := OpenBolt(filepath.Join(c.Dir, boltFile))
 	if err != nil {
 		return nil, err
+	}
+	if err := fsync.Dir(c.Dir); err != nil { // bbolt flushes a new file, but not its name
+		return nil, errors.Join(err, bolt.Close())
 	}
 	return &Stores{Log: bolt, Stable: bolt, Close: bolt.Close}, nil
 }

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // Raft sends a snapshot as one stream, whose size it must know beforehand. Without attached files that is the state.
@@ -211,7 +213,7 @@ func (u *unpacker) expectFraming(size int, read func([]byte) error) {
 func (u *unpacker) expectContent(to io.Writer, size int64, next func() error) {
 	u.expect(to, size, func() error {
 		name, sum := filepath.Base(u.file.Name()), u.sum
-		err := syncAndClose(u.file)
+		err := errors.Join(u.file.Sync(), u.file.Close())
 		u.file = nil
 		u.expectFraming(crc32.Size, func(sent []byte) error {
 			if binary.LittleEndian.Uint32(sent) != sum {
@@ -244,7 +246,7 @@ func (u *unpacker) readList(raw []byte) (err error) {
 	if err := checkSpace(u.snapshotDir, uint64(u.files.bytes())+uint64(u.stateBytes)); err != nil {
 		return err
 	}
-	if err := os.Mkdir(filepath.Join(u.snapshotDir, attachedDir), 0o750); err != nil {
+	if err := fsync.MkdirAll(filepath.Join(u.snapshotDir, attachedDir), 0o750); err != nil {
 		return err
 	}
 	return u.beginFile()

@@ -36,13 +36,8 @@ type fileSystem interface {
 // osDir is the fileSystem of the operating system.
 type osDir string
 
-// openDir makes the directory, if need be, so that it is still there after a crash.
-func openDir(dir string) (osDir, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", err
-	}
-	return osDir(dir), fsync.Dir(filepath.Dir(dir))
-}
+// openDir makes the directory, if need be, and flushes the names that a killed process may have left in it.
+func openDir(dir string) (osDir, error) { return osDir(dir), fsync.MkdirAll(dir, 0o755) }
 
 func (d osDir) path(name string) string { return filepath.Join(string(d), name) }
 

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/shard/fsync"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -35,7 +36,7 @@ type Dir struct {
 // Open locks a data directory for this process and checks that it belongs to the node. An empty or missing directory
 // gets a new disk UUID.
 func Open(path, nodeID string) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o755); err != nil {
+	if err := fsync.MkdirAll(path, dirMode); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	lock, err := lockDir(path)

@@ -11,6 +11,12 @@ import (
 	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
+// The modes of what this package creates, before the umask.
+const (
+	dirMode  = 0o755
+	fileMode = 0o666
+)
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // KeptFile is what the last stop left for this start.
@@ -23,7 +29,7 @@ type KeptFile struct {
 // data directory.
 func (d *Dir) KeepForNextStart(name string, body []byte) error {
 	sum := binary.LittleEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli))
-	return writeFileSync(filepath.Join(d.path, name), append(sum, body...))
+	return fsync.WriteFile(filepath.Join(d.path, name), append(sum, body...), fileMode)
 }
 
 // TakeKept returns what KeepForNextStart wrote, or nil if there is no such file. The content must not count twice, so
@@ -47,29 +53,4 @@ func (d *Dir) TakeKept(name string) (*KeptFile, error) {
 		return nil, errChecksum
 	}
 	return &KeptFile{Body: body, WrittenAt: info.ModTime()}, nil
-}
-
-// writeFileSync replaces a file so that a crash leaves either the old content or the new.
-func writeFileSync(path string, content []byte) error {
-	f, err := os.Create(path + ".new")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return err
-	}
-	return fsync.Dir(filepath.Dir(path))
-}
-
-// mkdirSync makes a directory, and its parent if need be, so that both survive a crash.
-func mkdirSync(path string) error {
-	if err := os.MkdirAll(path, 0o755); err != nil {
-		return err
-	}
-	parent := filepath.Dir(path)
-	return errors.Join(fsync.Dir(parent), fsync.Dir(filepath.Dir(parent)))
 }

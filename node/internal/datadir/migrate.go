@@ -47,12 +47,10 @@ func (d *Dir) separateMetadataLog(log *slog.Logger) error {
 
 // copySteps copy the metadata group's log to its file. After a crash between two steps the segment log still counts.
 func (d *Dir) copySteps(from *group.Stores) []func() error {
-	dir := d.GroupDir(directory.Group)
-	file := filepath.Join(dir, BoltFile)
+	file := filepath.Join(d.GroupDir(directory.Group), BoltFile)
 	return []func() error{
 		func() error { return copyToBolt(file+".new", from) },
-		func() error { return os.Rename(file+".new", file) },
-		func() error { return fsync.Dir(dir) },
+		func() error { return fsync.Rename(file+".new", file) },
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 const (
@@ -48,7 +50,7 @@ func writeRecord(path string, record *Record) error {
 	if err != nil {
 		return err
 	}
-	return writeFileSync(path, withChecksum(append(raw, '\n')))
+	return fsync.WriteFile(path, withChecksum(append(raw, '\n')), fileMode)
 }
 
 // withChecksum returns the text of a node.json with the right checksum in it, or nil if it has no place for one.

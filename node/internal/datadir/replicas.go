@@ -13,7 +13,7 @@ import (
 // PrepareReplicas makes the directories of Raft groups and records the new ones, all in one write.
 func (d *Dir) PrepareReplicas(groups ...uint32) error {
 	for _, group := range groups {
-		if err := mkdirSync(d.GroupDir(group)); err != nil {
+		if err := fsync.MkdirAll(d.GroupDir(group), dirMode); err != nil {
 			return err
 		}
 	}
@@ -129,5 +129,5 @@ func (d *Dir) DiscardLog(group uint32) error {
 		return d.segments.Group(group).Forget()
 	}
 	file := d.LogFile(group)
-	return errors.Join(os.Rename(file, file+".damaged"), fsync.Dir(d.GroupDir(group)))
+	return fsync.Rename(file, file+".damaged")
 }

@@ -8,10 +8,11 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/fsync"
 )
 
 // archiveRoot is the directory that unpacking a bundle makes.
@@ -23,15 +24,7 @@ func writeArchive(name string, files map[string][]byte) error {
 	if strings.HasSuffix(name, ".tar.gz") || strings.HasSuffix(name, ".tgz") {
 		write = writeTar
 	}
-	partial, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(partial.Name())
-	if err := errors.Join(write(partial, files), partial.Close()); err != nil {
-		return err
-	}
-	return os.Rename(partial.Name(), name)
+	return fsync.Replace(name, func(file *os.File) error { return write(file, files) })
 }
 
 func writeZip(out io.Writer, files map[string][]byte) error {

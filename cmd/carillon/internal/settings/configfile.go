@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -70,23 +69,6 @@ func defaultPath() string {
 		dir = filepath.Join(home, ".config")
 	}
 	return filepath.Join(dir, "carillon", "config.yaml")
-}
-
-// Save writes the file, readable only by its owner.
-func (f *File) Save() error {
-	if f.path == "" {
-		return exit.Usagef("no home directory for the config file; name a file with --config")
-	}
-	var text bytes.Buffer
-	encoder := yaml.NewEncoder(&text)
-	encoder.SetIndent(2)
-	if err := encoder.Encode(&f.doc); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(f.path, text.Bytes(), 0o600)
 }
 
 func (f *File) position(n *yaml.Node) string { return fmt.Sprintf("%s:%d", f.path, n.Line) }
