@@ -1,12 +1,14 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/group"
 )
 
 // Each planned stop of a leader failed or repeated all that its consumers had in hand. What is out stays out, over several leaders: it is
@@ -128,17 +130,16 @@ func TestHandOverThatFailsGoesOn(t *testing.T) {
 func TestIsolatedLeaderReportsNoTransfer(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
-		for _, wait := range []time.Duration{0, 50, 100, 200, 400, 800} {
-			leader := c.leader()
-			c.cut(leader)
-			time.Sleep(wait * time.Millisecond)
-			if err := leader.shard.Transfer(t.Context(), ""); err == nil {
-				t.Errorf("%d ms after the cut, the transfer has succeeded", wait)
-			}
-			c.heal()
-			time.Sleep(5 * time.Second)
-			c.inStep()
+		leader := c.leader()
+		c.cut(leader)
+		// The transfer waits for this entry, which is never committed.
+		go leader.shard.Propose(t.Context(), []*raftfsm.Command{after("a", time.Hour)})
+		time.Sleep(10 * time.Millisecond)
+		if err := leader.shard.Transfer(t.Context(), ""); !errors.Is(err, group.ErrTransfer) {
+			t.Errorf("got %v, want %v", err, group.ErrTransfer)
 		}
+		c.heal()
+		c.inStep()
 	})
 }
 
