@@ -625,12 +625,19 @@ const MESSAGES = {
     deadRuns: "int",
     skipped: "Skipped?",
     backoff: "bool",
+    origin: "RunOrigin?",
   },
   Skipped: {
     overlap: "int",
     misfire: "int",
     merged: "int",
     late: "int",
+  },
+  RunOrigin: {
+    id: "string",
+    created: "instant?",
+    due: "instant?",
+    extra: "int",
   },
   ScheduleResponse: {
     due: "instant?",
@@ -697,6 +704,7 @@ const MESSAGES = {
     lastFailureError: "string",
     missed: "Missed?",
     recentOutcomes: "RunOutcome[]",
+    origin: "RunOrigin?",
   },
   Missed: {
     due: "instant",
@@ -813,6 +821,7 @@ const MESSAGES = {
     due: "instant",
     revision: "int",
     deliveryUnderWay: "bool",
+    warnings: "string[]",
   },
   FireNowRequest: {
     namespace: "string",
@@ -824,6 +833,7 @@ const MESSAGES = {
     due: "instant",
     revision: "int",
     deliveryUnderWay: "bool",
+    warnings: "string[]",
   },
   ExplainRequest: {
     namespace: "string",

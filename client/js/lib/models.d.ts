@@ -652,6 +652,11 @@ export interface TimerStatus {
   missed?: Missed;
   /** RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20. */
   recentOutcomes: RunOutcome[];
+  /**
+   * Origin is set if the deduplication key of the present run does not follow from the other fields, as after
+   * a move.
+   */
+  origin?: RunOrigin;
 }
 
 /** Timer is what a client schedules. */
@@ -701,7 +706,8 @@ export interface Timer {
   expiry?: Date;
   /**
    * Guarantee chooses between at-least-once (the default) and at-most-once, whose completion is on a majority
-   * before it is handed out: no answer is awaited, and it is never tried again. Not with max_attempts over 1.
+   * before it is handed out: it is never tried again, and an answer counts only for its health. Not with
+   * max_attempts over 1.
    */
   guarantee: Guarantee;
   /**
@@ -851,6 +857,24 @@ export interface Missed {
   reason: string;
 }
 
+/**
+ * RunOrigin is what the deduplication key of a run is made of. An import needs it to give the run the same
+ * key.
+ */
+export interface RunOrigin {
+  /** ID is that of the repeat that has made the run a timer of its own; empty for the timer's own. */
+  id: string;
+  /** Created is when that timer was created. */
+  created?: Date;
+  /** Due is the run's due time before it was moved; of a repeat, the time by its rule. */
+  due?: Date;
+  /**
+   * Extra is 0 for a run of the rule. For an extra run of a repeat it is the run's number, from 1, among all
+   * its runs.
+   */
+  extra: number;
+}
+
 export interface ListResponse {
   timers: TimerStatus[];
   /** NextCursor is empty on the last page. */
@@ -913,12 +937,16 @@ export interface ResumeResponse {
   due: Date;
   revision: number;
   deliveryUnderWay: boolean;
+  /** Warnings say what was accepted but is probably not what the caller meant. */
+  warnings: string[];
 }
 
 export interface FireNowResponse {
   due: Date;
   revision: number;
   deliveryUnderWay: boolean;
+  /** Warnings say what was accepted but is probably not what the caller meant. */
+  warnings: string[];
 }
 
 export interface ExplainResponse {
@@ -931,8 +959,8 @@ export interface ExplainResponse {
 export interface Event {
   at: Date;
   /**
-   * Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, cancelled, paused,
-   * expired, dead, leader, skipped.
+   * Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, sent, cancelled,
+   * paused, expired, dead, leader, skipped.
    */
   kind: string;
   /** Node and epoch say who did it; empty and 0 if it is not known any more. */
@@ -1030,12 +1058,15 @@ export interface Delivery {
   shard: number;
   /** Last is true if a failure of this attempt is the end: the dead letters. */
   last: boolean;
-  /** Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing. */
+  /**
+   * Guarantee is AT_MOST_ONCE if the timer is completed already. An answer then counts only for its health
+   * and its history.
+   */
   guarantee: Guarantee;
   /**
-   * RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time
-   * of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and
-   * id it is a deduplication key.
+   * RunID tells the runs of one timer ID apart: all attempts of a run have the same, also if the run is moved
+   * between them. The next run of a repeat, a timer that is scheduled anew and a redriven dead letter have
+   * another. With namespace and id it is a deduplication key.
    */
   runId: number;
   /**

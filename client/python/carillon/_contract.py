@@ -629,12 +629,19 @@ MESSAGES: dict[str, dict[str, str]] = {
         "dead_runs": "int",
         "skipped": "Skipped?",
         "backoff": "bool",
+        "origin": "RunOrigin?",
     },
     "Skipped": {
         "overlap": "int",
         "misfire": "int",
         "merged": "int",
         "late": "int",
+    },
+    "RunOrigin": {
+        "id": "string",
+        "created": "instant?",
+        "due": "instant?",
+        "extra": "int",
     },
     "ScheduleResponse": {
         "due": "instant?",
@@ -701,6 +708,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "last_failure_error": "string",
         "missed": "Missed?",
         "recent_outcomes": "RunOutcome[]",
+        "origin": "RunOrigin?",
     },
     "Missed": {
         "due": "instant",
@@ -817,6 +825,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "due": "instant",
         "revision": "int",
         "delivery_under_way": "bool",
+        "warnings": "string[]",
     },
     "FireNowRequest": {
         "namespace": "string",
@@ -828,6 +837,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "due": "instant",
         "revision": "int",
         "delivery_under_way": "bool",
+        "warnings": "string[]",
     },
     "ExplainRequest": {
         "namespace": "string",

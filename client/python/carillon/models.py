@@ -677,6 +677,10 @@ class TimerStatus:
     """Missed is set from when succeed_within has passed until the next success."""
     recent_outcomes: list[RunOutcome]
     """RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20."""
+    origin: RunOrigin | None
+    """Origin is set if the deduplication key of the present run does not follow from the other fields, as after
+    a move.
+    """
 
 
 @dataclass(frozen=True)
@@ -722,7 +726,8 @@ class Timer:
     """
     guarantee: Guarantee
     """Guarantee chooses between at-least-once (the default) and at-most-once, whose completion is on a majority
-    before it is handed out: no answer is awaited, and it is never tried again. Not with max_attempts over 1.
+    before it is handed out: it is never tried again, and an answer counts only for its health. Not with
+    max_attempts over 1.
     """
     text: str
     """Text is the payload for those who write JSON, where payload is base64: at most one of the two is set, or
@@ -859,6 +864,23 @@ class Missed:
 
 
 @dataclass(frozen=True)
+class RunOrigin:
+    """RunOrigin is what the deduplication key of a run is made of. An import needs it to give the run the same
+    key.
+    """
+    id: str
+    """ID is that of the repeat that has made the run a timer of its own; empty for the timer's own."""
+    created: datetime | None
+    """Created is when that timer was created."""
+    due: datetime | None
+    """Due is the run's due time before it was moved; of a repeat, the time by its rule."""
+    extra: int
+    """Extra is 0 for a run of the rule. For an extra run of a repeat it is the run's number, from 1, among all
+    its runs.
+    """
+
+
+@dataclass(frozen=True)
 class ListResponse:
     timers: list[TimerStatus]
     next_cursor: str
@@ -928,6 +950,8 @@ class ResumeResponse:
     due: datetime
     revision: int
     delivery_under_way: bool
+    warnings: list[str]
+    """Warnings say what was accepted but is probably not what the caller meant."""
 
 
 @dataclass(frozen=True)
@@ -935,6 +959,8 @@ class FireNowResponse:
     due: datetime
     revision: int
     delivery_under_way: bool
+    warnings: list[str]
+    """Warnings say what was accepted but is probably not what the caller meant."""
 
 
 @dataclass(frozen=True)
@@ -949,8 +975,8 @@ class Event:
     """Event is something that happened to a timer."""
     at: datetime
     kind: str
-    """Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, cancelled, paused,
-    expired, dead, leader, skipped.
+    """Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, sent, cancelled,
+    paused, expired, dead, leader, skipped.
     """
     node: str
     """Node and epoch say who did it; empty and 0 if it is not known any more."""
@@ -1053,11 +1079,13 @@ class Delivery:
     last: bool
     """Last is true if a failure of this attempt is the end: the dead letters."""
     guarantee: Guarantee
-    """Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing."""
+    """Guarantee is AT_MOST_ONCE if the timer is completed already. An answer then counts only for its health
+    and its history.
+    """
     run_id: int
-    """RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time
-    of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and
-    id it is a deduplication key.
+    """RunID tells the runs of one timer ID apart: all attempts of a run have the same, also if the run is moved
+    between them. The next run of a repeat, a timer that is scheduled anew and a redriven dead letter have
+    another. With namespace and id it is a deduplication key.
     """
     wants_note: bool
     """WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse

@@ -404,7 +404,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timers.Resume":
 		return "Resume lets a paused timer go on: at its due time (at once if that has passed; a repeat goes by its misfire policy), or, if it was frozen, with the time that was left."
 	case "carillon.v1.Timers.FireNow":
-		return "FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid."
+		return "FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid; if a run is under way, the extra run follows it."
 	case "carillon.v1.Timers.Explain":
 		return "Explain tells a timer's life from what the cluster has kept."
 	case "carillon.v1.Timers.ListRuns":
@@ -442,7 +442,7 @@ func Comment(name string) string {
 	case "carillon.v1.Timer.expiry":
 		return "Expiry is the instant after which a delivery is of no use: the timer then ends as EXPIRED. After the due time, and at most 100 years ahead."
 	case "carillon.v1.Timer.guarantee":
-		return "Guarantee chooses between at-least-once (the default) and at-most-once, whose completion is on a majority before it is handed out: no answer is awaited, and it is never tried again. Not with max_attempts over 1."
+		return "Guarantee chooses between at-least-once (the default) and at-most-once, whose completion is on a majority before it is handed out: it is never tried again, and an answer counts only for its health. Not with max_attempts over 1."
 	case "carillon.v1.Timer.text":
 		return "Text is the payload for those who write JSON, where payload is base64: at most one of the two is set, or both alike. It is not in answers."
 	case "carillon.v1.Timer.priority":
@@ -545,6 +545,18 @@ func Comment(name string) string {
 		return "Missed is set from when succeed_within has passed until the next success."
 	case "carillon.v1.TimerStatus.recent_outcomes":
 		return "RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20."
+	case "carillon.v1.TimerStatus.origin":
+		return "Origin is set if the deduplication key of the present run does not follow from the other fields, as after a move."
+	case "carillon.v1.RunOrigin":
+		return "RunOrigin is what the deduplication key of a run is made of. An import needs it to give the run the same key."
+	case "carillon.v1.RunOrigin.id":
+		return "ID is that of the repeat that has made the run a timer of its own; empty for the timer's own."
+	case "carillon.v1.RunOrigin.created":
+		return "Created is when that timer was created."
+	case "carillon.v1.RunOrigin.due":
+		return "Due is the run's due time before it was moved; of a repeat, the time by its rule."
+	case "carillon.v1.RunOrigin.extra":
+		return "Extra is 0 for a run of the rule. For an extra run of a repeat it is the run's number, from 1, among all its runs."
 	case "carillon.v1.Missed":
 		return "Missed says that no run has succeeded in time."
 	case "carillon.v1.Missed.due":
@@ -601,6 +613,8 @@ func Comment(name string) string {
 		return "RuleDue, only with placed, and fired, dead_runs and skipped are those of TimerStatus. They need a repeat."
 	case "carillon.v1.ImportedState.backoff":
 		return "Backoff says that the due time, or time_left, is the end of a back-off, which no apply and no change of a calendar brings forward. It needs a repeat."
+	case "carillon.v1.ImportedState.origin":
+		return "Origin keeps the deduplication key of a run that may have had an attempt. It is ignored below feature level 5."
 	case "carillon.v1.ScheduleResponse.due":
 		return "Due is the absolute due time in whole milliseconds."
 	case "carillon.v1.ScheduleResponse.kept":
@@ -681,12 +695,16 @@ func Comment(name string) string {
 		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.PauseRequest.freeze":
 		return "Freeze keeps the time that is left: Resume makes the timer due after it. Without it the due time stays."
+	case "carillon.v1.ResumeResponse.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
+	case "carillon.v1.FireNowResponse.warnings":
+		return "Warnings say what was accepted but is probably not what the caller meant."
 	case "carillon.v1.ExplainResponse.events":
 		return "Events are in the order of time. Of the failed attempts the last 8 are kept."
 	case "carillon.v1.Event":
 		return "Event is something that happened to a timer."
 	case "carillon.v1.Event.kind":
-		return "Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, cancelled, paused, expired, dead, leader, skipped."
+		return "Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, sent, cancelled, paused, expired, dead, leader, skipped."
 	case "carillon.v1.Event.node":
 		return "Node and epoch say who did it; empty and 0 if it is not known any more."
 	case "carillon.v1.Event.text":
@@ -818,9 +836,9 @@ func Comment(name string) string {
 	case "carillon.v1.Delivery.last":
 		return "Last is true if a failure of this attempt is the end: the dead letters."
 	case "carillon.v1.Delivery.guarantee":
-		return "Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing."
+		return "Guarantee is AT_MOST_ONCE if the timer is completed already. An answer then counts only for its health and its history."
 	case "carillon.v1.Delivery.run_id":
-		return "RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key."
+		return "RunID tells the runs of one timer ID apart: all attempts of a run have the same, also if the run is moved between them. The next run of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key."
 	case "carillon.v1.Delivery.wants_note":
 		return "WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse notes, and never set it."
 	case "carillon.v1.Delivery.text":
@@ -886,7 +904,7 @@ func Comment(name string) string {
 	case "carillon.v1.Jobs.Undo":
 		return "Undo begins to take back what a job has done that has ended. A timer that has fired or changed meanwhile is left alone, but one that the job resumed is paused as it is. It stops at the namespace's quota of timers, and goes on when it is asked for again."
 	case "carillon.v1.JobRequest.action":
-		return "Action is cancel, pause, resume, move, or redrive, which is about dead letters."
+		return "Action is cancel, pause, resume, move, fire, or redrive, which is about dead letters. Fire does what FireNow does, to the pending timers that no consumer has."
 	case "carillon.v1.JobRequest.prefix":
 		return "Prefix of the IDs. It, a filter or all must be set."
 	case "carillon.v1.JobRequest.by":

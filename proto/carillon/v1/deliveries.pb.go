@@ -699,10 +699,11 @@ type Delivery struct {
 	Shard   int32 `protobuf:"varint,15,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Last is true if a failure of this attempt is the end: the dead letters.
 	Last bool `protobuf:"varint,16,opt,name=last,proto3" json:"last,omitempty"`
-	// Guarantee is AT_MOST_ONCE if the delivery is settled already: an answer changes nothing.
+	// Guarantee is AT_MOST_ONCE if the timer is completed already. An answer then counts only for its health and its history.
 	Guarantee Guarantee `protobuf:"varint,17,opt,name=guarantee,proto3,enum=carillon.v1.Guarantee" json:"guarantee,omitempty"`
-	// RunID tells the runs of one timer ID apart: all attempts of a run have the same, while the next due time of a repeat, a
-	// timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is a deduplication key.
+	// RunID tells the runs of one timer ID apart: all attempts of a run have the same, also if the run is moved between them. The
+	// next run of a repeat, a timer that is scheduled anew and a redriven dead letter have another. With namespace and id it is
+	// a deduplication key.
 	RunId int64 `protobuf:"varint,25,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
 	// WantsNote says that the timer keeps its runs, so that a note with the ack is of use. Older nodes refuse notes, and never set it.
 	WantsNote bool `protobuf:"varint,26,opt,name=wants_note,json=wantsNote,proto3" json:"wants_note,omitempty"`

@@ -28,7 +28,8 @@ const (
 type JobRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Action is cancel, pause, resume, move, or redrive, which is about dead letters.
+	// Action is cancel, pause, resume, move, fire, or redrive, which is about dead letters. Fire does what FireNow does, to the
+	// pending timers that no consumer has.
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	// Prefix of the IDs. It, a filter or all must be set.
 	Prefix string  `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`

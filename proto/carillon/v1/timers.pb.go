@@ -331,14 +331,14 @@ const (
 	RunOutcome_RUN_OUTCOME_UNSPECIFIED RunOutcome = 0
 	// Succeeded: it was acked.
 	RunOutcome_RUN_OUTCOME_SUCCEEDED RunOutcome = 1
-	// Failed: its last attempt failed, and it became a dead letter.
+	// Failed: its last attempt failed. Unless it was at-most-once, it became a dead letter.
 	RunOutcome_RUN_OUTCOME_FAILED RunOutcome = 2
 	// Skipped: it was not fired; the note says why.
 	RunOutcome_RUN_OUTCOME_SKIPPED RunOutcome = 3
 	RunOutcome_RUN_OUTCOME_EXPIRED RunOutcome = 4
 	// Cancelled: the timer was cancelled after the run was due.
 	RunOutcome_RUN_OUTCOME_CANCELLED RunOutcome = 5
-	// Sent: it was at-most-once, and a consumer took it. That counts as a success.
+	// Sent: it was at-most-once, and no answer has come, so its outcome is unknown. That is neither a success nor a failure.
 	RunOutcome_RUN_OUTCOME_SENT RunOutcome = 6
 	// Waiting, running and retrying are those of the run that has not ended: it is due, with a consumer, or in its back-off.
 	RunOutcome_RUN_OUTCOME_WAITING  RunOutcome = 7
@@ -690,7 +690,7 @@ type Timer struct {
 	// 100 years ahead.
 	Expiry *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=expiry,proto3" json:"expiry,omitempty"`
 	// Guarantee chooses between at-least-once (the default) and at-most-once, whose completion is on a majority before it is handed
-	// out: no answer is awaited, and it is never tried again. Not with max_attempts over 1.
+	// out: it is never tried again, and an answer counts only for its health. Not with max_attempts over 1.
 	Guarantee Guarantee `protobuf:"varint,15,opt,name=guarantee,proto3,enum=carillon.v1.Guarantee" json:"guarantee,omitempty"`
 	// Text is the payload for those who write JSON, where payload is base64: at most one of the two is set, or both alike. It is not in
 	// answers.
@@ -1324,8 +1324,10 @@ type TimerStatus struct {
 	Missed *Missed `protobuf:"bytes,29,opt,name=missed,proto3" json:"missed,omitempty"`
 	// RecentOutcomes are those of the last runs that keep_runs has kept, the newest first; at most 20.
 	RecentOutcomes []RunOutcome `protobuf:"varint,19,rep,packed,name=recent_outcomes,json=recentOutcomes,proto3,enum=carillon.v1.RunOutcome" json:"recent_outcomes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Origin is set if the deduplication key of the present run does not follow from the other fields, as after a move.
+	Origin        *RunOrigin `protobuf:"bytes,36,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TimerStatus) Reset() {
@@ -1540,6 +1542,86 @@ func (x *TimerStatus) GetRecentOutcomes() []RunOutcome {
 	return nil
 }
 
+func (x *TimerStatus) GetOrigin() *RunOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+// RunOrigin is what the deduplication key of a run is made of. An import needs it to give the run the same key.
+type RunOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID is that of the repeat that has made the run a timer of its own; empty for the timer's own.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Created is when that timer was created.
+	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
+	// Due is the run's due time before it was moved; of a repeat, the time by its rule.
+	Due *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=due,proto3" json:"due,omitempty"`
+	// Extra is 0 for a run of the rule. For an extra run of a repeat it is the run's number, from 1, among all its runs.
+	Extra         int64 `protobuf:"varint,4,opt,name=extra,proto3" json:"extra,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunOrigin) Reset() {
+	*x = RunOrigin{}
+	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunOrigin) ProtoMessage() {}
+
+func (x *RunOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunOrigin.ProtoReflect.Descriptor instead.
+func (*RunOrigin) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RunOrigin) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RunOrigin) GetCreated() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Created
+	}
+	return nil
+}
+
+func (x *RunOrigin) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *RunOrigin) GetExtra() int64 {
+	if x != nil {
+		return x.Extra
+	}
+	return 0
+}
+
 // Missed says that no run has succeeded in time.
 type Missed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1556,7 +1638,7 @@ type Missed struct {
 
 func (x *Missed) Reset() {
 	*x = Missed{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	mi := &file_carillon_v1_timers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1650,7 @@ func (x *Missed) String() string {
 func (*Missed) ProtoMessage() {}
 
 func (x *Missed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[4]
+	mi := &file_carillon_v1_timers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1663,7 @@ func (x *Missed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Missed.ProtoReflect.Descriptor instead.
 func (*Missed) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Missed) GetDue() *timestamppb.Timestamp {
@@ -1625,7 +1707,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1719,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[5]
+	mi := &file_carillon_v1_timers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1732,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Run) GetDue() *timestamppb.Timestamp {
@@ -1712,7 +1794,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1806,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[6]
+	mi := &file_carillon_v1_timers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1819,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListRunsRequest) GetNamespace() string {
@@ -1765,7 +1847,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1859,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[7]
+	mi := &file_carillon_v1_timers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1872,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -1824,7 +1906,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +1918,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[8]
+	mi := &file_carillon_v1_timers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +1931,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -1906,7 +1988,7 @@ type ScheduleRequest struct {
 
 func (x *ScheduleRequest) Reset() {
 	*x = ScheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +2000,7 @@ func (x *ScheduleRequest) String() string {
 func (*ScheduleRequest) ProtoMessage() {}
 
 func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[9]
+	mi := &file_carillon_v1_timers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2013,7 @@ func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScheduleRequest) GetTimer() *Timer {
@@ -2016,14 +2098,16 @@ type ImportedState struct {
 	Skipped  *Skipped               `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Backoff says that the due time, or time_left, is the end of a back-off, which no apply and no change of a calendar
 	// brings forward. It needs a repeat.
-	Backoff       bool `protobuf:"varint,9,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	Backoff bool `protobuf:"varint,9,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	// Origin keeps the deduplication key of a run that may have had an attempt. It is ignored below feature level 5.
+	Origin        *RunOrigin `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportedState) Reset() {
 	*x = ImportedState{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2119,7 @@ func (x *ImportedState) String() string {
 func (*ImportedState) ProtoMessage() {}
 
 func (x *ImportedState) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[10]
+	mi := &file_carillon_v1_timers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2132,7 @@ func (x *ImportedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedState.ProtoReflect.Descriptor instead.
 func (*ImportedState) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ImportedState) GetPaused() bool {
@@ -2114,6 +2198,13 @@ func (x *ImportedState) GetBackoff() bool {
 	return false
 }
 
+func (x *ImportedState) GetOrigin() *RunOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 type ScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Due is the absolute due time in whole milliseconds.
@@ -2141,7 +2232,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2244,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[11]
+	mi := &file_carillon_v1_timers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2257,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -2258,7 +2349,7 @@ type ScheduleBatchRequest struct {
 
 func (x *ScheduleBatchRequest) Reset() {
 	*x = ScheduleBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2270,7 +2361,7 @@ func (x *ScheduleBatchRequest) String() string {
 func (*ScheduleBatchRequest) ProtoMessage() {}
 
 func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[12]
+	mi := &file_carillon_v1_timers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2283,7 +2374,7 @@ func (x *ScheduleBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScheduleBatchRequest) GetItems() []*ScheduleRequest {
@@ -2312,7 +2403,7 @@ type ScheduleBatchResponse struct {
 
 func (x *ScheduleBatchResponse) Reset() {
 	*x = ScheduleBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2415,7 @@ func (x *ScheduleBatchResponse) String() string {
 func (*ScheduleBatchResponse) ProtoMessage() {}
 
 func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[13]
+	mi := &file_carillon_v1_timers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2428,7 @@ func (x *ScheduleBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleBatchResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScheduleBatchResponse) GetResults() []*ScheduleResult {
@@ -2367,7 +2458,7 @@ type ScheduleResult struct {
 
 func (x *ScheduleResult) Reset() {
 	*x = ScheduleResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2379,7 +2470,7 @@ func (x *ScheduleResult) String() string {
 func (*ScheduleResult) ProtoMessage() {}
 
 func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[14]
+	mi := &file_carillon_v1_timers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2392,7 +2483,7 @@ func (x *ScheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResult.ProtoReflect.Descriptor instead.
 func (*ScheduleResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScheduleResult) GetOutcome() isScheduleResult_Outcome {
@@ -2449,7 +2540,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2552,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[15]
+	mi := &file_carillon_v1_timers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2565,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -2515,7 +2606,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2618,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[16]
+	mi := &file_carillon_v1_timers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2631,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetRequest) GetNamespace() string {
@@ -2566,7 +2657,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2669,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[17]
+	mi := &file_carillon_v1_timers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2682,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetResponse) GetTimer() *TimerStatus {
@@ -2625,7 +2716,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2728,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[18]
+	mi := &file_carillon_v1_timers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2741,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRequest) GetNamespace() string {
@@ -2736,7 +2827,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2748,7 +2839,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[19]
+	mi := &file_carillon_v1_timers_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2761,7 +2852,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Filter) GetLabels() map[string]string {
@@ -2838,7 +2929,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +2941,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[20]
+	mi := &file_carillon_v1_timers_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +2954,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CountRequest) GetNamespace() string {
@@ -2896,7 +2987,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +2999,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[21]
+	mi := &file_carillon_v1_timers_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3012,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -2948,7 +3039,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3051,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[22]
+	mi := &file_carillon_v1_timers_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3064,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListResponse) GetTimers() []*TimerStatus {
@@ -3034,7 +3125,7 @@ type ListFinishedRequest struct {
 
 func (x *ListFinishedRequest) Reset() {
 	*x = ListFinishedRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3137,7 @@ func (x *ListFinishedRequest) String() string {
 func (*ListFinishedRequest) ProtoMessage() {}
 
 func (x *ListFinishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[23]
+	mi := &file_carillon_v1_timers_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3150,7 @@ func (x *ListFinishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFinishedRequest.ProtoReflect.Descriptor instead.
 func (*ListFinishedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListFinishedRequest) GetNamespace() string {
@@ -3142,7 +3233,7 @@ type ListFinishedResponse struct {
 
 func (x *ListFinishedResponse) Reset() {
 	*x = ListFinishedResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3245,7 @@ func (x *ListFinishedResponse) String() string {
 func (*ListFinishedResponse) ProtoMessage() {}
 
 func (x *ListFinishedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[24]
+	mi := &file_carillon_v1_timers_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3258,7 @@ func (x *ListFinishedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFinishedResponse.ProtoReflect.Descriptor instead.
 func (*ListFinishedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListFinishedResponse) GetTimers() []*TimerStatus {
@@ -3217,7 +3308,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3320,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[25]
+	mi := &file_carillon_v1_timers_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3333,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelRequest) GetNamespace() string {
@@ -3283,7 +3374,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3295,7 +3386,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[26]
+	mi := &file_carillon_v1_timers_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3308,7 +3399,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelResponse) GetOutcome() CancelOutcome {
@@ -3336,7 +3427,7 @@ type CancelBatchRequest struct {
 
 func (x *CancelBatchRequest) Reset() {
 	*x = CancelBatchRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3439,7 @@ func (x *CancelBatchRequest) String() string {
 func (*CancelBatchRequest) ProtoMessage() {}
 
 func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[27]
+	mi := &file_carillon_v1_timers_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3452,7 @@ func (x *CancelBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelBatchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CancelBatchRequest) GetItems() []*CancelRequest {
@@ -3387,7 +3478,7 @@ type CancelBatchResponse struct {
 
 func (x *CancelBatchResponse) Reset() {
 	*x = CancelBatchResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3490,7 @@ func (x *CancelBatchResponse) String() string {
 func (*CancelBatchResponse) ProtoMessage() {}
 
 func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[28]
+	mi := &file_carillon_v1_timers_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3503,7 @@ func (x *CancelBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatchResponse.ProtoReflect.Descriptor instead.
 func (*CancelBatchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CancelBatchResponse) GetResults() []*CancelResult {
@@ -3435,7 +3526,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3538,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[29]
+	mi := &file_carillon_v1_timers_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3551,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -3521,7 +3612,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3533,7 +3624,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[30]
+	mi := &file_carillon_v1_timers_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3546,7 +3637,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RescheduleRequest) GetNamespace() string {
@@ -3631,7 +3722,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3734,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[31]
+	mi := &file_carillon_v1_timers_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3747,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RescheduleResponse) GetDue() *timestamppb.Timestamp {
@@ -3701,7 +3792,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3804,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[32]
+	mi := &file_carillon_v1_timers_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3817,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PauseRequest) GetNamespace() string {
@@ -3774,7 +3865,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3877,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[33]
+	mi := &file_carillon_v1_timers_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +3890,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PauseResponse) GetRevision() int64 {
@@ -3828,7 +3919,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +3931,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[34]
+	mi := &file_carillon_v1_timers_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +3944,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -3889,13 +3980,15 @@ type ResumeResponse struct {
 	Due              *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
 	Revision         int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	DeliveryUnderWay bool                   `protobuf:"varint,3,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4000,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[35]
+	mi := &file_carillon_v1_timers_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4013,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ResumeResponse) GetDue() *timestamppb.Timestamp {
@@ -3944,6 +4037,13 @@ func (x *ResumeResponse) GetDeliveryUnderWay() bool {
 	return false
 }
 
+func (x *ResumeResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type FireNowRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Namespace        string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -3956,7 +4056,7 @@ type FireNowRequest struct {
 
 func (x *FireNowRequest) Reset() {
 	*x = FireNowRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3968,7 +4068,7 @@ func (x *FireNowRequest) String() string {
 func (*FireNowRequest) ProtoMessage() {}
 
 func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[36]
+	mi := &file_carillon_v1_timers_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3981,7 +4081,7 @@ func (x *FireNowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowRequest.ProtoReflect.Descriptor instead.
 func (*FireNowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FireNowRequest) GetNamespace() string {
@@ -4017,13 +4117,15 @@ type FireNowResponse struct {
 	Due              *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
 	Revision         int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	DeliveryUnderWay bool                   `protobuf:"varint,3,opt,name=delivery_under_way,json=deliveryUnderWay,proto3" json:"delivery_under_way,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Warnings say what was accepted but is probably not what the caller meant.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FireNowResponse) Reset() {
 	*x = FireNowResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4035,7 +4137,7 @@ func (x *FireNowResponse) String() string {
 func (*FireNowResponse) ProtoMessage() {}
 
 func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[37]
+	mi := &file_carillon_v1_timers_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4048,7 +4150,7 @@ func (x *FireNowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireNowResponse.ProtoReflect.Descriptor instead.
 func (*FireNowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FireNowResponse) GetDue() *timestamppb.Timestamp {
@@ -4072,6 +4174,13 @@ func (x *FireNowResponse) GetDeliveryUnderWay() bool {
 	return false
 }
 
+func (x *FireNowResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -4082,7 +4191,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[38]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4203,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[38]
+	mi := &file_carillon_v1_timers_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4216,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ExplainRequest) GetNamespace() string {
@@ -4135,7 +4244,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[39]
+	mi := &file_carillon_v1_timers_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4256,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[39]
+	mi := &file_carillon_v1_timers_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4269,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExplainResponse) GetTimer() *TimerStatus {
@@ -4181,7 +4290,8 @@ func (x *ExplainResponse) GetEvents() []*Event {
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	At    *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
-	// Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, cancelled, paused, expired, dead, leader, skipped.
+	// Kind is a word: accepted, due, waits, handed-out, returned, failed, lapsed, acked, sent, cancelled, paused, expired,
+	// dead, leader, skipped.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Node and epoch say who did it; empty and 0 if it is not known any more.
 	Node  string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
@@ -4194,7 +4304,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[40]
+	mi := &file_carillon_v1_timers_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4206,7 +4316,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[40]
+	mi := &file_carillon_v1_timers_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4219,7 +4329,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{40}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Event) GetAt() *timestamppb.Timestamp {
@@ -4273,7 +4383,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[41]
+	mi := &file_carillon_v1_timers_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4395,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[41]
+	mi := &file_carillon_v1_timers_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4408,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{41}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PreviewRequest) GetRepeat() *Repeat {
@@ -4353,7 +4463,7 @@ type PreviewResponse struct {
 
 func (x *PreviewResponse) Reset() {
 	*x = PreviewResponse{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[42]
+	mi := &file_carillon_v1_timers_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4475,7 @@ func (x *PreviewResponse) String() string {
 func (*PreviewResponse) ProtoMessage() {}
 
 func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[42]
+	mi := &file_carillon_v1_timers_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4488,7 @@ func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResponse.ProtoReflect.Descriptor instead.
 func (*PreviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{42}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PreviewResponse) GetTimes() []*PreviewTime {
@@ -4455,7 +4565,7 @@ type PreviewTime struct {
 
 func (x *PreviewTime) Reset() {
 	*x = PreviewTime{}
-	mi := &file_carillon_v1_timers_proto_msgTypes[43]
+	mi := &file_carillon_v1_timers_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +4577,7 @@ func (x *PreviewTime) String() string {
 func (*PreviewTime) ProtoMessage() {}
 
 func (x *PreviewTime) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_timers_proto_msgTypes[43]
+	mi := &file_carillon_v1_timers_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +4590,7 @@ func (x *PreviewTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTime.ProtoReflect.Descriptor instead.
 func (*PreviewTime) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{43}
+	return file_carillon_v1_timers_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PreviewTime) GetDue() *timestamppb.Timestamp {
@@ -4584,7 +4694,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\adialect\x18\x0e \x01(\x0e2\x14.carillon.v1.DialectR\adialect\x12\x1f\n" +
 	"\vlocal_start\x18\x0f \x01(\tR\n" +
 	"localStartB\x06\n" +
-	"\x04rule\"\xdb\b\n" +
+	"\x04rule\"\x8b\t\n" +
 	"\vTimerStatus\x12(\n" +
 	"\x05timer\x18\x01 \x01(\v2\x12.carillon.v1.TimerR\x05timer\x12(\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x12.carillon.v1.StateR\x05state\x12\x1a\n" +
@@ -4613,7 +4723,13 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\flast_failure\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\vlastFailure\x12,\n" +
 	"\x12last_failure_error\x18\x1c \x01(\tR\x10lastFailureError\x12+\n" +
 	"\x06missed\x18\x1d \x01(\v2\x13.carillon.v1.MissedR\x06missed\x12@\n" +
-	"\x0frecent_outcomes\x18\x13 \x03(\x0e2\x17.carillon.v1.RunOutcomeR\x0erecentOutcomes\"z\n" +
+	"\x0frecent_outcomes\x18\x13 \x03(\x0e2\x17.carillon.v1.RunOutcomeR\x0erecentOutcomes\x12.\n" +
+	"\x06origin\x18$ \x01(\v2\x16.carillon.v1.RunOriginR\x06origin\"\x95\x01\n" +
+	"\tRunOrigin\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
+	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12,\n" +
+	"\x03due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x14\n" +
+	"\x05extra\x18\x04 \x01(\x03R\x05extra\"z\n" +
 	"\x06Missed\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
@@ -4648,7 +4764,7 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"keep_first\x18\x06 \x01(\bR\tkeepFirst\x12/\n" +
 	"\x05slack\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
 	"\x04plan\x18\b \x01(\bR\x04plan\x126\n" +
-	"\bimported\x18\x14 \x01(\v2\x1a.carillon.v1.ImportedStateR\bimported\"\xdd\x02\n" +
+	"\bimported\x18\x14 \x01(\v2\x1a.carillon.v1.ImportedStateR\bimported\"\x8d\x03\n" +
 	"\rImportedState\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x126\n" +
 	"\ttime_left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\btimeLeft\x120\n" +
@@ -4658,7 +4774,9 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x05fired\x18\x06 \x01(\x03R\x05fired\x12\x1b\n" +
 	"\tdead_runs\x18\a \x01(\x03R\bdeadRuns\x12.\n" +
 	"\askipped\x18\b \x01(\v2\x14.carillon.v1.SkippedR\askipped\x12\x18\n" +
-	"\abackoff\x18\t \x01(\bR\abackoff\"\xef\x02\n" +
+	"\abackoff\x18\t \x01(\bR\abackoff\x12.\n" +
+	"\x06origin\x18\n" +
+	" \x01(\v2\x16.carillon.v1.RunOriginR\x06origin\"\xef\x02\n" +
 	"\x10ScheduleResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
@@ -4797,21 +4915,23 @@ const file_carillon_v1_timers_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12+\n" +
-	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\"\x88\x01\n" +
+	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\"\xa4\x01\n" +
 	"\x0eResumeResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12,\n" +
-	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\"\x8a\x01\n" +
+	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x8a\x01\n" +
 	"\x0eFireNowRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12+\n" +
-	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\"\x89\x01\n" +
+	"\x11expected_revision\x18\x04 \x01(\x03R\x10expectedRevision\"\xa5\x01\n" +
 	"\x0fFireNowResponse\x12,\n" +
 	"\x03due\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12,\n" +
-	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\">\n" +
+	"\x12delivery_under_way\x18\x03 \x01(\bR\x10deliveryUnderWay\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\">\n" +
 	"\x0eExplainRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"m\n" +
@@ -4944,7 +5064,7 @@ func file_carillon_v1_timers_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_timers_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_carillon_v1_timers_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_carillon_v1_timers_proto_goTypes = []any{
 	(Guarantee)(0),                // 0: carillon.v1.Guarantee
 	(Misfire)(0),                  // 1: carillon.v1.Misfire
@@ -4960,184 +5080,189 @@ var file_carillon_v1_timers_proto_goTypes = []any{
 	(*RetryPolicy)(nil),           // 11: carillon.v1.RetryPolicy
 	(*Repeat)(nil),                // 12: carillon.v1.Repeat
 	(*TimerStatus)(nil),           // 13: carillon.v1.TimerStatus
-	(*Missed)(nil),                // 14: carillon.v1.Missed
-	(*Run)(nil),                   // 15: carillon.v1.Run
-	(*ListRunsRequest)(nil),       // 16: carillon.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),      // 17: carillon.v1.ListRunsResponse
-	(*Skipped)(nil),               // 18: carillon.v1.Skipped
-	(*ScheduleRequest)(nil),       // 19: carillon.v1.ScheduleRequest
-	(*ImportedState)(nil),         // 20: carillon.v1.ImportedState
-	(*ScheduleResponse)(nil),      // 21: carillon.v1.ScheduleResponse
-	(*ScheduleBatchRequest)(nil),  // 22: carillon.v1.ScheduleBatchRequest
-	(*ScheduleBatchResponse)(nil), // 23: carillon.v1.ScheduleBatchResponse
-	(*ScheduleResult)(nil),        // 24: carillon.v1.ScheduleResult
-	(*ItemError)(nil),             // 25: carillon.v1.ItemError
-	(*GetRequest)(nil),            // 26: carillon.v1.GetRequest
-	(*GetResponse)(nil),           // 27: carillon.v1.GetResponse
-	(*ListRequest)(nil),           // 28: carillon.v1.ListRequest
-	(*Filter)(nil),                // 29: carillon.v1.Filter
-	(*CountRequest)(nil),          // 30: carillon.v1.CountRequest
-	(*CountResponse)(nil),         // 31: carillon.v1.CountResponse
-	(*ListResponse)(nil),          // 32: carillon.v1.ListResponse
-	(*ListFinishedRequest)(nil),   // 33: carillon.v1.ListFinishedRequest
-	(*ListFinishedResponse)(nil),  // 34: carillon.v1.ListFinishedResponse
-	(*CancelRequest)(nil),         // 35: carillon.v1.CancelRequest
-	(*CancelResponse)(nil),        // 36: carillon.v1.CancelResponse
-	(*CancelBatchRequest)(nil),    // 37: carillon.v1.CancelBatchRequest
-	(*CancelBatchResponse)(nil),   // 38: carillon.v1.CancelBatchResponse
-	(*CancelResult)(nil),          // 39: carillon.v1.CancelResult
-	(*RescheduleRequest)(nil),     // 40: carillon.v1.RescheduleRequest
-	(*RescheduleResponse)(nil),    // 41: carillon.v1.RescheduleResponse
-	(*PauseRequest)(nil),          // 42: carillon.v1.PauseRequest
-	(*PauseResponse)(nil),         // 43: carillon.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 44: carillon.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 45: carillon.v1.ResumeResponse
-	(*FireNowRequest)(nil),        // 46: carillon.v1.FireNowRequest
-	(*FireNowResponse)(nil),       // 47: carillon.v1.FireNowResponse
-	(*ExplainRequest)(nil),        // 48: carillon.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 49: carillon.v1.ExplainResponse
-	(*Event)(nil),                 // 50: carillon.v1.Event
-	(*PreviewRequest)(nil),        // 51: carillon.v1.PreviewRequest
-	(*PreviewResponse)(nil),       // 52: carillon.v1.PreviewResponse
-	(*PreviewTime)(nil),           // 53: carillon.v1.PreviewTime
-	nil,                           // 54: carillon.v1.Timer.HeadersEntry
-	nil,                           // 55: carillon.v1.Timer.LabelsEntry
-	nil,                           // 56: carillon.v1.ItemError.MetadataEntry
-	nil,                           // 57: carillon.v1.Filter.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
+	(*RunOrigin)(nil),             // 14: carillon.v1.RunOrigin
+	(*Missed)(nil),                // 15: carillon.v1.Missed
+	(*Run)(nil),                   // 16: carillon.v1.Run
+	(*ListRunsRequest)(nil),       // 17: carillon.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),      // 18: carillon.v1.ListRunsResponse
+	(*Skipped)(nil),               // 19: carillon.v1.Skipped
+	(*ScheduleRequest)(nil),       // 20: carillon.v1.ScheduleRequest
+	(*ImportedState)(nil),         // 21: carillon.v1.ImportedState
+	(*ScheduleResponse)(nil),      // 22: carillon.v1.ScheduleResponse
+	(*ScheduleBatchRequest)(nil),  // 23: carillon.v1.ScheduleBatchRequest
+	(*ScheduleBatchResponse)(nil), // 24: carillon.v1.ScheduleBatchResponse
+	(*ScheduleResult)(nil),        // 25: carillon.v1.ScheduleResult
+	(*ItemError)(nil),             // 26: carillon.v1.ItemError
+	(*GetRequest)(nil),            // 27: carillon.v1.GetRequest
+	(*GetResponse)(nil),           // 28: carillon.v1.GetResponse
+	(*ListRequest)(nil),           // 29: carillon.v1.ListRequest
+	(*Filter)(nil),                // 30: carillon.v1.Filter
+	(*CountRequest)(nil),          // 31: carillon.v1.CountRequest
+	(*CountResponse)(nil),         // 32: carillon.v1.CountResponse
+	(*ListResponse)(nil),          // 33: carillon.v1.ListResponse
+	(*ListFinishedRequest)(nil),   // 34: carillon.v1.ListFinishedRequest
+	(*ListFinishedResponse)(nil),  // 35: carillon.v1.ListFinishedResponse
+	(*CancelRequest)(nil),         // 36: carillon.v1.CancelRequest
+	(*CancelResponse)(nil),        // 37: carillon.v1.CancelResponse
+	(*CancelBatchRequest)(nil),    // 38: carillon.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 39: carillon.v1.CancelBatchResponse
+	(*CancelResult)(nil),          // 40: carillon.v1.CancelResult
+	(*RescheduleRequest)(nil),     // 41: carillon.v1.RescheduleRequest
+	(*RescheduleResponse)(nil),    // 42: carillon.v1.RescheduleResponse
+	(*PauseRequest)(nil),          // 43: carillon.v1.PauseRequest
+	(*PauseResponse)(nil),         // 44: carillon.v1.PauseResponse
+	(*ResumeRequest)(nil),         // 45: carillon.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 46: carillon.v1.ResumeResponse
+	(*FireNowRequest)(nil),        // 47: carillon.v1.FireNowRequest
+	(*FireNowResponse)(nil),       // 48: carillon.v1.FireNowResponse
+	(*ExplainRequest)(nil),        // 49: carillon.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 50: carillon.v1.ExplainResponse
+	(*Event)(nil),                 // 51: carillon.v1.Event
+	(*PreviewRequest)(nil),        // 52: carillon.v1.PreviewRequest
+	(*PreviewResponse)(nil),       // 53: carillon.v1.PreviewResponse
+	(*PreviewTime)(nil),           // 54: carillon.v1.PreviewTime
+	nil,                           // 55: carillon.v1.Timer.HeadersEntry
+	nil,                           // 56: carillon.v1.Timer.LabelsEntry
+	nil,                           // 57: carillon.v1.ItemError.MetadataEntry
+	nil,                           // 58: carillon.v1.Filter.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 60: google.protobuf.Duration
 }
 var file_carillon_v1_timers_proto_depIdxs = []int32{
-	58,  // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
-	59,  // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
-	54,  // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
-	55,  // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
+	59,  // 0: carillon.v1.Timer.due:type_name -> google.protobuf.Timestamp
+	60,  // 1: carillon.v1.Timer.delay:type_name -> google.protobuf.Duration
+	55,  // 2: carillon.v1.Timer.headers:type_name -> carillon.v1.Timer.HeadersEntry
+	56,  // 3: carillon.v1.Timer.labels:type_name -> carillon.v1.Timer.LabelsEntry
 	11,  // 4: carillon.v1.Timer.retry:type_name -> carillon.v1.RetryPolicy
 	12,  // 5: carillon.v1.Timer.repeat:type_name -> carillon.v1.Repeat
-	59,  // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
-	58,  // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
+	60,  // 6: carillon.v1.Timer.window:type_name -> google.protobuf.Duration
+	59,  // 7: carillon.v1.Timer.expiry:type_name -> google.protobuf.Timestamp
 	0,   // 8: carillon.v1.Timer.guarantee:type_name -> carillon.v1.Guarantee
-	59,  // 9: carillon.v1.Timer.succeed_within:type_name -> google.protobuf.Duration
-	59,  // 10: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
-	59,  // 11: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
-	59,  // 12: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	59,  // 13: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
-	58,  // 14: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
-	58,  // 15: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
+	60,  // 9: carillon.v1.Timer.succeed_within:type_name -> google.protobuf.Duration
+	60,  // 10: carillon.v1.RetryPolicy.lease:type_name -> google.protobuf.Duration
+	60,  // 11: carillon.v1.RetryPolicy.initial_backoff:type_name -> google.protobuf.Duration
+	60,  // 12: carillon.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	60,  // 13: carillon.v1.Repeat.every:type_name -> google.protobuf.Duration
+	59,  // 14: carillon.v1.Repeat.start:type_name -> google.protobuf.Timestamp
+	59,  // 15: carillon.v1.Repeat.end:type_name -> google.protobuf.Timestamp
 	1,   // 16: carillon.v1.Repeat.misfire:type_name -> carillon.v1.Misfire
-	59,  // 17: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
+	60,  // 17: carillon.v1.Repeat.max_lateness:type_name -> google.protobuf.Duration
 	2,   // 18: carillon.v1.Repeat.overlap:type_name -> carillon.v1.Overlap
 	3,   // 19: carillon.v1.Repeat.dialect:type_name -> carillon.v1.Dialect
 	10,  // 20: carillon.v1.TimerStatus.timer:type_name -> carillon.v1.Timer
 	4,   // 21: carillon.v1.TimerStatus.state:type_name -> carillon.v1.State
-	58,  // 22: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
-	58,  // 23: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
-	59,  // 24: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
-	18,  // 25: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
-	58,  // 26: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
-	58,  // 27: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
-	58,  // 28: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
-	58,  // 29: carillon.v1.TimerStatus.finished:type_name -> google.protobuf.Timestamp
-	58,  // 30: carillon.v1.TimerStatus.last_success:type_name -> google.protobuf.Timestamp
-	58,  // 31: carillon.v1.TimerStatus.last_failure:type_name -> google.protobuf.Timestamp
-	14,  // 32: carillon.v1.TimerStatus.missed:type_name -> carillon.v1.Missed
+	59,  // 22: carillon.v1.TimerStatus.next_due:type_name -> google.protobuf.Timestamp
+	59,  // 23: carillon.v1.TimerStatus.created:type_name -> google.protobuf.Timestamp
+	60,  // 24: carillon.v1.TimerStatus.time_left:type_name -> google.protobuf.Duration
+	19,  // 25: carillon.v1.TimerStatus.skipped:type_name -> carillon.v1.Skipped
+	59,  // 26: carillon.v1.TimerStatus.bound:type_name -> google.protobuf.Timestamp
+	59,  // 27: carillon.v1.TimerStatus.rule_due:type_name -> google.protobuf.Timestamp
+	59,  // 28: carillon.v1.TimerStatus.retry_due:type_name -> google.protobuf.Timestamp
+	59,  // 29: carillon.v1.TimerStatus.finished:type_name -> google.protobuf.Timestamp
+	59,  // 30: carillon.v1.TimerStatus.last_success:type_name -> google.protobuf.Timestamp
+	59,  // 31: carillon.v1.TimerStatus.last_failure:type_name -> google.protobuf.Timestamp
+	15,  // 32: carillon.v1.TimerStatus.missed:type_name -> carillon.v1.Missed
 	5,   // 33: carillon.v1.TimerStatus.recent_outcomes:type_name -> carillon.v1.RunOutcome
-	58,  // 34: carillon.v1.Missed.due:type_name -> google.protobuf.Timestamp
-	58,  // 35: carillon.v1.Missed.at:type_name -> google.protobuf.Timestamp
-	58,  // 36: carillon.v1.Run.due:type_name -> google.protobuf.Timestamp
-	58,  // 37: carillon.v1.Run.started:type_name -> google.protobuf.Timestamp
-	59,  // 38: carillon.v1.Run.duration:type_name -> google.protobuf.Duration
-	5,   // 39: carillon.v1.Run.outcome:type_name -> carillon.v1.RunOutcome
-	15,  // 40: carillon.v1.ListRunsResponse.runs:type_name -> carillon.v1.Run
-	13,  // 41: carillon.v1.ListRunsResponse.timer:type_name -> carillon.v1.TimerStatus
-	10,  // 42: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
-	6,   // 43: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
-	59,  // 44: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
-	59,  // 45: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
-	20,  // 46: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
-	59,  // 47: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
-	58,  // 48: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
-	58,  // 49: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
-	18,  // 50: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
-	58,  // 51: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
-	7,   // 52: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
-	58,  // 53: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
-	19,  // 54: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
-	24,  // 55: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
-	21,  // 56: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
-	25,  // 57: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
-	56,  // 58: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
-	13,  // 59: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
-	29,  // 60: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
-	8,   // 61: carillon.v1.ListRequest.sort:type_name -> carillon.v1.Sort
-	57,  // 62: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
-	4,   // 63: carillon.v1.Filter.states:type_name -> carillon.v1.State
-	58,  // 64: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
-	58,  // 65: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
-	29,  // 66: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
-	13,  // 67: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
-	4,   // 68: carillon.v1.ListFinishedRequest.states:type_name -> carillon.v1.State
-	58,  // 69: carillon.v1.ListFinishedRequest.finished_from:type_name -> google.protobuf.Timestamp
-	58,  // 70: carillon.v1.ListFinishedRequest.finished_before:type_name -> google.protobuf.Timestamp
-	13,  // 71: carillon.v1.ListFinishedResponse.timers:type_name -> carillon.v1.TimerStatus
-	59,  // 72: carillon.v1.ListFinishedResponse.retention:type_name -> google.protobuf.Duration
-	9,   // 73: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
-	35,  // 74: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
-	39,  // 75: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
-	36,  // 76: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
-	25,  // 77: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
-	58,  // 78: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
-	59,  // 79: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
-	58,  // 80: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
-	58,  // 81: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
-	58,  // 82: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
-	13,  // 83: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
-	50,  // 84: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
-	58,  // 85: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
-	12,  // 86: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
-	58,  // 87: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
-	53,  // 88: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
-	58,  // 89: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
-	58,  // 90: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
-	19,  // 91: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
-	22,  // 92: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
-	19,  // 93: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
-	19,  // 94: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
-	26,  // 95: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
-	28,  // 96: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
-	33,  // 97: carillon.v1.Timers.ListFinished:input_type -> carillon.v1.ListFinishedRequest
-	35,  // 98: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
-	30,  // 99: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
-	37,  // 100: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
-	40,  // 101: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
-	42,  // 102: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
-	44,  // 103: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
-	46,  // 104: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
-	48,  // 105: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
-	16,  // 106: carillon.v1.Timers.ListRuns:input_type -> carillon.v1.ListRunsRequest
-	51,  // 107: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
-	21,  // 108: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
-	23,  // 109: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
-	21,  // 110: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
-	21,  // 111: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
-	27,  // 112: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
-	32,  // 113: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
-	34,  // 114: carillon.v1.Timers.ListFinished:output_type -> carillon.v1.ListFinishedResponse
-	36,  // 115: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
-	31,  // 116: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
-	38,  // 117: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
-	41,  // 118: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
-	43,  // 119: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
-	45,  // 120: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
-	47,  // 121: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
-	49,  // 122: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
-	17,  // 123: carillon.v1.Timers.ListRuns:output_type -> carillon.v1.ListRunsResponse
-	52,  // 124: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
-	108, // [108:125] is the sub-list for method output_type
-	91,  // [91:108] is the sub-list for method input_type
-	91,  // [91:91] is the sub-list for extension type_name
-	91,  // [91:91] is the sub-list for extension extendee
-	0,   // [0:91] is the sub-list for field type_name
+	14,  // 34: carillon.v1.TimerStatus.origin:type_name -> carillon.v1.RunOrigin
+	59,  // 35: carillon.v1.RunOrigin.created:type_name -> google.protobuf.Timestamp
+	59,  // 36: carillon.v1.RunOrigin.due:type_name -> google.protobuf.Timestamp
+	59,  // 37: carillon.v1.Missed.due:type_name -> google.protobuf.Timestamp
+	59,  // 38: carillon.v1.Missed.at:type_name -> google.protobuf.Timestamp
+	59,  // 39: carillon.v1.Run.due:type_name -> google.protobuf.Timestamp
+	59,  // 40: carillon.v1.Run.started:type_name -> google.protobuf.Timestamp
+	60,  // 41: carillon.v1.Run.duration:type_name -> google.protobuf.Duration
+	5,   // 42: carillon.v1.Run.outcome:type_name -> carillon.v1.RunOutcome
+	16,  // 43: carillon.v1.ListRunsResponse.runs:type_name -> carillon.v1.Run
+	13,  // 44: carillon.v1.ListRunsResponse.timer:type_name -> carillon.v1.TimerStatus
+	10,  // 45: carillon.v1.ScheduleRequest.timer:type_name -> carillon.v1.Timer
+	6,   // 46: carillon.v1.ScheduleRequest.if_exists:type_name -> carillon.v1.IfExists
+	60,  // 47: carillon.v1.ScheduleRequest.max_wait:type_name -> google.protobuf.Duration
+	60,  // 48: carillon.v1.ScheduleRequest.slack:type_name -> google.protobuf.Duration
+	21,  // 49: carillon.v1.ScheduleRequest.imported:type_name -> carillon.v1.ImportedState
+	60,  // 50: carillon.v1.ImportedState.time_left:type_name -> google.protobuf.Duration
+	59,  // 51: carillon.v1.ImportedState.bound:type_name -> google.protobuf.Timestamp
+	59,  // 52: carillon.v1.ImportedState.rule_due:type_name -> google.protobuf.Timestamp
+	19,  // 53: carillon.v1.ImportedState.skipped:type_name -> carillon.v1.Skipped
+	14,  // 54: carillon.v1.ImportedState.origin:type_name -> carillon.v1.RunOrigin
+	59,  // 55: carillon.v1.ScheduleResponse.due:type_name -> google.protobuf.Timestamp
+	7,   // 56: carillon.v1.ScheduleResponse.effect:type_name -> carillon.v1.Effect
+	59,  // 57: carillon.v1.ScheduleResponse.end:type_name -> google.protobuf.Timestamp
+	20,  // 58: carillon.v1.ScheduleBatchRequest.items:type_name -> carillon.v1.ScheduleRequest
+	25,  // 59: carillon.v1.ScheduleBatchResponse.results:type_name -> carillon.v1.ScheduleResult
+	22,  // 60: carillon.v1.ScheduleResult.ok:type_name -> carillon.v1.ScheduleResponse
+	26,  // 61: carillon.v1.ScheduleResult.error:type_name -> carillon.v1.ItemError
+	57,  // 62: carillon.v1.ItemError.metadata:type_name -> carillon.v1.ItemError.MetadataEntry
+	13,  // 63: carillon.v1.GetResponse.timer:type_name -> carillon.v1.TimerStatus
+	30,  // 64: carillon.v1.ListRequest.filter:type_name -> carillon.v1.Filter
+	8,   // 65: carillon.v1.ListRequest.sort:type_name -> carillon.v1.Sort
+	58,  // 66: carillon.v1.Filter.labels:type_name -> carillon.v1.Filter.LabelsEntry
+	4,   // 67: carillon.v1.Filter.states:type_name -> carillon.v1.State
+	59,  // 68: carillon.v1.Filter.due_from:type_name -> google.protobuf.Timestamp
+	59,  // 69: carillon.v1.Filter.due_before:type_name -> google.protobuf.Timestamp
+	30,  // 70: carillon.v1.CountRequest.filter:type_name -> carillon.v1.Filter
+	13,  // 71: carillon.v1.ListResponse.timers:type_name -> carillon.v1.TimerStatus
+	4,   // 72: carillon.v1.ListFinishedRequest.states:type_name -> carillon.v1.State
+	59,  // 73: carillon.v1.ListFinishedRequest.finished_from:type_name -> google.protobuf.Timestamp
+	59,  // 74: carillon.v1.ListFinishedRequest.finished_before:type_name -> google.protobuf.Timestamp
+	13,  // 75: carillon.v1.ListFinishedResponse.timers:type_name -> carillon.v1.TimerStatus
+	60,  // 76: carillon.v1.ListFinishedResponse.retention:type_name -> google.protobuf.Duration
+	9,   // 77: carillon.v1.CancelResponse.outcome:type_name -> carillon.v1.CancelOutcome
+	36,  // 78: carillon.v1.CancelBatchRequest.items:type_name -> carillon.v1.CancelRequest
+	40,  // 79: carillon.v1.CancelBatchResponse.results:type_name -> carillon.v1.CancelResult
+	37,  // 80: carillon.v1.CancelResult.ok:type_name -> carillon.v1.CancelResponse
+	26,  // 81: carillon.v1.CancelResult.error:type_name -> carillon.v1.ItemError
+	59,  // 82: carillon.v1.RescheduleRequest.due:type_name -> google.protobuf.Timestamp
+	60,  // 83: carillon.v1.RescheduleRequest.delay:type_name -> google.protobuf.Duration
+	59,  // 84: carillon.v1.RescheduleResponse.due:type_name -> google.protobuf.Timestamp
+	59,  // 85: carillon.v1.ResumeResponse.due:type_name -> google.protobuf.Timestamp
+	59,  // 86: carillon.v1.FireNowResponse.due:type_name -> google.protobuf.Timestamp
+	13,  // 87: carillon.v1.ExplainResponse.timer:type_name -> carillon.v1.TimerStatus
+	51,  // 88: carillon.v1.ExplainResponse.events:type_name -> carillon.v1.Event
+	59,  // 89: carillon.v1.Event.at:type_name -> google.protobuf.Timestamp
+	12,  // 90: carillon.v1.PreviewRequest.repeat:type_name -> carillon.v1.Repeat
+	59,  // 91: carillon.v1.PreviewRequest.from:type_name -> google.protobuf.Timestamp
+	54,  // 92: carillon.v1.PreviewResponse.times:type_name -> carillon.v1.PreviewTime
+	59,  // 93: carillon.v1.PreviewResponse.end:type_name -> google.protobuf.Timestamp
+	59,  // 94: carillon.v1.PreviewTime.due:type_name -> google.protobuf.Timestamp
+	20,  // 95: carillon.v1.Timers.Schedule:input_type -> carillon.v1.ScheduleRequest
+	23,  // 96: carillon.v1.Timers.ScheduleBatch:input_type -> carillon.v1.ScheduleBatchRequest
+	20,  // 97: carillon.v1.Timers.Touch:input_type -> carillon.v1.ScheduleRequest
+	20,  // 98: carillon.v1.Timers.Apply:input_type -> carillon.v1.ScheduleRequest
+	27,  // 99: carillon.v1.Timers.Get:input_type -> carillon.v1.GetRequest
+	29,  // 100: carillon.v1.Timers.List:input_type -> carillon.v1.ListRequest
+	34,  // 101: carillon.v1.Timers.ListFinished:input_type -> carillon.v1.ListFinishedRequest
+	36,  // 102: carillon.v1.Timers.Cancel:input_type -> carillon.v1.CancelRequest
+	31,  // 103: carillon.v1.Timers.Count:input_type -> carillon.v1.CountRequest
+	38,  // 104: carillon.v1.Timers.CancelBatch:input_type -> carillon.v1.CancelBatchRequest
+	41,  // 105: carillon.v1.Timers.Reschedule:input_type -> carillon.v1.RescheduleRequest
+	43,  // 106: carillon.v1.Timers.Pause:input_type -> carillon.v1.PauseRequest
+	45,  // 107: carillon.v1.Timers.Resume:input_type -> carillon.v1.ResumeRequest
+	47,  // 108: carillon.v1.Timers.FireNow:input_type -> carillon.v1.FireNowRequest
+	49,  // 109: carillon.v1.Timers.Explain:input_type -> carillon.v1.ExplainRequest
+	17,  // 110: carillon.v1.Timers.ListRuns:input_type -> carillon.v1.ListRunsRequest
+	52,  // 111: carillon.v1.Timers.Preview:input_type -> carillon.v1.PreviewRequest
+	22,  // 112: carillon.v1.Timers.Schedule:output_type -> carillon.v1.ScheduleResponse
+	24,  // 113: carillon.v1.Timers.ScheduleBatch:output_type -> carillon.v1.ScheduleBatchResponse
+	22,  // 114: carillon.v1.Timers.Touch:output_type -> carillon.v1.ScheduleResponse
+	22,  // 115: carillon.v1.Timers.Apply:output_type -> carillon.v1.ScheduleResponse
+	28,  // 116: carillon.v1.Timers.Get:output_type -> carillon.v1.GetResponse
+	33,  // 117: carillon.v1.Timers.List:output_type -> carillon.v1.ListResponse
+	35,  // 118: carillon.v1.Timers.ListFinished:output_type -> carillon.v1.ListFinishedResponse
+	37,  // 119: carillon.v1.Timers.Cancel:output_type -> carillon.v1.CancelResponse
+	32,  // 120: carillon.v1.Timers.Count:output_type -> carillon.v1.CountResponse
+	39,  // 121: carillon.v1.Timers.CancelBatch:output_type -> carillon.v1.CancelBatchResponse
+	42,  // 122: carillon.v1.Timers.Reschedule:output_type -> carillon.v1.RescheduleResponse
+	44,  // 123: carillon.v1.Timers.Pause:output_type -> carillon.v1.PauseResponse
+	46,  // 124: carillon.v1.Timers.Resume:output_type -> carillon.v1.ResumeResponse
+	48,  // 125: carillon.v1.Timers.FireNow:output_type -> carillon.v1.FireNowResponse
+	50,  // 126: carillon.v1.Timers.Explain:output_type -> carillon.v1.ExplainResponse
+	18,  // 127: carillon.v1.Timers.ListRuns:output_type -> carillon.v1.ListRunsResponse
+	53,  // 128: carillon.v1.Timers.Preview:output_type -> carillon.v1.PreviewResponse
+	112, // [112:129] is the sub-list for method output_type
+	95,  // [95:112] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_timers_proto_init() }
@@ -5156,15 +5281,15 @@ func file_carillon_v1_timers_proto_init() {
 		(*Repeat_Cron)(nil),
 		(*Repeat_Period)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[14].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[15].OneofWrappers = []any{
 		(*ScheduleResult_Ok)(nil),
 		(*ScheduleResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[29].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[30].OneofWrappers = []any{
 		(*CancelResult_Ok)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_carillon_v1_timers_proto_msgTypes[30].OneofWrappers = []any{
+	file_carillon_v1_timers_proto_msgTypes[31].OneofWrappers = []any{
 		(*RescheduleRequest_Due)(nil),
 		(*RescheduleRequest_Delay)(nil),
 	}
@@ -5174,7 +5299,7 @@ func file_carillon_v1_timers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_timers_proto_rawDesc), len(file_carillon_v1_timers_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

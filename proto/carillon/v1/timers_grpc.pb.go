@@ -84,7 +84,8 @@ type TimersClient interface {
 	// Resume lets a paused timer go on: at its due time (at once if that has passed; a repeat goes by its misfire policy), or, if it
 	// was frozen, with the time that was left.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
-	// FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid.
+	// FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid; if a run is under way, the
+	// extra run follows it.
 	FireNow(ctx context.Context, in *FireNowRequest, opts ...grpc.CallOption) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
@@ -317,7 +318,8 @@ type TimersServer interface {
 	// Resume lets a paused timer go on: at its due time (at once if that has passed; a repeat goes by its misfire policy), or, if it
 	// was frozen, with the time that was left.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
-	// FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid.
+	// FireNow makes a pending timer due at once. A repeat fires once more and stays on its grid; if a run is under way, the
+	// extra run follows it.
 	FireNow(context.Context, *FireNowRequest) (*FireNowResponse, error)
 	// Explain tells a timer's life from what the cluster has kept.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)

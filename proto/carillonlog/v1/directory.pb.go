@@ -1247,8 +1247,10 @@ type Job struct {
 	Refusal   string `protobuf:"bytes,15,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	RequestId string `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// InFlight and skipped are those of carillon.v1.Job. They are written from level 4 on.
-	InFlight      int64 `protobuf:"varint,17,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
-	Skipped       int64 `protobuf:"varint,18,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	InFlight int64 `protobuf:"varint,17,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	Skipped  int64 `protobuf:"varint,18,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Excepted counts the recurring timers whose run the job has put on a day that they except. It is written from level 5 on.
+	Excepted      int64 `protobuf:"varint,19,opt,name=excepted,proto3" json:"excepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1405,6 +1407,13 @@ func (x *Job) GetInFlight() int64 {
 func (x *Job) GetSkipped() int64 {
 	if x != nil {
 		return x.Skipped
+	}
+	return 0
+}
+
+func (x *Job) GetExcepted() int64 {
+	if x != nil {
+		return x.Excepted
 	}
 	return 0
 }
@@ -1677,7 +1686,7 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\bCalendar\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04days\x18\x03 \x03(\x03R\x04days\"\xdf\x03\n" +
+	"\x04days\x18\x03 \x03(\x03R\x04days\"\xfb\x03\n" +
 	"\x03Job\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1699,7 +1708,8 @@ const file_carillonlog_v1_directory_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x10 \x01(\tR\trequestId\x12\x1b\n" +
 	"\tin_flight\x18\x11 \x01(\x03R\binFlight\x12\x18\n" +
-	"\askipped\x18\x12 \x01(\x03R\askipped\"\x9a\x03\n" +
+	"\askipped\x18\x12 \x01(\x03R\askipped\x12\x1a\n" +
+	"\bexcepted\x18\x13 \x01(\x03R\bexcepted\"\x9a\x03\n" +
 	"\x06Filter\x12,\n" +
 	"\x06labels\x18\x01 \x03(\v2\x14.carillonlog.v1.PairR\x06labels\x12\x16\n" +
 	"\x06states\x18\x02 \x03(\rR\x06states\x12\x19\n" +

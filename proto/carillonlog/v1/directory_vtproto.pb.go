@@ -1166,6 +1166,13 @@ func (m *Job) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Excepted != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Excepted))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.Skipped != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Skipped))
 		i--
@@ -2028,6 +2035,9 @@ func (m *Job) SizeVT() (n int) {
 	}
 	if m.Skipped != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Skipped))
+	}
+	if m.Excepted != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Excepted))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5577,6 +5587,25 @@ func (m *Job) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Skipped |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 19:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Excepted", wireType)
+			}
+			m.Excepted = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Excepted |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -204,7 +204,9 @@ type Command struct {
 	// TestClockMs is the time of the command's namespace, where each has its own.
 	TestClockMs int64 `protobuf:"varint,31,opt,name=test_clock_ms,json=testClockMs,proto3" json:"test_clock_ms,omitempty"`
 	// KnownDue is set by the leader if it knows the due time of the command's timer better than the timer's record does.
-	KnownDue      *KnownDue `protobuf:"bytes,32,opt,name=known_due,json=knownDue,proto3" json:"known_due,omitempty"`
+	KnownDue *KnownDue `protobuf:"bytes,32,opt,name=known_due,json=knownDue,proto3" json:"known_due,omitempty"`
+	// Excepted is set by the leader if the command leaves the run of a recurring timer on a day that its rule excepts.
+	Excepted      *Excepted `protobuf:"bytes,33,opt,name=excepted,proto3" json:"excepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,6 +431,13 @@ func (x *Command) GetKnownDue() *KnownDue {
 	return nil
 }
 
+func (x *Command) GetExcepted() *Excepted {
+	if x != nil {
+		return x.Excepted
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -541,6 +550,68 @@ func (*Command_Merge) isCommand_Kind() {}
 
 func (*Command_Miss) isCommand_Kind() {}
 
+// Excepted counts only if the timer is at the revision before the command, and its run at tick_ms afterwards.
+type Excepted struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	TickMs   int64                  `protobuf:"varint,2,opt,name=tick_ms,json=tickMs,proto3" json:"tick_ms,omitempty"`
+	// Next is the first run after that day; unset if there is none.
+	Next          *Next `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Excepted) Reset() {
+	*x = Excepted{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Excepted) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Excepted) ProtoMessage() {}
+
+func (x *Excepted) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Excepted.ProtoReflect.Descriptor instead.
+func (*Excepted) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Excepted) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Excepted) GetTickMs() int64 {
+	if x != nil {
+		return x.TickMs
+	}
+	return 0
+}
+
+func (x *Excepted) GetNext() *Next {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 // KnownDue is the true due time of a touched or local-time timer. It counts only while the timer is at the revision.
 type KnownDue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -552,7 +623,7 @@ type KnownDue struct {
 
 func (x *KnownDue) Reset() {
 	*x = KnownDue{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +635,7 @@ func (x *KnownDue) String() string {
 func (*KnownDue) ProtoMessage() {}
 
 func (x *KnownDue) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[3]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +648,7 @@ func (x *KnownDue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownDue.ProtoReflect.Descriptor instead.
 func (*KnownDue) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KnownDue) GetRevision() uint64 {
@@ -604,7 +675,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +687,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[4]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +700,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Pair) GetKey() string {
@@ -660,7 +731,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +743,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[5]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +756,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RetryPolicy) GetLeaseMs() int64 {
@@ -761,7 +832,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +844,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[6]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +857,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Schedule) GetNamespace() string {
@@ -960,14 +1031,16 @@ type Imported struct {
 	DeadRuns int64    `protobuf:"varint,9,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
 	Skipped  *Skipped `protobuf:"bytes,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Backoff becomes imported_backoff of Repeat.
-	Backoff       bool `protobuf:"varint,11,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	Backoff bool `protobuf:"varint,11,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	// Event is that of a run which may have had an attempt before the export.
+	Event         *Event `protobuf:"bytes,12,opt,name=event,proto3" json:"event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Imported) Reset() {
 	*x = Imported{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1052,7 @@ func (x *Imported) String() string {
 func (*Imported) ProtoMessage() {}
 
 func (x *Imported) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[7]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1065,7 @@ func (x *Imported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Imported.ProtoReflect.Descriptor instead.
 func (*Imported) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Imported) GetPaused() bool {
@@ -1072,6 +1145,13 @@ func (x *Imported) GetBackoff() bool {
 	return false
 }
 
+func (x *Imported) GetEvent() *Event {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
 // Touch has the fields of carillon.v1.ScheduleRequest, and the leader's clock.
 type Touch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1085,7 +1165,7 @@ type Touch struct {
 
 func (x *Touch) Reset() {
 	*x = Touch{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1177,7 @@ func (x *Touch) String() string {
 func (*Touch) ProtoMessage() {}
 
 func (x *Touch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[8]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1190,7 @@ func (x *Touch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Touch.ProtoReflect.Descriptor instead.
 func (*Touch) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Touch) GetMaxWaitMs() int64 {
@@ -1157,7 +1237,7 @@ type Touched struct {
 
 func (x *Touched) Reset() {
 	*x = Touched{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1249,7 @@ func (x *Touched) String() string {
 func (*Touched) ProtoMessage() {}
 
 func (x *Touched) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[9]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1262,7 @@ func (x *Touched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Touched.ProtoReflect.Descriptor instead.
 func (*Touched) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Touched) GetBoundMs() int64 {
@@ -1231,7 +1311,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1323,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[10]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1336,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Apply) GetPlan() bool {
@@ -1306,7 +1386,7 @@ type Local struct {
 
 func (x *Local) Reset() {
 	*x = Local{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1318,7 +1398,7 @@ func (x *Local) String() string {
 func (*Local) ProtoMessage() {}
 
 func (x *Local) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[11]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1331,7 +1411,7 @@ func (x *Local) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Local.ProtoReflect.Descriptor instead.
 func (*Local) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Local) GetWallMs() int64 {
@@ -1372,7 +1452,7 @@ type Undo struct {
 
 func (x *Undo) Reset() {
 	*x = Undo{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1464,7 @@ func (x *Undo) String() string {
 func (*Undo) ProtoMessage() {}
 
 func (x *Undo) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[12]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1477,7 @@ func (x *Undo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undo.ProtoReflect.Descriptor instead.
 func (*Undo) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Undo) GetNamespace() string {
@@ -1457,7 +1537,7 @@ type Before struct {
 
 func (x *Before) Reset() {
 	*x = Before{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1549,7 @@ func (x *Before) String() string {
 func (*Before) ProtoMessage() {}
 
 func (x *Before) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[13]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1562,7 @@ func (x *Before) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Before.ProtoReflect.Descriptor instead.
 func (*Before) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Before) GetNextDueMs() int64 {
@@ -1535,7 +1615,7 @@ type KeyUse struct {
 
 func (x *KeyUse) Reset() {
 	*x = KeyUse{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1627,7 @@ func (x *KeyUse) String() string {
 func (*KeyUse) ProtoMessage() {}
 
 func (x *KeyUse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[14]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1640,7 @@ func (x *KeyUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUse.ProtoReflect.Descriptor instead.
 func (*KeyUse) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeyUse) GetNamespace() string {
@@ -1625,7 +1705,8 @@ type Extra struct {
 	Dead *Dead `protobuf:"bytes,15,opt,name=dead,proto3" json:"dead,omitempty"`
 	// PausedMs is when it was paused.
 	PausedMs int64 `protobuf:"varint,16,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"`
-	// Event is which firing this is, if that cannot be told from the timer: in a dead letter with a webhook, and when that is redriven.
+	// Event is which run this is, if the timer's own fields do not tell: the run was moved, imported or made by a recurring
+	// timer, or it is the dead letter of a webhook, perhaps redriven.
 	Event *Event `protobuf:"bytes,17,opt,name=event,proto3" json:"event,omitempty"`
 	// Receipt is all that is set in one: how its timer ended.
 	Receipt *Finished `protobuf:"bytes,18,opt,name=receipt,proto3" json:"receipt,omitempty"`
@@ -1643,15 +1724,23 @@ type Extra struct {
 	RunOf *RunOf `protobuf:"bytes,32,opt,name=run_of,json=runOf,proto3" json:"run_of,omitempty"`
 	// Follows is set in a notice: the IDs of the earlier notices about its timer that were pending when it was raised.
 	Follows []string `protobuf:"bytes,33,rep,name=follows,proto3" json:"follows,omitempty"`
+	// FirstCreatedMs is set in a redriven timer and in its dead letter: when the timer was created that died first.
+	FirstCreatedMs int64 `protobuf:"varint,34,opt,name=first_created_ms,json=firstCreatedMs,proto3" json:"first_created_ms,omitempty"`
+	// Sent is set once a run was sent at most once, if a health is kept.
+	Sent *Sent `protobuf:"bytes,35,opt,name=sent,proto3" json:"sent,omitempty"`
 	// KeyUsedMs is all that is set in the record of a KeyUse: its at_ms.
-	KeyUsedMs     int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
+	KeyUsedMs int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
+	// AwaitsAnswer marks the record that stands in for an at-most-once timer from its end until its consumer answers.
+	AwaitsAnswer bool `protobuf:"varint,41,opt,name=awaits_answer,json=awaitsAnswer,proto3" json:"awaits_answer,omitempty"`
+	// Purged is all that is set in the record of purged dead letters: when the timer of each was first created.
+	Purged        []int64 `protobuf:"varint,42,rep,packed,name=purged,proto3" json:"purged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Extra) Reset() {
 	*x = Extra{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +1752,7 @@ func (x *Extra) String() string {
 func (*Extra) ProtoMessage() {}
 
 func (x *Extra) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[15]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +1765,7 @@ func (x *Extra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extra.ProtoReflect.Descriptor instead.
 func (*Extra) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Extra) GetRepeat() *Repeat {
@@ -1861,9 +1950,100 @@ func (x *Extra) GetFollows() []string {
 	return nil
 }
 
+func (x *Extra) GetFirstCreatedMs() int64 {
+	if x != nil {
+		return x.FirstCreatedMs
+	}
+	return 0
+}
+
+func (x *Extra) GetSent() *Sent {
+	if x != nil {
+		return x.Sent
+	}
+	return nil
+}
+
 func (x *Extra) GetKeyUsedMs() int64 {
 	if x != nil {
 		return x.KeyUsedMs
+	}
+	return 0
+}
+
+func (x *Extra) GetAwaitsAnswer() bool {
+	if x != nil {
+		return x.AwaitsAnswer
+	}
+	return false
+}
+
+func (x *Extra) GetPurged() []int64 {
+	if x != nil {
+		return x.Purged
+	}
+	return nil
+}
+
+// Sent says which runs of an at-most-once timer a consumer may still answer.
+type Sent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision is in the token of the last run that was sent, and due_ms is that run's due time.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	DueMs    int64  `protobuf:"varint,2,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// Answered is the revision of the newest run that has had its answer, or else one below that of the first run.
+	Answered      uint64 `protobuf:"varint,3,opt,name=answered,proto3" json:"answered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sent) Reset() {
+	*x = Sent{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sent) ProtoMessage() {}
+
+func (x *Sent) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sent.ProtoReflect.Descriptor instead.
+func (*Sent) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Sent) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Sent) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Sent) GetAnswered() uint64 {
+	if x != nil {
+		return x.Answered
 	}
 	return 0
 }
@@ -1881,7 +2061,7 @@ type Reporting struct {
 
 func (x *Reporting) Reset() {
 	*x = Reporting{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2073,7 @@ func (x *Reporting) String() string {
 func (*Reporting) ProtoMessage() {}
 
 func (x *Reporting) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[16]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2086,7 @@ func (x *Reporting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reporting.ProtoReflect.Descriptor instead.
 func (*Reporting) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Reporting) GetKeepRuns() uint32 {
@@ -1941,7 +2121,7 @@ type NoticeTarget struct {
 
 func (x *NoticeTarget) Reset() {
 	*x = NoticeTarget{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2133,7 @@ func (x *NoticeTarget) String() string {
 func (*NoticeTarget) ProtoMessage() {}
 
 func (x *NoticeTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[17]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2146,7 @@ func (x *NoticeTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeTarget.ProtoReflect.Descriptor instead.
 func (*NoticeTarget) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NoticeTarget) GetQueue() string {
@@ -2007,7 +2187,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2199,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[18]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2212,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Health) GetLastSuccessMs() int64 {
@@ -2117,7 +2297,7 @@ type Missed struct {
 
 func (x *Missed) Reset() {
 	*x = Missed{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2309,7 @@ func (x *Missed) String() string {
 func (*Missed) ProtoMessage() {}
 
 func (x *Missed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[19]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2322,7 @@ func (x *Missed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Missed.ProtoReflect.Descriptor instead.
 func (*Missed) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Missed) GetDueMs() int64 {
@@ -2178,15 +2358,17 @@ type Run struct {
 	Outcome uint32 `protobuf:"varint,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	Note    string `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`
 	// Skipped is how many due times were, and skip_reason why (raftfsm.SkipReason).
-	Skipped       int64  `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	SkipReason    uint32 `protobuf:"varint,8,opt,name=skip_reason,json=skipReason,proto3" json:"skip_reason,omitempty"`
+	Skipped    int64  `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	SkipReason uint32 `protobuf:"varint,8,opt,name=skip_reason,json=skipReason,proto3" json:"skip_reason,omitempty"`
+	// SentRevision is that of the token of an at-most-once run, until its answer has come.
+	SentRevision  uint64 `protobuf:"varint,9,opt,name=sent_revision,json=sentRevision,proto3" json:"sent_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +2380,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[20]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2393,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Run) GetDueMs() int64 {
@@ -2270,6 +2452,13 @@ func (x *Run) GetSkipReason() uint32 {
 	return 0
 }
 
+func (x *Run) GetSentRevision() uint64 {
+	if x != nil {
+		return x.SentRevision
+	}
+	return 0
+}
+
 // Notice remembers the last notice of a kind (raftfsm.NoticeKind) about a timer.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2284,7 +2473,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2485,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[21]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2498,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Notice) GetKind() uint32 {
@@ -2344,7 +2533,7 @@ type RunOf struct {
 
 func (x *RunOf) Reset() {
 	*x = RunOf{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2545,7 @@ func (x *RunOf) String() string {
 func (*RunOf) ProtoMessage() {}
 
 func (x *RunOf) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[22]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2558,7 @@ func (x *RunOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunOf.ProtoReflect.Descriptor instead.
 func (*RunOf) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RunOf) GetId() string {
@@ -2399,7 +2588,7 @@ type Miss struct {
 
 func (x *Miss) Reset() {
 	*x = Miss{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2600,7 @@ func (x *Miss) String() string {
 func (*Miss) ProtoMessage() {}
 
 func (x *Miss) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[23]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2613,7 @@ func (x *Miss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Miss.ProtoReflect.Descriptor instead.
 func (*Miss) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Miss) GetNamespace() string {
@@ -2467,7 +2656,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2668,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[24]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2681,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Retention) GetMs() int64 {
@@ -2516,22 +2705,26 @@ func (x *Retention) GetBytes() int64 {
 	return 0
 }
 
-// Event is one firing of a timer, as a webhook is told of it. No two firings have equal ones.
+// Event is one run of a timer. Its deduplication key is made of the first four fields, and no two runs have the same.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id, created_ms and due_ms are those of the timer when it was fired first; of a repeat, due_ms is on its grid.
+	// Id, created_ms and due_ms are those of the timer before the run was moved; of a repeat, due_ms is on its grid. An empty
+	// ID is the timer's own.
 	Id        string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	CreatedMs int64  `protobuf:"varint,2,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	DueMs     int64  `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
 	// Early is 0 for a due time of its own, else, for a repeat that was fired by hand, 1 and how many due times were settled before.
-	Early         int64 `protobuf:"varint,4,opt,name=early,proto3" json:"early,omitempty"`
+	Early int64 `protobuf:"varint,4,opt,name=early,proto3" json:"early,omitempty"`
+	// MovedToMs is the due time that the run has now; 0 if that is due_ms. In a recurring timer the event counts only for the
+	// run of that time.
+	MovedToMs     int64 `protobuf:"varint,5,opt,name=moved_to_ms,json=movedToMs,proto3" json:"moved_to_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2736,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[25]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2749,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Event) GetId() string {
@@ -2587,6 +2780,13 @@ func (x *Event) GetEarly() int64 {
 	return 0
 }
 
+func (x *Event) GetMovedToMs() int64 {
+	if x != nil {
+		return x.MovedToMs
+	}
+	return 0
+}
+
 // Failure is a failed attempt.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2603,7 +2803,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2815,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[26]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2828,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Failure) GetAtMs() int64 {
@@ -2682,7 +2882,7 @@ type Dead struct {
 
 func (x *Dead) Reset() {
 	*x = Dead{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2894,7 @@ func (x *Dead) String() string {
 func (*Dead) ProtoMessage() {}
 
 func (x *Dead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[27]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2907,7 @@ func (x *Dead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dead.ProtoReflect.Descriptor instead.
 func (*Dead) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Dead) GetId() string {
@@ -2800,14 +3000,16 @@ type Repeat struct {
 	ImportedBackoff bool `protobuf:"varint,36,opt,name=imported_backoff,json=importedBackoff,proto3" json:"imported_backoff,omitempty"`
 	// CronBothDays says that cron has "&" before a day of week. The text alone has the meaning; the field keeps it from nodes
 	// that cannot read it.
-	CronBothDays  bool `protobuf:"varint,40,opt,name=cron_both_days,json=cronBothDays,proto3" json:"cron_both_days,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CronBothDays bool `protobuf:"varint,40,opt,name=cron_both_days,json=cronBothDays,proto3" json:"cron_both_days,omitempty"`
+	// FireAfterwards says that a client has asked for an extra run while the present one was under way.
+	FireAfterwards bool `protobuf:"varint,37,opt,name=fire_afterwards,json=fireAfterwards,proto3" json:"fire_afterwards,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2819,7 +3021,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[28]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2832,7 +3034,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Repeat) GetEveryMs() int64 {
@@ -3045,6 +3247,13 @@ func (x *Repeat) GetCronBothDays() bool {
 	return false
 }
 
+func (x *Repeat) GetFireAfterwards() bool {
+	if x != nil {
+		return x.FireAfterwards
+	}
+	return false
+}
+
 // Armed records that the next run of a recurring timer follows from its rule, so that a leader may compute it again when a
 // calendar or the clock changes. A run that a client has moved has none.
 type Armed struct {
@@ -3061,7 +3270,7 @@ type Armed struct {
 
 func (x *Armed) Reset() {
 	*x = Armed{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3073,7 +3282,7 @@ func (x *Armed) String() string {
 func (*Armed) ProtoMessage() {}
 
 func (x *Armed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[29]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3086,7 +3295,7 @@ func (x *Armed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Armed.ProtoReflect.Descriptor instead.
 func (*Armed) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Armed) GetTickMs() int64 {
@@ -3127,7 +3336,7 @@ type Rearm struct {
 
 func (x *Rearm) Reset() {
 	*x = Rearm{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3139,7 +3348,7 @@ func (x *Rearm) String() string {
 func (*Rearm) ProtoMessage() {}
 
 func (x *Rearm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[30]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3152,7 +3361,7 @@ func (x *Rearm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rearm.ProtoReflect.Descriptor instead.
 func (*Rearm) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Rearm) GetRevision() uint64 {
@@ -3207,7 +3416,7 @@ type Skipped struct {
 
 func (x *Skipped) Reset() {
 	*x = Skipped{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3428,7 @@ func (x *Skipped) String() string {
 func (*Skipped) ProtoMessage() {}
 
 func (x *Skipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[31]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3441,7 @@ func (x *Skipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Skipped.ProtoReflect.Descriptor instead.
 func (*Skipped) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Skipped) GetOverlap() int64 {
@@ -3290,7 +3499,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3302,7 +3511,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[32]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3315,7 +3524,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Next) GetEnded() bool {
@@ -3384,7 +3593,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3396,7 +3605,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[33]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3409,7 +3618,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Cancel) GetNamespace() string {
@@ -3472,7 +3681,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3484,7 +3693,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[34]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3497,7 +3706,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Reschedule) GetNamespace() string {
@@ -3587,7 +3796,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3808,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[35]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3821,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Complete) GetNamespace() string {
@@ -3713,7 +3922,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3934,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[36]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3947,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Retry) GetNamespace() string {
@@ -3862,7 +4071,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +4083,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[37]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +4096,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Pause) GetNamespace() string {
@@ -3954,7 +4163,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3966,7 +4175,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[38]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3979,7 +4188,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Resume) GetNamespace() string {
@@ -4046,7 +4255,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4058,7 +4267,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[39]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4071,7 +4280,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Advance) GetNamespace() string {
@@ -4151,7 +4360,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4372,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[40]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4385,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Expire) GetNamespace() string {
@@ -4228,7 +4437,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4240,7 +4449,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[41]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4253,7 +4462,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Redrive) GetNamespace() string {
@@ -4306,7 +4515,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4527,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[42]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4540,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Purge) GetNamespace() string {
@@ -4386,7 +4595,7 @@ type Atomic struct {
 
 func (x *Atomic) Reset() {
 	*x = Atomic{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4607,7 @@ func (x *Atomic) String() string {
 func (*Atomic) ProtoMessage() {}
 
 func (x *Atomic) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[43]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4620,7 @@ func (x *Atomic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Atomic.ProtoReflect.Descriptor instead.
 func (*Atomic) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Atomic) GetCommands() []*Command {
@@ -4440,7 +4649,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4661,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[44]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4674,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Gate) GetStep() uint32 {
@@ -4531,7 +4740,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4752,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[45]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4765,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Import) GetCopy() uint64 {
@@ -4635,7 +4844,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +4856,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[46]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +4869,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Merge) GetNamespace() string {
@@ -4727,7 +4936,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4948,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[47]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4961,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Ownership) GetModulus() uint32 {
@@ -4814,7 +5023,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4826,7 +5035,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[48]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4839,7 +5048,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Record) GetTimer() *Schedule {
@@ -4916,15 +5125,19 @@ type Finished struct {
 	// Failures are those of the last due time, oldest first.
 	Failures []*Failure `protobuf:"bytes,15,rep,name=failures,proto3" json:"failures,omitempty"`
 	// DeadRuns counts those of fired that ended as dead letters.
-	DeadRuns      int64   `protobuf:"varint,16,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
-	Health        *Health `protobuf:"bytes,17,opt,name=health,proto3" json:"health,omitempty"`
+	DeadRuns int64   `protobuf:"varint,16,opt,name=dead_runs,json=deadRuns,proto3" json:"dead_runs,omitempty"`
+	Health   *Health `protobuf:"bytes,17,opt,name=health,proto3" json:"health,omitempty"`
+	// FirstCreatedMs is that of Extra.
+	FirstCreatedMs int64 `protobuf:"varint,18,opt,name=first_created_ms,json=firstCreatedMs,proto3" json:"first_created_ms,omitempty"`
+	// AtMostOnce says that the timer was finished before it was sent.
+	AtMostOnce    bool `protobuf:"varint,19,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +5149,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[49]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5162,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Finished) GetNamespace() string {
@@ -5071,6 +5284,20 @@ func (x *Finished) GetHealth() *Health {
 	return nil
 }
 
+func (x *Finished) GetFirstCreatedMs() int64 {
+	if x != nil {
+		return x.FirstCreatedMs
+	}
+	return 0
+}
+
+func (x *Finished) GetAtMostOnce() bool {
+	if x != nil {
+		return x.AtMostOnce
+	}
+	return false
+}
+
 // EpochStart is an epoch and who led it; a snapshot keeps the last 64.
 type EpochStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5083,7 +5310,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5322,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[50]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5335,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -5150,7 +5377,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5389,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[51]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5402,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Request) GetKey() []byte {
@@ -5255,7 +5482,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5494,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[52]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5507,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -5407,7 +5634,7 @@ type ColdSummary struct {
 
 func (x *ColdSummary) Reset() {
 	*x = ColdSummary{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5419,7 +5646,7 @@ func (x *ColdSummary) String() string {
 func (*ColdSummary) ProtoMessage() {}
 
 func (x *ColdSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[53]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5432,7 +5659,7 @@ func (x *ColdSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdSummary.ProtoReflect.Descriptor instead.
 func (*ColdSummary) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ColdSummary) GetTimers() uint64 {
@@ -5501,7 +5728,7 @@ type ColdQueue struct {
 
 func (x *ColdQueue) Reset() {
 	*x = ColdQueue{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5740,7 @@ func (x *ColdQueue) String() string {
 func (*ColdQueue) ProtoMessage() {}
 
 func (x *ColdQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[54]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5753,7 @@ func (x *ColdQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdQueue.ProtoReflect.Descriptor instead.
 func (*ColdQueue) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ColdQueue) GetNamespace() string {
@@ -5622,7 +5849,7 @@ type ColdCounters struct {
 
 func (x *ColdCounters) Reset() {
 	*x = ColdCounters{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5861,7 @@ func (x *ColdCounters) String() string {
 func (*ColdCounters) ProtoMessage() {}
 
 func (x *ColdCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[55]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5874,7 @@ func (x *ColdCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdCounters.ProtoReflect.Descriptor instead.
 func (*ColdCounters) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ColdCounters) GetHours() []int64 {
@@ -5699,7 +5926,7 @@ type ColdLabel struct {
 
 func (x *ColdLabel) Reset() {
 	*x = ColdLabel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5711,7 +5938,7 @@ func (x *ColdLabel) String() string {
 func (*ColdLabel) ProtoMessage() {}
 
 func (x *ColdLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[56]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5724,7 +5951,7 @@ func (x *ColdLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdLabel.ProtoReflect.Descriptor instead.
 func (*ColdLabel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ColdLabel) GetKey() string {
@@ -5768,7 +5995,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +6007,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +6020,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -5822,7 +6049,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +6061,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +6074,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -5891,7 +6118,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5903,7 +6130,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5916,7 +6143,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5989,7 +6216,7 @@ type PartialBackup struct {
 
 func (x *PartialBackup) Reset() {
 	*x = PartialBackup{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6228,7 @@ func (x *PartialBackup) String() string {
 func (*PartialBackup) ProtoMessage() {}
 
 func (x *PartialBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6241,7 @@ func (x *PartialBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
 func (*PartialBackup) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PartialBackup) GetLeftOut() []uint32 {
@@ -6048,7 +6275,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6287,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6300,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -6095,14 +6322,16 @@ type Result struct {
 	// Items are the results of the parts of a Redrive, a Purge or an Atomic.
 	Items []*Result `protobuf:"bytes,6,rep,name=items,proto3" json:"items,omitempty"`
 	// Key names the dead letter that an item is about.
-	Key           string `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
+	// Warning as in raftfsm.Warning; 0 is none.
+	Warning       uint32 `protobuf:"varint,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6343,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6127,7 +6356,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -6179,6 +6408,13 @@ func (x *Result) GetKey() string {
 	return ""
 }
 
+func (x *Result) GetWarning() uint32 {
+	if x != nil {
+		return x.Warning
+	}
+	return 0
+}
+
 type ResultList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
@@ -6188,7 +6424,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6200,7 +6436,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6213,7 +6449,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -6258,7 +6494,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\a \x01(\rR\x05level\"/\n" +
 	"\x05Begin\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xb9\b\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\"\xf5\b\n" +
 	"\aCommand\x126\n" +
 	"\bschedule\x18\x01 \x01(\v2\x18.carillonlog.v1.ScheduleH\x00R\bschedule\x120\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x16.carillonlog.v1.CancelH\x00R\x06cancel\x12<\n" +
@@ -6283,8 +6519,13 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x04miss\x18\x17 \x01(\v2\x14.carillonlog.v1.MissB\x04\x88\xb5\x18\x04H\x00R\x04miss\x12\x16\n" +
 	"\x03job\x18\x1e \x01(\tB\x04\x88\xb5\x18\x03R\x03job\x12(\n" +
 	"\rtest_clock_ms\x18\x1f \x01(\x03B\x04\x88\xb5\x18\x03R\vtestClockMs\x12;\n" +
-	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDueB\x06\n" +
-	"\x04kind\"=\n" +
+	"\tknown_due\x18  \x01(\v2\x18.carillonlog.v1.KnownDueB\x04\x88\xb5\x18\x04R\bknownDue\x12:\n" +
+	"\bexcepted\x18! \x01(\v2\x18.carillonlog.v1.ExceptedB\x04\x88\xb5\x18\x05R\bexceptedB\x06\n" +
+	"\x04kind\"i\n" +
+	"\bExcepted\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x17\n" +
+	"\atick_ms\x18\x02 \x01(\x03R\x06tickMs\x12(\n" +
+	"\x04next\x18\x03 \x01(\v2\x14.carillonlog.v1.NextR\x04next\"=\n" +
 	"\bKnownDue\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x02 \x01(\x03R\x05dueMs\".\n" +
@@ -6323,7 +6564,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05apply\x18\x13 \x01(\v2\x15.carillonlog.v1.ApplyB\x04\x88\xb5\x18\x03R\x05apply\x12'\n" +
 	"\fout_revision\x18\x14 \x01(\x04B\x04\x88\xb5\x18\x03R\voutRevision\x12\x18\n" +
 	"\x04hold\x18\x15 \x01(\x04B\x04\x88\xb5\x18\x03R\x04hold\x12:\n" +
-	"\bimported\x18\x1e \x01(\v2\x18.carillonlog.v1.ImportedB\x04\x88\xb5\x18\x04R\bimported\"\xb6\x02\n" +
+	"\bimported\x18\x1e \x01(\v2\x18.carillonlog.v1.ImportedB\x04\x88\xb5\x18\x04R\bimported\"\xe9\x02\n" +
 	"\bImported\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x16\n" +
 	"\x06frozen\x18\x02 \x01(\bR\x06frozen\x12\x17\n" +
@@ -6336,7 +6577,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\tdead_runs\x18\t \x01(\x03R\bdeadRuns\x121\n" +
 	"\askipped\x18\n" +
 	" \x01(\v2\x17.carillonlog.v1.SkippedR\askipped\x12\x18\n" +
-	"\abackoff\x18\v \x01(\bR\abackoff\"v\n" +
+	"\abackoff\x18\v \x01(\bR\abackoff\x121\n" +
+	"\x05event\x18\f \x01(\v2\x15.carillonlog.v1.EventB\x04\x88\xb5\x18\x05R\x05event\"v\n" +
 	"\x05Touch\x12\x1e\n" +
 	"\vmax_wait_ms\x18\x01 \x01(\x03R\tmaxWaitMs\x12\x1d\n" +
 	"\n" +
@@ -6376,7 +6618,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\xe3\b\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\x8c\n" +
+	"\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
 	"\texpiry_ms\x18\x02 \x01(\x03R\bexpiryMs\x12 \n" +
@@ -6405,8 +6648,16 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\rlate_limit_ms\x18\x1e \x01(\x03B\x04\x88\xb5\x18\x04R\vlateLimitMs\x124\n" +
 	"\x06health\x18\x1f \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\x122\n" +
 	"\x06run_of\x18  \x01(\v2\x15.carillonlog.v1.RunOfB\x04\x88\xb5\x18\x04R\x05runOf\x12\x1e\n" +
-	"\afollows\x18! \x03(\tB\x04\x88\xb5\x18\x04R\afollows\x12$\n" +
-	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\"\x8a\x01\n" +
+	"\afollows\x18! \x03(\tB\x04\x88\xb5\x18\x04R\afollows\x12.\n" +
+	"\x10first_created_ms\x18\" \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12.\n" +
+	"\x04sent\x18# \x01(\v2\x14.carillonlog.v1.SentB\x04\x88\xb5\x18\x05R\x04sent\x12$\n" +
+	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\x12)\n" +
+	"\rawaits_answer\x18) \x01(\bB\x04\x88\xb5\x18\x05R\fawaitsAnswer\x12\x1c\n" +
+	"\x06purged\x18* \x03(\x03B\x04\x88\xb5\x18\x05R\x06purged\"U\n" +
+	"\x04Sent\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
+	"\x06due_ms\x18\x02 \x01(\x03R\x05dueMs\x12\x1a\n" +
+	"\banswered\x18\x03 \x01(\x04R\banswered\"\x8a\x01\n" +
 	"\tReporting\x12\x1b\n" +
 	"\tkeep_runs\x18\x01 \x01(\rR\bkeepRuns\x12*\n" +
 	"\x11succeed_within_ms\x18\x02 \x01(\x03R\x0fsucceedWithinMs\x124\n" +
@@ -6431,7 +6682,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06Missed\x12\x15\n" +
 	"\x06due_ms\x18\x01 \x01(\x03R\x05dueMs\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xe1\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x8c\x02\n" +
 	"\x03Run\x12\x15\n" +
 	"\x06due_ms\x18\x01 \x01(\x03R\x05dueMs\x12\x1d\n" +
 	"\n" +
@@ -6443,7 +6694,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x04note\x18\x06 \x01(\tR\x04note\x12\x18\n" +
 	"\askipped\x18\a \x01(\x03R\askipped\x12\x1f\n" +
 	"\vskip_reason\x18\b \x01(\rR\n" +
-	"skipReason\"H\n" +
+	"skipReason\x12)\n" +
+	"\rsent_revision\x18\t \x01(\x04B\x04\x88\xb5\x18\x05R\fsentRevision\"H\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x12\n" +
@@ -6460,13 +6712,14 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\tRetention\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"c\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"\x89\x01\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\x12\x15\n" +
 	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x12\x14\n" +
-	"\x05early\x18\x04 \x01(\x03R\x05early\"\x7f\n" +
+	"\x05early\x18\x04 \x01(\x03R\x05early\x12$\n" +
+	"\vmoved_to_ms\x18\x05 \x01(\x03B\x04\x88\xb5\x18\x05R\tmovedToMs\"\x7f\n" +
 	"\aFailure\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
@@ -6478,7 +6731,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12\x14\n" +
-	"\x05child\x18\x05 \x01(\bR\x05child\"\xfb\a\n" +
+	"\x05child\x18\x05 \x01(\bR\x05child\"\xaa\b\n" +
 	"\x06Repeat\x12\x19\n" +
 	"\bevery_ms\x18\x01 \x01(\x03R\aeveryMs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -6514,7 +6767,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"rewound_ms\x18# \x01(\x03B\x04\x88\xb5\x18\x04R\trewoundMs\x12/\n" +
 	"\x10imported_backoff\x18$ \x01(\bB\x04\x88\xb5\x18\x04R\x0fimportedBackoff\x12*\n" +
-	"\x0ecron_both_days\x18( \x01(\bB\x04\x88\xb5\x18\x05R\fcronBothDays\"X\n" +
+	"\x0ecron_both_days\x18( \x01(\bB\x04\x88\xb5\x18\x05R\fcronBothDays\x12-\n" +
+	"\x0ffire_afterwards\x18% \x01(\bB\x04\x88\xb5\x18\x05R\x0efireAfterwards\"X\n" +
 	"\x05Armed\x12\x17\n" +
 	"\atick_ms\x18\x01 \x01(\x03R\x06tickMs\x12\x19\n" +
 	"\bafter_ms\x18\x02 \x01(\x03R\aafterMs\x12\x1b\n" +
@@ -6682,7 +6936,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"\xfc\x03\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"\xd4\x04\n" +
 	"\bFinished\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -6703,7 +6957,10 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05fired\x18\x0e \x01(\x03R\x05fired\x123\n" +
 	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\x12!\n" +
 	"\tdead_runs\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\x124\n" +
-	"\x06health\x18\x11 \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\"Q\n" +
+	"\x06health\x18\x11 \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\x12.\n" +
+	"\x10first_created_ms\x18\x12 \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12&\n" +
+	"\fat_most_once\x18\x13 \x01(\bB\x04\x88\xb5\x18\x05R\n" +
+	"atMostOnce\"Q\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -6792,7 +7049,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06shards\x18\x02 \x01(\rR\x06shards\x12%\n" +
 	"\x0estale_settings\x18\x03 \x01(\bR\rstaleSettings\"B\n" +
 	"\vCommandList\x123\n" +
-	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xbf\x01\n" +
+	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xd9\x01\n" +
 	"\x06Result\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x15\n" +
@@ -6800,7 +7057,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12,\n" +
 	"\x05items\x18\x06 \x03(\v2\x16.carillonlog.v1.ResultR\x05items\x12\x10\n" +
-	"\x03key\x18\a \x01(\tR\x03key\">\n" +
+	"\x03key\x18\a \x01(\tR\x03key\x12\x18\n" +
+	"\awarning\x18\b \x01(\rR\awarning\">\n" +
 	"\n" +
 	"ResultList\x120\n" +
 	"\aresults\x18\x01 \x03(\v2\x16.carillonlog.v1.ResultR\aresults:5\n" +
@@ -6818,157 +7076,163 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
 	(*Command)(nil),                   // 2: carillonlog.v1.Command
-	(*KnownDue)(nil),                  // 3: carillonlog.v1.KnownDue
-	(*Pair)(nil),                      // 4: carillonlog.v1.Pair
-	(*RetryPolicy)(nil),               // 5: carillonlog.v1.RetryPolicy
-	(*Schedule)(nil),                  // 6: carillonlog.v1.Schedule
-	(*Imported)(nil),                  // 7: carillonlog.v1.Imported
-	(*Touch)(nil),                     // 8: carillonlog.v1.Touch
-	(*Touched)(nil),                   // 9: carillonlog.v1.Touched
-	(*Apply)(nil),                     // 10: carillonlog.v1.Apply
-	(*Local)(nil),                     // 11: carillonlog.v1.Local
-	(*Undo)(nil),                      // 12: carillonlog.v1.Undo
-	(*Before)(nil),                    // 13: carillonlog.v1.Before
-	(*KeyUse)(nil),                    // 14: carillonlog.v1.KeyUse
-	(*Extra)(nil),                     // 15: carillonlog.v1.Extra
-	(*Reporting)(nil),                 // 16: carillonlog.v1.Reporting
-	(*NoticeTarget)(nil),              // 17: carillonlog.v1.NoticeTarget
-	(*Health)(nil),                    // 18: carillonlog.v1.Health
-	(*Missed)(nil),                    // 19: carillonlog.v1.Missed
-	(*Run)(nil),                       // 20: carillonlog.v1.Run
-	(*Notice)(nil),                    // 21: carillonlog.v1.Notice
-	(*RunOf)(nil),                     // 22: carillonlog.v1.RunOf
-	(*Miss)(nil),                      // 23: carillonlog.v1.Miss
-	(*Retention)(nil),                 // 24: carillonlog.v1.Retention
-	(*Event)(nil),                     // 25: carillonlog.v1.Event
-	(*Failure)(nil),                   // 26: carillonlog.v1.Failure
-	(*Dead)(nil),                      // 27: carillonlog.v1.Dead
-	(*Repeat)(nil),                    // 28: carillonlog.v1.Repeat
-	(*Armed)(nil),                     // 29: carillonlog.v1.Armed
-	(*Rearm)(nil),                     // 30: carillonlog.v1.Rearm
-	(*Skipped)(nil),                   // 31: carillonlog.v1.Skipped
-	(*Next)(nil),                      // 32: carillonlog.v1.Next
-	(*Cancel)(nil),                    // 33: carillonlog.v1.Cancel
-	(*Reschedule)(nil),                // 34: carillonlog.v1.Reschedule
-	(*Complete)(nil),                  // 35: carillonlog.v1.Complete
-	(*Retry)(nil),                     // 36: carillonlog.v1.Retry
-	(*Pause)(nil),                     // 37: carillonlog.v1.Pause
-	(*Resume)(nil),                    // 38: carillonlog.v1.Resume
-	(*Advance)(nil),                   // 39: carillonlog.v1.Advance
-	(*Expire)(nil),                    // 40: carillonlog.v1.Expire
-	(*Redrive)(nil),                   // 41: carillonlog.v1.Redrive
-	(*Purge)(nil),                     // 42: carillonlog.v1.Purge
-	(*Atomic)(nil),                    // 43: carillonlog.v1.Atomic
-	(*Gate)(nil),                      // 44: carillonlog.v1.Gate
-	(*Import)(nil),                    // 45: carillonlog.v1.Import
-	(*Merge)(nil),                     // 46: carillonlog.v1.Merge
-	(*Ownership)(nil),                 // 47: carillonlog.v1.Ownership
-	(*Record)(nil),                    // 48: carillonlog.v1.Record
-	(*Finished)(nil),                  // 49: carillonlog.v1.Finished
-	(*EpochStart)(nil),                // 50: carillonlog.v1.EpochStart
-	(*Request)(nil),                   // 51: carillonlog.v1.Request
-	(*SnapshotHeader)(nil),            // 52: carillonlog.v1.SnapshotHeader
-	(*ColdSummary)(nil),               // 53: carillonlog.v1.ColdSummary
-	(*ColdQueue)(nil),                 // 54: carillonlog.v1.ColdQueue
-	(*ColdCounters)(nil),              // 55: carillonlog.v1.ColdCounters
-	(*ColdLabel)(nil),                 // 56: carillonlog.v1.ColdLabel
-	(*SnapshotTrailer)(nil),           // 57: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 58: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 59: carillonlog.v1.BackupHeader
-	(*PartialBackup)(nil),             // 60: carillonlog.v1.PartialBackup
-	(*CommandList)(nil),               // 61: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 62: carillonlog.v1.Result
-	(*ResultList)(nil),                // 63: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 64: google.protobuf.FieldOptions
+	(*Excepted)(nil),                  // 3: carillonlog.v1.Excepted
+	(*KnownDue)(nil),                  // 4: carillonlog.v1.KnownDue
+	(*Pair)(nil),                      // 5: carillonlog.v1.Pair
+	(*RetryPolicy)(nil),               // 6: carillonlog.v1.RetryPolicy
+	(*Schedule)(nil),                  // 7: carillonlog.v1.Schedule
+	(*Imported)(nil),                  // 8: carillonlog.v1.Imported
+	(*Touch)(nil),                     // 9: carillonlog.v1.Touch
+	(*Touched)(nil),                   // 10: carillonlog.v1.Touched
+	(*Apply)(nil),                     // 11: carillonlog.v1.Apply
+	(*Local)(nil),                     // 12: carillonlog.v1.Local
+	(*Undo)(nil),                      // 13: carillonlog.v1.Undo
+	(*Before)(nil),                    // 14: carillonlog.v1.Before
+	(*KeyUse)(nil),                    // 15: carillonlog.v1.KeyUse
+	(*Extra)(nil),                     // 16: carillonlog.v1.Extra
+	(*Sent)(nil),                      // 17: carillonlog.v1.Sent
+	(*Reporting)(nil),                 // 18: carillonlog.v1.Reporting
+	(*NoticeTarget)(nil),              // 19: carillonlog.v1.NoticeTarget
+	(*Health)(nil),                    // 20: carillonlog.v1.Health
+	(*Missed)(nil),                    // 21: carillonlog.v1.Missed
+	(*Run)(nil),                       // 22: carillonlog.v1.Run
+	(*Notice)(nil),                    // 23: carillonlog.v1.Notice
+	(*RunOf)(nil),                     // 24: carillonlog.v1.RunOf
+	(*Miss)(nil),                      // 25: carillonlog.v1.Miss
+	(*Retention)(nil),                 // 26: carillonlog.v1.Retention
+	(*Event)(nil),                     // 27: carillonlog.v1.Event
+	(*Failure)(nil),                   // 28: carillonlog.v1.Failure
+	(*Dead)(nil),                      // 29: carillonlog.v1.Dead
+	(*Repeat)(nil),                    // 30: carillonlog.v1.Repeat
+	(*Armed)(nil),                     // 31: carillonlog.v1.Armed
+	(*Rearm)(nil),                     // 32: carillonlog.v1.Rearm
+	(*Skipped)(nil),                   // 33: carillonlog.v1.Skipped
+	(*Next)(nil),                      // 34: carillonlog.v1.Next
+	(*Cancel)(nil),                    // 35: carillonlog.v1.Cancel
+	(*Reschedule)(nil),                // 36: carillonlog.v1.Reschedule
+	(*Complete)(nil),                  // 37: carillonlog.v1.Complete
+	(*Retry)(nil),                     // 38: carillonlog.v1.Retry
+	(*Pause)(nil),                     // 39: carillonlog.v1.Pause
+	(*Resume)(nil),                    // 40: carillonlog.v1.Resume
+	(*Advance)(nil),                   // 41: carillonlog.v1.Advance
+	(*Expire)(nil),                    // 42: carillonlog.v1.Expire
+	(*Redrive)(nil),                   // 43: carillonlog.v1.Redrive
+	(*Purge)(nil),                     // 44: carillonlog.v1.Purge
+	(*Atomic)(nil),                    // 45: carillonlog.v1.Atomic
+	(*Gate)(nil),                      // 46: carillonlog.v1.Gate
+	(*Import)(nil),                    // 47: carillonlog.v1.Import
+	(*Merge)(nil),                     // 48: carillonlog.v1.Merge
+	(*Ownership)(nil),                 // 49: carillonlog.v1.Ownership
+	(*Record)(nil),                    // 50: carillonlog.v1.Record
+	(*Finished)(nil),                  // 51: carillonlog.v1.Finished
+	(*EpochStart)(nil),                // 52: carillonlog.v1.EpochStart
+	(*Request)(nil),                   // 53: carillonlog.v1.Request
+	(*SnapshotHeader)(nil),            // 54: carillonlog.v1.SnapshotHeader
+	(*ColdSummary)(nil),               // 55: carillonlog.v1.ColdSummary
+	(*ColdQueue)(nil),                 // 56: carillonlog.v1.ColdQueue
+	(*ColdCounters)(nil),              // 57: carillonlog.v1.ColdCounters
+	(*ColdLabel)(nil),                 // 58: carillonlog.v1.ColdLabel
+	(*SnapshotTrailer)(nil),           // 59: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 60: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 61: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 62: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 63: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 64: carillonlog.v1.Result
+	(*ResultList)(nil),                // 65: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 66: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
 	1,  // 1: carillonlog.v1.Entry.begin:type_name -> carillonlog.v1.Begin
-	6,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
-	33, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
-	34, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
-	35, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
-	36, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
-	37, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
-	38, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
-	39, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
-	40, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
-	41, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
-	42, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
-	43, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
-	44, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
-	45, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
-	12, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
-	14, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
-	46, // 18: carillonlog.v1.Command.merge:type_name -> carillonlog.v1.Merge
-	23, // 19: carillonlog.v1.Command.miss:type_name -> carillonlog.v1.Miss
-	3,  // 20: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
-	4,  // 21: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
-	4,  // 22: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
-	5,  // 23: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
-	15, // 24: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
-	8,  // 25: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
-	10, // 26: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
-	7,  // 27: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
-	31, // 28: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
-	30, // 29: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
-	28, // 30: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
-	24, // 31: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
-	16, // 32: carillonlog.v1.Extra.reporting:type_name -> carillonlog.v1.Reporting
-	26, // 33: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
-	27, // 34: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
-	25, // 35: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
-	49, // 36: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
-	11, // 37: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
-	9,  // 38: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
-	13, // 39: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
-	18, // 40: carillonlog.v1.Extra.health:type_name -> carillonlog.v1.Health
-	22, // 41: carillonlog.v1.Extra.run_of:type_name -> carillonlog.v1.RunOf
-	17, // 42: carillonlog.v1.Reporting.notify:type_name -> carillonlog.v1.NoticeTarget
-	19, // 43: carillonlog.v1.Health.missed:type_name -> carillonlog.v1.Missed
-	20, // 44: carillonlog.v1.Health.runs:type_name -> carillonlog.v1.Run
-	21, // 45: carillonlog.v1.Health.notices:type_name -> carillonlog.v1.Notice
-	31, // 46: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
-	29, // 47: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
-	28, // 48: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
-	31, // 49: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
-	20, // 50: carillonlog.v1.Next.skipped_runs:type_name -> carillonlog.v1.Run
-	32, // 51: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
-	32, // 52: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
-	32, // 53: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
-	32, // 54: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
-	30, // 55: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
-	2,  // 56: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
-	4,  // 57: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
-	48, // 58: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
-	49, // 59: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
-	51, // 60: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
-	48, // 61: carillonlog.v1.Merge.record:type_name -> carillonlog.v1.Record
-	6,  // 62: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
-	26, // 63: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
-	18, // 64: carillonlog.v1.Finished.health:type_name -> carillonlog.v1.Health
-	50, // 65: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
-	47, // 66: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
-	53, // 67: carillonlog.v1.SnapshotHeader.cold:type_name -> carillonlog.v1.ColdSummary
-	55, // 68: carillonlog.v1.ColdQueue.counters:type_name -> carillonlog.v1.ColdCounters
-	56, // 69: carillonlog.v1.ColdCounters.labels:type_name -> carillonlog.v1.ColdLabel
-	59, // 70: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
-	48, // 71: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	60, // 72: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
-	2,  // 73: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	62, // 74: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	62, // 75: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	64, // 76: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
-	77, // [77:77] is the sub-list for method output_type
-	77, // [77:77] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	76, // [76:77] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	7,  // 2: carillonlog.v1.Command.schedule:type_name -> carillonlog.v1.Schedule
+	35, // 3: carillonlog.v1.Command.cancel:type_name -> carillonlog.v1.Cancel
+	36, // 4: carillonlog.v1.Command.reschedule:type_name -> carillonlog.v1.Reschedule
+	37, // 5: carillonlog.v1.Command.complete:type_name -> carillonlog.v1.Complete
+	38, // 6: carillonlog.v1.Command.retry:type_name -> carillonlog.v1.Retry
+	39, // 7: carillonlog.v1.Command.pause:type_name -> carillonlog.v1.Pause
+	40, // 8: carillonlog.v1.Command.resume:type_name -> carillonlog.v1.Resume
+	41, // 9: carillonlog.v1.Command.advance:type_name -> carillonlog.v1.Advance
+	42, // 10: carillonlog.v1.Command.expire:type_name -> carillonlog.v1.Expire
+	43, // 11: carillonlog.v1.Command.redrive:type_name -> carillonlog.v1.Redrive
+	44, // 12: carillonlog.v1.Command.purge:type_name -> carillonlog.v1.Purge
+	45, // 13: carillonlog.v1.Command.atomic:type_name -> carillonlog.v1.Atomic
+	46, // 14: carillonlog.v1.Command.gate:type_name -> carillonlog.v1.Gate
+	47, // 15: carillonlog.v1.Command.import:type_name -> carillonlog.v1.Import
+	13, // 16: carillonlog.v1.Command.undo:type_name -> carillonlog.v1.Undo
+	15, // 17: carillonlog.v1.Command.key_use:type_name -> carillonlog.v1.KeyUse
+	48, // 18: carillonlog.v1.Command.merge:type_name -> carillonlog.v1.Merge
+	25, // 19: carillonlog.v1.Command.miss:type_name -> carillonlog.v1.Miss
+	4,  // 20: carillonlog.v1.Command.known_due:type_name -> carillonlog.v1.KnownDue
+	3,  // 21: carillonlog.v1.Command.excepted:type_name -> carillonlog.v1.Excepted
+	34, // 22: carillonlog.v1.Excepted.next:type_name -> carillonlog.v1.Next
+	5,  // 23: carillonlog.v1.Schedule.headers:type_name -> carillonlog.v1.Pair
+	5,  // 24: carillonlog.v1.Schedule.labels:type_name -> carillonlog.v1.Pair
+	6,  // 25: carillonlog.v1.Schedule.retry:type_name -> carillonlog.v1.RetryPolicy
+	16, // 26: carillonlog.v1.Schedule.extra:type_name -> carillonlog.v1.Extra
+	9,  // 27: carillonlog.v1.Schedule.touch:type_name -> carillonlog.v1.Touch
+	11, // 28: carillonlog.v1.Schedule.apply:type_name -> carillonlog.v1.Apply
+	8,  // 29: carillonlog.v1.Schedule.imported:type_name -> carillonlog.v1.Imported
+	33, // 30: carillonlog.v1.Imported.skipped:type_name -> carillonlog.v1.Skipped
+	27, // 31: carillonlog.v1.Imported.event:type_name -> carillonlog.v1.Event
+	32, // 32: carillonlog.v1.Undo.rearm:type_name -> carillonlog.v1.Rearm
+	30, // 33: carillonlog.v1.Extra.repeat:type_name -> carillonlog.v1.Repeat
+	26, // 34: carillonlog.v1.Extra.retention:type_name -> carillonlog.v1.Retention
+	18, // 35: carillonlog.v1.Extra.reporting:type_name -> carillonlog.v1.Reporting
+	28, // 36: carillonlog.v1.Extra.failures:type_name -> carillonlog.v1.Failure
+	29, // 37: carillonlog.v1.Extra.dead:type_name -> carillonlog.v1.Dead
+	27, // 38: carillonlog.v1.Extra.event:type_name -> carillonlog.v1.Event
+	51, // 39: carillonlog.v1.Extra.receipt:type_name -> carillonlog.v1.Finished
+	12, // 40: carillonlog.v1.Extra.local:type_name -> carillonlog.v1.Local
+	10, // 41: carillonlog.v1.Extra.touched:type_name -> carillonlog.v1.Touched
+	14, // 42: carillonlog.v1.Extra.before:type_name -> carillonlog.v1.Before
+	20, // 43: carillonlog.v1.Extra.health:type_name -> carillonlog.v1.Health
+	24, // 44: carillonlog.v1.Extra.run_of:type_name -> carillonlog.v1.RunOf
+	17, // 45: carillonlog.v1.Extra.sent:type_name -> carillonlog.v1.Sent
+	19, // 46: carillonlog.v1.Reporting.notify:type_name -> carillonlog.v1.NoticeTarget
+	21, // 47: carillonlog.v1.Health.missed:type_name -> carillonlog.v1.Missed
+	22, // 48: carillonlog.v1.Health.runs:type_name -> carillonlog.v1.Run
+	23, // 49: carillonlog.v1.Health.notices:type_name -> carillonlog.v1.Notice
+	33, // 50: carillonlog.v1.Repeat.skipped:type_name -> carillonlog.v1.Skipped
+	31, // 51: carillonlog.v1.Repeat.armed:type_name -> carillonlog.v1.Armed
+	30, // 52: carillonlog.v1.Rearm.repeat:type_name -> carillonlog.v1.Repeat
+	33, // 53: carillonlog.v1.Next.skipped:type_name -> carillonlog.v1.Skipped
+	22, // 54: carillonlog.v1.Next.skipped_runs:type_name -> carillonlog.v1.Run
+	34, // 55: carillonlog.v1.Complete.next:type_name -> carillonlog.v1.Next
+	34, // 56: carillonlog.v1.Retry.next:type_name -> carillonlog.v1.Next
+	34, // 57: carillonlog.v1.Resume.next:type_name -> carillonlog.v1.Next
+	34, // 58: carillonlog.v1.Advance.next:type_name -> carillonlog.v1.Next
+	32, // 59: carillonlog.v1.Advance.rearm:type_name -> carillonlog.v1.Rearm
+	2,  // 60: carillonlog.v1.Atomic.commands:type_name -> carillonlog.v1.Command
+	5,  // 61: carillonlog.v1.Import.gone:type_name -> carillonlog.v1.Pair
+	50, // 62: carillonlog.v1.Import.records:type_name -> carillonlog.v1.Record
+	51, // 63: carillonlog.v1.Import.finished:type_name -> carillonlog.v1.Finished
+	53, // 64: carillonlog.v1.Import.requests:type_name -> carillonlog.v1.Request
+	50, // 65: carillonlog.v1.Merge.record:type_name -> carillonlog.v1.Record
+	7,  // 66: carillonlog.v1.Record.timer:type_name -> carillonlog.v1.Schedule
+	28, // 67: carillonlog.v1.Finished.failures:type_name -> carillonlog.v1.Failure
+	20, // 68: carillonlog.v1.Finished.health:type_name -> carillonlog.v1.Health
+	52, // 69: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
+	49, // 70: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
+	55, // 71: carillonlog.v1.SnapshotHeader.cold:type_name -> carillonlog.v1.ColdSummary
+	57, // 72: carillonlog.v1.ColdQueue.counters:type_name -> carillonlog.v1.ColdCounters
+	58, // 73: carillonlog.v1.ColdCounters.labels:type_name -> carillonlog.v1.ColdLabel
+	61, // 74: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	50, // 75: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
+	62, // 76: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	2,  // 77: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
+	64, // 78: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	64, // 79: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	66, // 80: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	80, // [80:81] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_carillonlog_v1_log_proto_init() }
@@ -7002,7 +7266,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

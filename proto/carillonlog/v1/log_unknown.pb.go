@@ -88,6 +88,20 @@ func (m *Command) HasUnknown() bool {
 	if m.GetKnownDue().HasUnknown() {
 		return true
 	}
+	if m.GetExcepted().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Excepted) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	if m.GetNext().HasUnknown() {
+		return true
+	}
 	return len(m.unknownFields) > 0
 }
 
@@ -154,6 +168,9 @@ func (m *Imported) HasUnknown() bool {
 		return false
 	}
 	if m.GetSkipped().HasUnknown() {
+		return true
+	}
+	if m.GetEvent().HasUnknown() {
 		return true
 	}
 	return len(m.unknownFields) > 0
@@ -260,6 +277,17 @@ func (m *Extra) HasUnknown() bool {
 	}
 	if m.GetRunOf().HasUnknown() {
 		return true
+	}
+	if m.GetSent().HasUnknown() {
+		return true
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *Sent) HasUnknown() bool {
+	if m == nil {
+		return false
 	}
 	return len(m.unknownFields) > 0
 }
