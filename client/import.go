@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -11,15 +13,63 @@ import (
 // Import creates timers as List or Get showed them, in the client's namespace. Each is created in one write with its
 // pause, its time left, a touch's bound, its place in its window and the counts of its runs. A timer that was waiting
 // for its next attempt is due at that attempt, and its attempts count from 0 again. A timer without a Revision was not
-// exported, so its window is still to be used.
+// exported, so its window is still to be used. A run that has been due keeps its deduplication key, unless the cluster is
+// below feature level 5.
 //
 // Results and errors are those of ScheduleBatch; each timer's IfExists counts. Until all nodes of the cluster run a
 // version that knows this call, a timer with such state is refused with an *InvalidError.
 func (c *Client) Import(ctx context.Context, timers []TimerStatus) ([]ScheduleResult, error) {
-	return runBatch(ctx, c, "import", timers, (*ops).importOne, (*op).scheduled)
+	all := runItems(ctx, c, timers, func(b *ops, t *TimerStatus) *op { return b.importOne(t, t.originAt(b.now)) })
+	var refused []int // by a node that does not know the origin
+	for i, o := range all {
+		if invalid, ok := errors.AsType[*InvalidError](o.err); ok && invalid.Field == "ImportedState" {
+			refused = append(refused, i)
+		}
+	}
+	for k, o := range runItems(ctx, c, refused, func(b *ops, i *int) *op { return b.importOne(&timers[*i], nil) }) {
+		all[refused[k]] = o
+	}
+	return batchResults("import", all, (*op).scheduled)
 }
 
-func (b *ops) importOne(status *TimerStatus) *op {
+// RunOrigin is what the deduplication key of a run is made of.
+type RunOrigin struct {
+	// ID is that of the recurring timer that has made the run a timer of its own. It is empty for the timer's own.
+	ID string
+	// Created is when that timer was created, and Due the run's time before it was moved.
+	Created, Due time.Time
+	// Extra is 0 for a run of the rule. For an extra run it is the run's number, from 1, among all runs of its timer.
+	Extra int64
+}
+
+func originOf(pb *carillonv1.RunOrigin) RunOrigin {
+	return RunOrigin{ID: pb.GetId(), Created: timeOf(pb.GetCreated()), Due: timeOf(pb.GetDue()), Extra: pb.GetExtra()}
+}
+
+// originAt returns the origin of the present run. It is nil if no consumer can have seen the run by now.
+func (s *TimerStatus) originAt(now time.Time) *carillonv1.RunOrigin {
+	origin := s.Origin
+	if origin == (RunOrigin{}) {
+		begun := s.Attempt > 0 || s.State == Firing || !s.Due.After(now)
+		if !begun || s.Created.IsZero() || s.Due.IsZero() {
+			return nil
+		}
+		origin = RunOrigin{Created: s.Created, Due: s.Due}
+		if s.RuleDue.After(s.Due) {
+			origin.Extra = s.Fired + s.DeadRuns + 1
+		} else if !s.RuleDue.IsZero() {
+			origin.Due = s.RuleDue
+		}
+	}
+	return &carillonv1.RunOrigin{
+		Id:      origin.ID,
+		Created: optionalTime(origin.Created),
+		Due:     optionalTime(origin.Due),
+		Extra:   origin.Extra,
+	}
+}
+
+func (b *ops) importOne(status *TimerStatus, origin *carillonv1.RunOrigin) *op {
 	t, ruleDue := status.Timer, status.RuleDue
 	retryDue := status.NextDue
 	if status.State == Paused {
@@ -41,6 +91,7 @@ func (b *ops) importOne(status *TimerStatus) *op {
 		Fired:    status.Fired,
 		DeadRuns: status.DeadRuns,
 		Backoff:  backsOff && t.Repeat.set(),
+		Origin:   origin,
 	}
 	if frozen {
 		state.TimeLeft = durationpb.New(status.TimeLeft)

@@ -213,6 +213,9 @@ type TimerStatus struct {
 	RetryDue time.Time
 	// Finished is when the timer was acked, cancelled, expired or died. It is zero while the timer is not finished.
 	Finished time.Time
+	// Origin is set if the deduplication key of the present run does not follow from the other fields, as after a move.
+	// Import needs it.
+	Origin RunOrigin
 	Health
 }
 
@@ -321,6 +324,7 @@ func statusOf(pb *carillonv1.TimerStatus) TimerStatus {
 		RuleDue:   timeOf(pb.GetRuleDue()),
 		RetryDue:  timeOf(pb.GetRetryDue()),
 		Finished:  timeOf(pb.GetFinished()),
+		Origin:    originOf(pb.GetOrigin()),
 		Health:    healthOf(pb),
 	}
 }

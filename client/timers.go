@@ -59,14 +59,24 @@ func (c *Client) ScheduleBatch(ctx context.Context, timers []Timer) ([]ScheduleR
 func runBatch[T, R any](
 	ctx context.Context, c *Client, name string, items []T, prepare func(*ops, *T) *op, result func(*op) R,
 ) ([]R, error) {
-	results := make([]R, len(items))
+	return batchResults(name, runItems(ctx, c, items, prepare), result)
+}
+
+// runItems returns the operations of the items when all are done.
+func runItems[T any](ctx context.Context, c *Client, items []T, prepare func(*ops, *T) *op) []*op {
 	all := make([]*op, len(items))
 	b := c.newOps(len(items))
 	for i := range items {
 		all[i] = prepare(b, &items[i])
 	}
 	c.runBatched(ctx, slices.Clone(all))
-	failed := BatchError{Items: len(items)}
+	return all
+}
+
+// batchResults returns the result of each operation, and a *BatchError if any has failed.
+func batchResults[R any](name string, all []*op, result func(*op) R) ([]R, error) {
+	results := make([]R, len(all))
+	failed := BatchError{Items: len(all)}
 	for i, o := range all {
 		results[i] = result(o)
 		if o.err == nil {

@@ -123,7 +123,7 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	if t.pending {
 		return Result{Code: AlreadyExists, Revision: t.record.revision, Detail: revisionText(t.record.revision)}
 	}
-	s.keepEvent(x, eventOf(dead.GetId(), e.body.created, e.body.due, x)) // one from before the level has none
+	s.keepWebhookEvent(x, eventOf(dead.GetId(), e.body.created, e.body.due, x)) // one from before the level has none
 	x.Dead, x.Failures = nil, nil
 	if x.Health != nil {
 		reviveNotices(x.Health)
@@ -154,7 +154,7 @@ const deadRunsLevel = 4
 // die makes a dead letter of a timer whose last attempt has failed. One that repeats goes on without it.
 func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
 	r := e.extra.Repeat
-	event, child := eventOf(t.id, e.body.created, e.body.due, e.extra), false
+	event, child := e.event(), false
 	if r != nil {
 		if refused := f.s.known(t, n); refused != nil {
 			return *refused
@@ -193,7 +193,7 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	x := e.body.settings()
 	x.Failures = e.extra.Failures
 	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
-	s.keepEvent(x, event)
+	s.keepWebhookEvent(x, event)
 	if child {
 		s.markRunOf(x, t, e)
 	} else {
@@ -204,7 +204,7 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	if r := e.extra.Repeat; r != nil {
 		b.due = r.TickMs
 		if s.level >= 1 {
-			b.due = event.DueMs // of one that was fired by hand the tick is to come
+			b.due = EventTime(event) // of one that was fired by hand the tick is to come
 		}
 	}
 	p := s.table.profiles[e.record.profile]

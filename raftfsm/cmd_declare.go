@@ -128,6 +128,7 @@ func (s *state) redeclare(e *edit, m *logv1.Schedule, now, next int64) Result {
 	if s.level >= recurringLevel {
 		hasCome = e.runHasCome(now) || e.firedByHand()
 	}
+	run, busy := e.event(), e.isBusy()
 	keepProgress(r, old)
 	if r.MaxCount > 0 && hasCome {
 		r.MaxCount = max(r.MaxCount, r.Fired+1) // a run that has come is the last
@@ -141,6 +142,9 @@ func (s *state) redeclare(e *edit, m *logv1.Schedule, now, next int64) Result {
 		}
 	} else if countReached(r) || !e.retime(change, now) {
 		result.Answer = AnswerEnded
+	}
+	if busy {
+		s.keepEvent(e, run)
 	}
 	return result
 }

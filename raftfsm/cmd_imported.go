@@ -7,8 +7,9 @@ import (
 )
 
 // An exported timer is more than its settings: it may be paused or frozen, have a touch's bound, have its place in a
-// window, back off, and have counted runs. No series of ordinary commands rebuilds all of that, and the timer could fire
-// between two of them. A Schedule therefore carries the state (logv1.Imported), and the timer is created with it.
+// window, back off, have counted runs, and be amid a run whose deduplication key a consumer knows. No series of ordinary
+// commands rebuilds all of that, and the timer could fire between two of them. A Schedule therefore carries the state
+// (logv1.Imported), and the timer is created with it.
 
 // validImported checks the state that a schedule carries.
 func (s *state) validImported(m *logv1.Schedule) *Result {
@@ -24,6 +25,8 @@ func (s *state) validImported(m *logv1.Schedule) *Result {
 		return invalid("imported.fired", "%d runs, %d of them dead; fewer than max_count are allowed", in.Fired, in.DeadRuns)
 	case in.Backoff && repeat == nil:
 		return invalid("imported.backoff", "only with a repeat")
+	case len(in.Event.GetId()) > MaxIDBytes:
+		return invalid("imported.origin.id", "%d bytes; at most %d are allowed", len(in.Event.Id), MaxIDBytes)
 	case !in.Placed:
 		return nil
 	case in.TickMs < minDueMillis || in.TickMs > maxDueMillis:
@@ -56,10 +59,17 @@ func (s *state) takeImported(m *logv1.Schedule) {
 	if in.BoundMs != 0 {
 		x.Touched = &logv1.Touched{BoundMs: in.BoundMs, AtMs: s.now(), FirstMs: s.now()}
 	}
-	r := x.Repeat
-	if r == nil {
-		return
+	if x.Repeat != nil {
+		s.takeImportedRuns(x.Repeat, in)
 	}
+	if run := in.Event; run != nil {
+		run.Id = cmp.Or(run.Id, m.Id)
+		x.Event = storedEvent(run, ownEvent(m.Id, s.now(), m.DueMs, x.Repeat))
+	}
+}
+
+// takeImportedRuns is the part of takeImported for a recurring timer.
+func (s *state) takeImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
 	if in.Placed {
 		r.TickMs = in.TickMs
 	}

@@ -39,6 +39,7 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	if m.Now {
 		return f.fireNow(&t, e).with(out)
 	}
+	run, begun := e.event(), e.record.attempt > 0 || m.Firing && !e.extra.AtMostOnce
 	if r := e.extra.Repeat; r != nil {
 		if r.HasEnd && m.DueMs > r.EndMs {
 			return *invalid("due", "%d is after the end of the repeat, %d", m.DueMs, r.EndMs)
@@ -48,8 +49,9 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	if e.extra.ExpiryMs != 0 && m.DueMs >= e.extra.ExpiryMs {
 		return *invalid("due", "%d is not before the expiry, %d", m.DueMs, e.extra.ExpiryMs)
 	}
-	e.extra.Event = nil // a new due time is another firing
+	e.extra.Event = nil
 	s.accept(e, m.DueMs)
+	s.moveEvent(e, run, begun)
 	e.renew()
 	e.extra.OutRevision = 0
 	s.keepLeft(e)
@@ -74,9 +76,13 @@ func (f *FSM) fireNow(t *target, e *edit) Result {
 	if e.record.nextDue <= s.now() {
 		return Result{Revision: e.record.revision, Due: e.record.nextDue}
 	}
-	due := min(e.body.due, s.now())
+	run, due := e.event(), min(e.body.due, s.now())
+	isExtra := e.extra.Repeat != nil && !e.hasFailed() && !e.hasMovedRun(s.now())
 	s.accept(e, s.now())
 	e.body.due = due
+	if !isExtra {
+		s.keepEvent(e, run)
+	}
 	return f.put(t, e)
 }
 
@@ -134,6 +140,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 		return Result{Code: NotPaused, Revision: t.record.revision, Detail: revisionText(t.record.revision)}
 	}
 	due, fresh := t.record.nextDue, t.record.attempt == 0
+	run, frozen := e.event(), x.Frozen
 	if x.Frozen {
 		due = s.now() + x.LeftMs
 	}
@@ -169,6 +176,9 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	s.accept(e, due)
 	if !fresh {
 		e.body.due = first
+	}
+	if frozen {
+		s.keepEvent(e, run)
 	}
 	return f.put(t, e).with(out)
 }

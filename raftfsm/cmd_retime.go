@@ -37,6 +37,9 @@ func (e *edit) firedByHand() bool { return e.body.due < e.extra.Repeat.TickMs }
 // end of a back-off, which no rule, window or calendar may bring forward.
 func (e *edit) hasFailed() bool { return e.record.attempt > 0 || e.extra.Repeat.ImportedBackoff }
 
+// isBusy says that the present run stays, whatever becomes of the rule: it has failed, or a client has asked for it.
+func (e *edit) isBusy() bool { return e.hasFailed() || e.firedByHand() }
+
 // runHasCome says that the run at the tick has come, and only waits for its place in the window, a consumer or a retry.
 func (e *edit) runHasCome(now int64) bool {
 	return e.extra.Repeat.TickMs <= e.ruleTime(now) || e.hasFailed() && !e.firedByHand()

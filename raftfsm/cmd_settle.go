@@ -118,6 +118,7 @@ func (e *edit) lasts(n *logv1.Next) bool {
 // move gives a recurring timer its next due time. A paused one stays paused.
 func (f *FSM) move(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
+	e.dropEvent(n.TickMs)
 	f.s.markArmed(r, n.TickMs)
 	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
 	f.s.accept(e, n.DueMs)

@@ -253,8 +253,12 @@ func (s *state) takeRearm(t *target, e *edit, m *logv1.Rearm) (refused *Result) 
 	if r := validNext(&logv1.Next{TickMs: m.DueMs, DueMs: m.NextDueMs}); r != nil {
 		return r
 	}
+	run, busy := e.event(), e.extra.Repeat != nil && e.isBusy()
 	e.extra.Repeat, e.extra.LeftMs = m.Repeat, m.LeftMs
 	e.body.due, e.record.nextDue = m.DueMs, m.NextDueMs
+	if busy {
+		s.keepEvent(e, run)
+	}
 	if failure := e.lastFailure(); failure != nil {
 		failure.AtMs = min(failure.AtMs, s.now()) // so the back-off is corrected only once
 	}
@@ -312,7 +316,7 @@ func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
 	if !ok || tick >= r.TickMs || e.extra.Frozen { // the time left of a frozen timer is right by any clock
 		return r.StartMs != start
 	}
-	busy := e.hasFailed() || e.firedByHand()
+	busy := e.isBusy()
 	r.RewoundMs = armed.AfterMs
 	if e.hasFailed() && !e.firedByHand() {
 		r.RewoundMs = r.TickMs

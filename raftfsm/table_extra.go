@@ -66,17 +66,22 @@ func encodeExtra(x *logv1.Extra) []byte {
 func (c *body) more() *logv1.Extra { return decodeExtra(c.extra) }
 
 // settings is the client's part of what few timers have, for another timer to take over: a dead letter, a child of a
-// recurring timer. Whatever is added to Extra below number 10 is in it.
+// recurring timer. It has the fields below number 10, but for the rule.
 func (c *body) settings() *logv1.Extra {
 	x := c.more()
 	if x == nil {
 		return &logv1.Extra{}
 	}
-	x.Repeat, x.Receipt, x.Local, x.Touched, x.Before, x.TokenRevision = nil, nil, nil, nil, nil, 0 // it is about one due time
-	x.Paused, x.Frozen, x.LeftMs, x.OutRevision, x.Failures, x.Dead, x.PausedMs, x.Event = false, false, 0, 0, nil, nil, 0, nil
-	x.KeyUsedMs, x.Health, x.RunOf, x.Follows = 0, nil, nil, nil
-	x.LateLimitMs = 0 // a run that is redriven is never too late
-	return x
+	return &logv1.Extra{
+		ExpiryMs:   x.ExpiryMs,
+		AtMostOnce: x.AtMostOnce,
+		Webhook:    x.Webhook,
+		WindowMs:   x.WindowMs,
+		Priority:   x.Priority,
+		Retention:  x.Retention,
+		Key:        x.Key,
+		Reporting:  x.Reporting,
+	}
 }
 
 // Header has the few fields of a timer's Extra that each delivery needs. They are read without decoding the message.
@@ -267,7 +272,8 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 	switch {
 	case x.Paused || x.Frozen || x.LeftMs != 0 || x.PausedMs != 0,
 		x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.Event != nil,
-		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0:
+		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0,
+		x.FirstCreatedMs != 0 || x.Sent != nil || x.AwaitsAnswer || x.Purged != nil:
 		return invalid("extra", "it has fields that a schedule cannot set")
 	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs && !ended:
 		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)
@@ -295,7 +301,7 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 	}
 	r := x.Repeat
 	switch {
-	case r.Fired != 0 || r.BacklogMs != 0 || r.ImportedBackoff:
+	case r.Fired != 0 || r.BacklogMs != 0 || r.ImportedBackoff || r.FireAfterwards:
 		return invalid("repeat", "it has fields that a schedule cannot set")
 	case r.TickMs < minDueMillis || r.TickMs > m.DueMs:
 		return invalid("repeat", "its due time %d is after %d, or before the year 1", r.TickMs, m.DueMs)

@@ -6,6 +6,7 @@ import (
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
@@ -34,6 +35,15 @@ func setImported(s *logv1.Schedule, r *carillonv1.ScheduleRequest) error {
 		Fired:    state.Fired + state.DeadRuns, // the log counts all runs
 		DeadRuns: state.DeadRuns,
 		Backoff:  state.Backoff,
+	}
+	if origin := state.Origin; origin != nil {
+		first.check(checkOrigin(origin))
+		s.Imported.Event = &logv1.Event{
+			Id:        origin.Id,
+			CreatedMs: first.millis(ceilMillis("imported.origin.created", origin.Created)),
+			DueMs:     first.millis(ceilMillis("imported.origin.due", origin.Due)),
+			Early:     origin.Extra,
+		}
 	}
 	if skipped := state.Skipped; skipped != nil {
 		s.Imported.Skipped = &logv1.Skipped{
@@ -74,6 +84,34 @@ func checkImportedFields(r *carillonv1.ScheduleRequest) error {
 	first.forbid("imported.rule_due", state.RuleDue != nil && !(recurs && state.Placed), "only with a repeat, and placed")
 	first.forbid("imported.backoff", state.Backoff && !recurs, "only with a repeat")
 	return first.err
+}
+
+func checkOrigin(origin *carillonv1.RunOrigin) error {
+	switch {
+	case origin.Created == nil:
+		return errUnset("imported.origin.created", "a timestamp")
+	case origin.Due == nil:
+		return errUnset("imported.origin.due", "a timestamp")
+	case origin.Id != "":
+		if err := CheckName("imported.origin.id", origin.Id, raftfsm.MaxIDBytes); err != nil {
+			return err
+		}
+	}
+	return checkNoUnknownFields(origin)
+}
+
+// runOrigin is what an export must carry of a timer's present run; nil if the timer's other fields tell that.
+func runOrigin(record *raftfsm.Record) *carillonv1.RunOrigin {
+	event := record.KeptEvent()
+	if event == nil {
+		return nil
+	}
+	return &carillonv1.RunOrigin{
+		Id:      event.Id,
+		Created: Timestamp(event.CreatedMs),
+		Due:     Timestamp(event.DueMs),
+		Extra:   event.Early,
+	}
 }
 
 func checkImportedCounts(state *carillonv1.ImportedState, repeat *carillonv1.Repeat) error {

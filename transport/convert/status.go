@@ -84,6 +84,7 @@ func wholeStatus(s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 		status.Finished = Timestamp(s.FinishedAt)
 		return status
 	}
+	status.Origin = runOrigin(record)
 	if !record.Extra.GetPaused() {
 		status.NextDue = Timestamp(record.NextDue)
 	} else if record.Attempt > 0 && !record.Extra.GetFrozen() {

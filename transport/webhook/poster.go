@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -241,7 +242,7 @@ func (p *Poster) start(h *host, d executor.Delivery) {
 		host:       h,
 		atMostOnce: d.Record.Extra.GetAtMostOnce(),
 		id:         messageID(d.Record.Namespace, event),
-		due:        event.DueMs,
+		due:        raftfsm.EventTime(event),
 	}
 	p.payloadBytes += (len(d.Record.Payload) - p.payloadBytes) / payloadSmoothing
 	if p.stopping && !j.atMostOnce { // it was taken while the stop began

@@ -108,6 +108,9 @@ func refuseAboveLevel(level uint32, commands []*raftfsm.Command, outcomes []tran
 		if ack := command.GetComplete(); ack != nil && level < raftfsm.ReportingLevel {
 			ack.Note = "" // no timer keeps its runs yet, and the ack must count
 		}
+		if imported := command.GetSchedule().GetImported(); imported != nil && level < raftfsm.EventLevel {
+			imported.Event = nil // an import must work during an upgrade; the run gets a new key
+		}
 		if field, value := raftfsm.Above(level, command); field != "" {
 			outcomes[i].Err = apierr.InvalidBecause(field, value, directory.NeedsUpgrade)
 		}

@@ -17,8 +17,10 @@ var jsonFields = map[reflect.Type]string{
 		namespace id state? due local? local_due? bound? rule_due? next_due? retry_due? time_left? frozen?
 		queue? webhook? payload? payload_base64? content_type? headers? labels? repeat? fired? dead_runs? skipped?
 		retry? window? expiry? at_most_once? priority? key? keep_runs? succeed_within? notify? revision? attempt
-		created? finished? last_error? retrying? failing? missed? failures_in_a_row? last_success? last_failure?
+		created? origin? finished? last_error? retrying? failing? missed? failures_in_a_row? last_success? last_failure?
 		last_failure_error? recent_outcomes? shard`,
+
+	reflect.TypeFor[client.RunOrigin](): `id? created due extra?`,
 
 	reflect.TypeFor[client.Missed](): `due at reason`,
 
