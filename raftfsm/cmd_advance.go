@@ -1,6 +1,11 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	"strconv"
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
 
 // All methods here are called with mu held.
 
@@ -33,9 +38,14 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 	if repeat.MaxCount > 0 {
 		spawn = spawn[:min(int64(len(spawn)), max(0, repeat.MaxCount-repeat.Fired))]
 	}
+	present := e.event()
 	repeat.Fired += int64(len(spawn))
 	for _, due := range spawn {
-		f.spawn(t, e, due, n)
+		run := present
+		if due != EventTime(present) {
+			run = &logv1.Event{Id: t.id, CreatedMs: e.body.created, DueMs: due}
+		}
+		f.spawn(t, e, run, n)
 	}
 	return f.moveToNextRun(t, e, n, life{})
 }
@@ -59,19 +69,17 @@ func (e *edit) validSpawn(id string, spawn []int64) *Result {
 	return nil
 }
 
-// spawn makes a timer of one due time. If there is one already, this due time has had its own. n is where the
-// recurring timer goes on.
-func (f *FSM) spawn(parent *target, e *edit, due int64, n *logv1.Next) {
-	s := f.s
-	id, refused := childID(parent.id, due)
-	if refused != nil {
-		return // the schedule was checked with the longest
-	}
-	t := s.find(parent.namespace, id)
-	if t.pending {
+// spawn makes a timer of one run, unless that has one already. n is where the recurring timer goes on.
+func (f *FSM) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Next) {
+	s, due := f.s, EventTime(run)
+	t, free := s.placeForRun(parent, run)
+	if !free {
 		return
 	}
 	x := e.body.settings()
+	if s.level >= EventLevel { // the run may become a timer a second time, after a restore
+		x.Event = storedEvent(run, ownEvent(t.id, s.now(), due, nil))
+	}
 	x.WindowMs = 0 // it is used up
 	s.markRunOf(x, parent, e)
 	if !e.lasts(n) {
@@ -83,8 +91,31 @@ func (f *FSM) spawn(parent *target, e *edit, due int64, n *logv1.Next) {
 		x.LateLimitMs = limit + e.body.due - e.extra.Repeat.TickMs
 	}
 	b := e.body
-	b.id, b.due, b.created, b.lastError, b.extra = id, due, s.now(), "", encodeExtra(x)
+	b.id, b.due, b.created, b.lastError, b.extra = t.id, due, s.now(), "", encodeExtra(x)
 	f.addLike(&t, e, &b, x, due)
+}
+
+// placeForRun finds the ID under which a run becomes a timer; it is not free if the run is that timer already.
+//
+// Another timer may have the run's usual ID: a client's own, or a run of the recurring timer whose ID differs only in
+// its braces. The due time then gets leading zeros, so that it reads as the same number. If the ID has no room for
+// them, a later time stands in.
+func (s *state) placeForRun(parent *target, run *logv1.Event) (t target, free bool) {
+	prefix, ok := RunIDPrefix(parent.id)
+	if !ok {
+		return target{}, false // the schedule was checked with the longest
+	}
+	due := EventTime(run)
+	for taken := 0; ; taken++ {
+		id := prefix + strings.Repeat("0", taken) + strconv.FormatInt(due, 10)
+		if len(id) > MaxIDBytes {
+			id = prefix + strconv.FormatInt(due+int64(taken), 10)
+		}
+		t = s.find(parent.namespace, id)
+		if !t.pending || s.level < EventLevel || sameRun(s.edit(&t).event(), run) {
+			return t, !t.pending
+		}
+	}
 }
 
 // addLike adds a timer that shares the target, policy, and content type of another. It is due at the time of its body.

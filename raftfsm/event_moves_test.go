@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -168,5 +169,60 @@ func TestAnImportedRunKeepsItsKey(t *testing.T) {
 		if got := w.deliver("a"); got.RunID() != hashRun(w.now-1000-2*hour, w.now-1000-hour, 0) || got.Event().Id != "a" {
 			t.Errorf("its event is %v", got.Event())
 		}
+	}
+}
+
+func spawning(id string, every int64) *Command {
+	c := applyOf(id, 0, &logv1.Repeat{EveryMs: every})
+	withOverlapAllow(c.GetSchedule())
+	return c
+}
+
+// spawnRun lets the next run of a recurring timer with overlap allow become a timer.
+func (w *flight) spawnRun(id string) {
+	w.now = max(w.now, w.describe(id).NextDue)
+	w.fire(id)
+	w.land(0)
+}
+
+// The schedules a and {a} name their runs alike. One of them counted its runs and delivered none.
+func TestNoIDSwallowsARun(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"a", strings.Repeat("a", MaxIDBytes-len("{}@253402300799999"))} {
+		w := newFlight(t, 0)
+		w.do(spawning(name, hour))
+		w.do(spawning("{"+name+"}", hour))
+		due := w.describe(name).NextDue
+		for _, zeros := range []string{"", "00"} {
+			w.do(schedule(fmt.Sprint("{", name, "}@", zeros, due), due+hour))
+		}
+		w.spawnRun(name)
+		w.spawnRun("{" + name + "}")
+		runs := map[string]int64{}
+		for _, timer := range w.f.List(ListQuery{}).Timers {
+			if of := timer.Record.Extra.GetRunOf(); of != nil && timer.Record.Due == due {
+				runs[of.Id] = timer.Record.RunID()
+			}
+		}
+		if len(runs) != 2 || runs[name] == runs["{"+name+"}"] {
+			t.Errorf("an ID of %d bytes: the run IDs are %v", len(name), runs)
+		}
+	}
+}
+
+// After a restore, a run becomes a timer a second time, and later than at first.
+func TestARunThatBecomesATimerAgainKeepsItsKey(t *testing.T) {
+	t.Parallel()
+	var keys []string
+	for _, late := range []int64{0, 5000} {
+		w := newFlight(t, 0)
+		w.do(spawning("a", hour))
+		due := w.describe("a").NextDue
+		w.now = due + late
+		w.spawnRun("a")
+		keys = append(keys, keyOf(w.deliver(fmt.Sprint("{a}@", due))))
+	}
+	if keys[0] != keys[1] {
+		t.Errorf("the keys are %q", keys)
 	}
 }
