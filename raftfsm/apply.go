@@ -149,7 +149,10 @@ func (f *FSM) applyFound(epoch uint64, c *command) Result {
 	case *logv1.Undo:
 		r = f.undo(&t, c, m)
 	}
-	if paused && c.keepsJobPause() {
+	switch {
+	case f.s.level >= ownChangesLevel && c.firesNothing():
+		f.s.keepUndoable(&t)
+	case paused && c.keepsJobPause():
 		f.s.refreshPauseCopy(&t)
 	}
 	if unlocked {

@@ -58,14 +58,15 @@ func (e *edit) monitored(t *target) monitored {
 
 // putHealth writes a timer of which only the health has changed. Its delivery, and the undo of a job, stay valid.
 func (f *FSM) putHealth(t *target, e *edit) {
-	if !e.extra.Paused {
+	if e.extra.Paused {
+		f.put(t, e)
+	} else {
 		f.putUnderToken(t, e)
-		f.s.refreshMoveCopy(t)
-		return
 	}
-	f.put(t, e)
-	f.s.refreshPauseCopy(t)
-	f.s.refreshMoveCopy(t)
+	if e.extra.Paused && f.s.level < ownChangesLevel {
+		f.s.refreshPauseCopy(t)
+	}
+	f.s.keepUndoable(t)
 }
 
 // markRunOf makes the settings of a recurring timer those of one of its runs, which has no history beyond itself.

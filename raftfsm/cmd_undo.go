@@ -143,15 +143,30 @@ func (s *state) refreshPauseCopy(was *target) {
 	s.replace(&kept, &e.record, &e.body)
 }
 
-// refreshMoveCopy keeps a job's move undoable when only the timer's health has changed, which gave it the latest
-// revision. The target is the timer as it was before.
-func (s *state) refreshMoveCopy(was *target) {
-	kept := s.copyAt(was, was.record.revision)
-	if !kept.pending {
+// ownChangesLevel is the feature level from which no change that the cluster makes by itself stands in the way of an
+// undo. Below it, that holds only for the health of a timer that a job has moved or paused.
+const ownChangesLevel = 5
+
+// firesNothing says that the command is the cluster's own, and starts no run: it re-arms a timer, corrects its due time,
+// or skips runs.
+func (c *command) firesNothing() bool {
+	m, ok := c.message.(*logv1.Advance)
+	return ok && len(m.SpawnMs) == 0
+}
+
+// keepUndoable is called after the cluster has changed a timer without firing it. An undo would take the timer's new
+// revision for a client's change, so the copy of the last job gets it too. The target is the timer as it was before.
+func (s *state) keepUndoable(was *target) {
+	if !was.pending || s.receipts.count == 0 {
 		return
 	}
-	if e := s.edit(&kept); !e.extra.Before.Resumed && e.extra.Before.Key == "" {
-		s.refile(&kept, e, s.revision)
+	t, kept := s.find(was.namespace, was.id), s.copyAt(was, was.record.revision)
+	if !t.pending || !kept.pending || t.record.revision == was.record.revision {
+		return
+	}
+	e := s.edit(&kept)
+	if before := e.extra.Before; s.level >= ownChangesLevel || !before.Resumed && before.Key == "" {
+		s.refile(&kept, e, t.record.revision)
 		s.replace(&kept, &e.record, &e.body)
 	}
 }
@@ -194,7 +209,7 @@ func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 		s.refile(t, e, s.revise())
 		f.add(t, &e.record, &e.body)
 	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
-		if !before.GetResumed() && before.GetKey() == "" {
+		if before.GetKey() == "" && (!before.GetResumed() || s.level >= ownChangesLevel) {
 			f.keepHealth(t, e)
 		}
 		f.putBack(t, e, before.GetKey())

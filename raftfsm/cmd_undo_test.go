@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -113,4 +115,55 @@ func TestUndoOfMovesOutlastsAMiss(t *testing.T) {
 	}
 	w.attempt("a", "done")
 	w.expectNotices("after its success", "recovered")
+}
+
+// Re-arming gave a timer a new revision, so an undo took it for changed by a client. The run that a job had moved was gone.
+func TestUndoOutlastsWhatTheClusterDoesByItself(t *testing.T) {
+	t.Parallel()
+	for name, s := range map[string]struct {
+		jobs   []*Command
+		paused bool
+		// misfires lets the run be dropped as too late; otherwise its day becomes a holiday.
+		misfires bool
+	}{
+		"moved":                  {},
+		"moved while paused":     {paused: true},
+		"moved, paused, resumed": {jobs: []*Command{pauseTimer("a", false), resumeOf("a")}},
+		"moved, too late":        {misfires: true},
+	} {
+		w, h := newHolidayFlight(t)
+		timer := declared(daily(w.now + day))
+		timer.GetSchedule().Extra.Repeat.Misfire = misfireNone
+		w.do(timer)
+		want := w.stored().Due
+		if s.paused {
+			w.do(pauseTimer("a", false))
+		}
+		moved := want + 3*day
+		if s.misfires {
+			moved = w.now - hour
+		}
+		jobs := append([]*Command{reschedule("a", moved)}, s.jobs...)
+		for i, c := range jobs {
+			w.do(forJob(fmt.Sprint("job-", i), c))
+		}
+		revision := w.stored().Revision
+		if s.misfires {
+			w.spawnRun("a")
+		} else {
+			h.from, h.to = moved, moved+day
+			w.rearm()
+		}
+		if w.stored().Revision == revision {
+			t.Fatalf("%s: the cluster has not changed the timer", name)
+		}
+		for i := range slices.Backward(jobs) {
+			if r := w.do(undoOf(fmt.Sprint("job-", i), "a")); r.Code != OK {
+				t.Errorf("%s: the undo of job %d answers %+v", name, i, r)
+			}
+		}
+		if got := w.stored(); got.Due != want || got.Extra.Paused != s.paused {
+			t.Errorf("%s: it is due %d ms after its time; paused: %v", name, got.Due-want, got.Extra.Paused)
+		}
+	}
 }
