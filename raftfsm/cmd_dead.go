@@ -128,6 +128,7 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	if x.Health != nil {
 		reviveNotices(x.Health)
 	}
+	s.dropReceipt(&t)
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
 	r := f.addLike(&t, e, &b, x, s.now())

@@ -188,6 +188,8 @@ func (f *FSM) open(m *logv1.Gate) Result {
 		return Result{Code: StaleEpoch, Detail: "tokens would not grow under this epoch"}
 	case o.Adopting:
 		o.copy = 0 // restores count by themselves
+	default:
+		f.restartDeadlines()
 	}
 	o.Closed, o.Adopting, o.sequence = false, false, 0
 	s.revision = max(s.revision, m.Revision)

@@ -94,16 +94,13 @@ func (f *FSM) recordKeyUse(m *logv1.KeyUse) Result {
 	if m.AtMs <= 0 || len(m.Queue) > MaxQueueBytes {
 		return *invalid("key_use", "at %d in a queue of %d bytes; expected an instant and a queue name", m.AtMs, len(m.Queue))
 	}
-	namespace := keyUseNamespace(space(m.Namespace), m.Queue)
-	if earlier := s.find(namespace, m.Key); earlier.pending {
-		s.remove(&earlier)
-	}
-	extra := &logv1.Extra{KeyUsedMs: m.AtMs}
-	p := profile{namespace: namespace, queue: "-", retry: policyOf(nil)}
-	p.mark(extra)
-	s.accepted++
-	r := record{nextDue: m.UntilMs, accepted: s.accepted, revision: s.revise(), profile: s.table.intern(s.seed, &p)}
-	t := s.find(namespace, m.Key)
-	s.insert(&t, &r, &body{id: m.Key, due: m.UntilMs, created: m.AtMs, extra: encodeExtra(extra)})
+	s.keepAside(aside{
+		namespace: keyUseNamespace(space(m.Namespace), m.Queue),
+		id:        m.Key,
+		extra:     &logv1.Extra{KeyUsedMs: m.AtMs},
+		revision:  s.revise(),
+		since:     m.AtMs,
+		until:     m.UntilMs,
+	})
 	return Result{Revision: s.revision}
 }

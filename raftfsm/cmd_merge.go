@@ -29,6 +29,7 @@ func (f *FSM) merge(c *command, m *logv1.Merge) Result {
 	if x := timer.Extra; x != nil { // no token of the backup's cluster may settle the timer here
 		x.OutRevision = 0
 		endRevision(x)
+		f.recordReturn(&target{}, &edit{extra: x})
 	}
 	r, b := s.stored(m.Record)
 	s.accepted++
@@ -38,6 +39,7 @@ func (f *FSM) merge(c *command, m *logv1.Merge) Result {
 		b.id = letterKey(r.revision, 1)
 	}
 	t := s.find(timer.Namespace, b.id)
+	s.dropReceipt(&t)
 	f.add(&t, &r, &b)
 	return Result{Revision: r.revision, Due: r.nextDue}
 }

@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -39,6 +41,40 @@ func (f *FSM) recordResume(t *target, e *edit) {
 	if e.hasDeadline() {
 		health := e.monitored(t).health
 		health.AwaitedMs, health.ResumedMs = 0, f.s.now()
+	}
+}
+
+// recoveryLevel is the feature level from which an undo, a merge and a restore count as a resume for the deadline, and
+// take the receipt of the timer away. From that level on a merge also knows what has become of a dead letter.
+const recoveryLevel = 5
+
+// recordReturn is recordResume for a timer that an undo or a backup brings back, perhaps long after its due time.
+func (f *FSM) recordReturn(t *target, e *edit) {
+	if f.s.level >= recoveryLevel && e.extra.Dead == nil {
+		f.recordResume(t, e)
+	}
+}
+
+// restartDeadlines is recordReturn for all timers of a restore, when their shard opens. They keep their revisions.
+func (f *FSM) restartDeadlines() {
+	s := f.s
+	if s.level < recoveryLevel {
+		return
+	}
+	var slots []uint32
+	for _, deadlines := range s.deadlines {
+		slots = slices.AppendSeq(slots, maps.Keys(deadlines.places))
+	}
+	for _, slot := range slots { // each changes only itself, so their order does not matter
+		t := target{slot: slot, pending: true, record: s.table.at(slot)}
+		if d, _ := s.table.deadlineOf(&t.record); d.since >= s.now() {
+			continue
+		}
+		e := s.edit(&t)
+		f.recordResume(&t, e)
+		e.body.extra = encodeExtra(e.extra)
+		e.record.profile = s.table.intern(s.seed, &e.profile)
+		s.replace(&t, &e.record, &e.body)
 	}
 }
 

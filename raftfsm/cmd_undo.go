@@ -172,13 +172,14 @@ func (s *state) keepUndoable(was *target) {
 }
 
 // keepHealth gives the copy that an undo puts back the health that its timer has now: a miss and its notice cannot be
-// taken back. The undo of a pause is a resume, from which the deadline counts.
+// taken back. The deadline counts from the undo.
 func (f *FSM) keepHealth(t *target, kept *edit) {
 	present := f.s.edit(t).extra
 	kept.extra.Health = present.Health
 	if present.Paused && !kept.extra.Paused {
 		f.recordResume(t, kept)
 	}
+	f.recordReturn(t, kept)
 }
 
 // revisionMayBeInFlight says that a consumer may have the target's present revision. Unlike mayBeInFlight it is not
@@ -206,6 +207,8 @@ func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 	}
 	switch {
 	case before.GetCancelled() && !t.pending:
+		f.recordReturn(t, e)
+		s.dropReceipt(t)
 		s.refile(t, e, s.revise())
 		f.add(t, &e.record, &e.body)
 	case t.pending && t.record.revision == kept.record.revision && !m.Firing:

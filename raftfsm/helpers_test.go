@@ -55,7 +55,7 @@ func (r *recorder) checkArmed(f *FSM) error {
 		record := f.Record(slot)
 		op, ok := r.armed[slot]
 		parked := record != nil && (record.Extra.GetPaused() || record.Extra.GetDead() != nil || record.Extra.GetReceipt() != nil ||
-			record.Extra.GetBefore() != nil || record.Extra.GetKeyUsedMs() != 0 || f.Ownership().Closed)
+			isAside(record.Extra) || f.Ownership().Closed)
 		if (record != nil && !parked) != ok {
 			return fmt.Errorf("slot %d: record %v, armed %v", slot, record, ok)
 		}

@@ -287,7 +287,7 @@ func (d *restoring) record(m *logv1.Record) error {
 // validStored checks what the indexes assume of a record.
 func validStored(c *logv1.Schedule) *Result {
 	namespace := c.Namespace
-	if (c.Extra.GetBefore() != nil || c.Extra.GetKeyUsedMs() != 0) && strings.HasPrefix(namespace, receiptMark) {
+	if isAside(c.Extra) && strings.HasPrefix(namespace, receiptMark) {
 		namespace = tenantOf(namespace)
 	} else if c.Extra.GetDead() != nil {
 		var ok bool

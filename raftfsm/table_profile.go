@@ -18,7 +18,7 @@ type profile struct {
 // mark notes what the extra part of a timer means for it.
 func (p *profile) mark(x *logv1.Extra) {
 	p.extra = x.SizeVT() > 0
-	p.parked = x.GetPaused() || x.GetDead() != nil || x.GetReceipt() != nil || x.GetBefore() != nil || x.GetKeyUsedMs() != 0
+	p.parked = x.GetPaused() || x.GetDead() != nil || x.GetReceipt() != nil || isAside(x)
 }
 
 // isDead says that it is one of dead letters.

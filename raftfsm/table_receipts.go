@@ -139,24 +139,62 @@ func retentionOf(extra []byte) *logv1.Retention {
 func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
 	it := s.finishedAt(seq)
 	namespace := receiptMark + it.namespace
-	if earlier := s.find(namespace, it.id); earlier.pending {
-		s.remove(&earlier)
-	}
 	if keep == nil {
+		s.dropAside(namespace, it.id)
 		return
 	}
-	x, p := &logv1.Extra{Receipt: finishedMessage(0, it)}, profile{namespace: namespace, queue: "-", retry: policyOf(nil)}
-	p.mark(x)
-	s.accepted++
-	t, r := s.find(namespace, it.id), record{
-		nextDue:  it.at + keep.Ms,
-		accepted: s.accepted,
-		revision: it.revision,
-		profile:  s.table.intern(s.seed, &p),
-	}
-	s.insert(&t, &r, &body{id: it.id, due: r.nextDue, created: it.at, extra: encodeExtra(x)})
+	s.keepAside(aside{
+		namespace: namespace,
+		id:        it.id,
+		extra:     &logv1.Extra{Receipt: finishedMessage(0, it)},
+		revision:  it.revision,
+		since:     it.at,
+		until:     it.at + keep.Ms,
+	})
+	s.trimReceipts(namespace, keep)
+}
+
+// trimReceipts drops the oldest of a namespace that are beyond the limits of a retention.
+func (s *state) trimReceipts(namespace string, keep *logv1.Retention) {
 	overLimit := func(kept Usage, _ int64) bool { return kept.Timers > keep.Count || kept.Bytes > keep.Bytes }
 	s.dropReceipts(namespace, expireBase, overLimit)
+}
+
+// aside is a record without a payload that lies among the receipts, and goes as they do.
+type aside struct {
+	namespace, id string
+	extra         *logv1.Extra
+	revision      uint64
+	since, until  int64
+}
+
+// isAside says that an extra part is that of a record among the receipts which is no receipt itself.
+func isAside(x *logv1.Extra) bool {
+	return x.GetBefore() != nil || x.GetKeyUsedMs() != 0 || x.GetAwaitsAnswer() || x.GetPurged() != nil
+}
+
+// keepAside puts such a record in the place of the one with its ID.
+func (s *state) keepAside(a aside) {
+	s.dropAside(a.namespace, a.id)
+	p := profile{namespace: a.namespace, queue: "-", retry: policyOf(nil)}
+	p.mark(a.extra)
+	s.accepted++
+	r := record{nextDue: a.until, accepted: s.accepted, revision: a.revision, profile: s.table.intern(s.seed, &p)}
+	t := s.find(a.namespace, a.id)
+	s.insert(&t, &r, &body{id: a.id, due: a.until, created: a.since, extra: encodeExtra(a.extra)})
+}
+
+func (s *state) dropAside(namespace, id string) {
+	if t := s.find(namespace, id); t.pending {
+		s.remove(&t)
+	}
+}
+
+// dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.
+func (s *state) dropReceipt(t *target) {
+	if s.level >= recoveryLevel && s.receipts.count > 0 {
+		s.dropAside(receiptMark+t.namespace, t.id)
+	}
 }
 
 // receipt is how a timer ended, by its receipt; nil if there is none.
