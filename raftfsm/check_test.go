@@ -133,7 +133,7 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		return fmt.Errorf("its profile says extra %v, parked %v, its blob %v, %v", p.extra, p.parked, want.extra, want.parked)
 	case !bytes.Equal(encodeExtra(x), c.extra):
 		return errors.New("its extra part is not in the one form")
-	case (x.GetBefore() != nil || x.GetReceipt() != nil || x.GetKeyUsedMs() != 0) != p.isReceipt():
+	case (isAside(x) || x.GetReceipt() != nil) != p.isReceipt():
 		return errors.New("it is a receipt or a job's copy, or lies among them, but not both")
 	case x.GetTokenRevision() >= r.revision || p.parked && (glance.slack != 0 || glance.tokenRevision != 0):
 		return errors.New("it has a slack or a token revision that is not of this revision")

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -128,6 +129,9 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	if x.Health != nil {
 		reviveNotices(x.Health)
 	}
+	if s.level >= recoveryLevel {
+		x.FirstCreatedMs = e.firstCreated()
+	}
 	s.dropReceipt(&t)
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
@@ -144,7 +148,14 @@ func (e *edit) redrivenID() (string, *Result) {
 	return e.extra.Dead.GetId(), nil
 }
 
-func (f *FSM) purgeOne(letter *target, _ string) Result {
+// firstCreated is when the timer of a dead letter was created, before any redrive. With the ID that a redrive gives, it
+// tells the letter and all that becomes of it from other timers of that ID.
+func (e *edit) firstCreated() int64 { return cmp.Or(e.extra.FirstCreatedMs, e.body.created) }
+
+func (f *FSM) purgeOne(letter *target, namespace string) Result {
+	if f.s.level >= recoveryLevel {
+		f.s.rememberPurge(namespace, f.s.edit(letter))
+	}
 	f.s.remove(letter)
 	return Result{Revision: f.s.revise()}
 }
@@ -198,7 +209,7 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	if child {
 		s.markRunOf(x, t, e)
 	} else {
-		x.Health, x.RunOf = e.extra.Health, e.extra.RunOf
+		x.Health, x.RunOf, x.FirstCreatedMs = e.extra.Health, e.extra.RunOf, e.extra.FirstCreatedMs
 	}
 	b := e.body
 	b.id, b.extra = key, encodeExtra(x)

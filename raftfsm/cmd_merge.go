@@ -1,14 +1,17 @@
 package raftfsm
 
 import (
+	"cmp"
 	"math"
+	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
 // A merge adds the timers of a backup to a shard that is in use. The backup is older than whatever the shard knows
 // about a timer, so the shard wins: a timer that exists stays as it is, and one that has ended since the backup stays
-// ended for as long as the shard remembers that. A Merge that comes twice therefore adds nothing the second time.
+// ended for as long as the shard remembers that. So does a dead letter that was redriven or purged.
+// A Merge that comes twice therefore adds nothing the second time.
 //
 // All methods here are called with mu held.
 
@@ -65,55 +68,119 @@ func validMerge(c *command, m *logv1.Merge) *Result {
 
 // mergeDecided is the result of a merge that changes nothing; nil if it does.
 func (s *state) mergeDecided(c *command, m *logv1.Merge) *Result {
-	if dead := m.Record.Timer.Extra.GetDead(); dead != nil {
-		same := func(letter *body, d *logv1.Dead) bool {
-			return d.AtMs == dead.AtMs && letter.due == m.Record.Timer.DueMs && letter.created == m.Record.CreatedMs
-		}
-		if s.hasLetter(c, same) {
-			return &Result{Code: AlreadyExists}
-		}
+	fate := s.fateOfTimer
+	if m.Record.Timer.Extra.GetDead() != nil {
+		fate = s.fateOfLetter
+	}
+	switch state := fate(c, m); {
+	case state == unknownFate, state == Cancelled && m.IncludeCancelled:
 		return nil
+	case state == Pending:
+		return &Result{Code: AlreadyExists}
+	default:
+		return &Result{Code: NotPending, State: state, Detail: state.String()}
 	}
-	t := s.findHash(c.namespace, c.id, c.hash)
-	if t.pending {
-		return &Result{Code: AlreadyExists, Revision: t.record.revision}
-	}
-	state, ended := s.endedSince(c, &t, m)
-	if !ended || state == Cancelled && m.IncludeCancelled {
-		return nil
-	}
-	return &Result{Code: NotPending, State: state, Detail: state.String()}
 }
 
-// endedSince says how a timer that is not pending has ended since the backup. An earlier end does not count: it is that
-// of an earlier timer with the same ID. The time of the backup comes from another node's clock, so the end of a timer
-// that was created with the backup's counts whenever it was.
-func (s *state) endedSince(c *command, t *target, m *logv1.Merge) (how State, ended bool) {
-	end := s.finishedItem(t)
-	if end == nil && s.receipts.count > 0 {
-		end = s.receipt(t.namespace, t.id)
+// unknownFate is that of a record of which the shard knows nothing since the backup.
+const unknownFate State = 0
+
+// fateOfTimer says what has become of a timer since the backup. An earlier end does not count: it is that of an earlier
+// timer with the same ID. The time of the backup comes from another node's clock, so the end of a timer that was created
+// with the backup's counts whenever it was.
+func (s *state) fateOfTimer(c *command, m *logv1.Merge) State {
+	t := s.findHash(c.namespace, c.id, c.hash)
+	if t.pending {
+		return Pending
 	}
-	if end != nil && (end.at >= m.TakenMs || end.created == m.Record.CreatedMs) {
-		return end.state, true
+	if end := s.finishedOrReceipt(&t); end != nil && (end.at >= m.TakenMs || end.created == m.Record.CreatedMs) {
+		return end.state
 	}
 	// Under a test clock only the comparison with the creation means something.
 	diedSince := func(letter *body, d *logv1.Dead) bool {
 		return !d.Child && d.AtMs > m.Record.CreatedMs && (d.AtMs >= m.TakenMs || letter.created == m.Record.CreatedMs)
 	}
-	return Dead, s.hasLetter(c, diedSince)
+	if s.hasLetter(c.namespace, c.id, diedSince) {
+		return Dead
+	}
+	return unknownFate
 }
 
-// hasLetter says whether one of the dead letters of a command's timer matches.
-func (s *state) hasLetter(c *command, match func(*body, *logv1.Dead) bool) bool {
+// fateOfLetter is fateOfTimer for a dead letter. It counts as pending while it is there, and as cancelled if it was
+// purged. If it was redriven, its fate is that of the timer which it became. Other timers of that ID do not count.
+func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
+	timer := m.Record.Timer
+	saved := &edit{body: body{due: timer.DueMs, created: m.Record.CreatedMs}, extra: timer.Extra}
+	same := func(letter *body, d *logv1.Dead) bool {
+		return d.AtMs == timer.Extra.Dead.AtMs && letter.due == saved.body.due && letter.created == saved.body.created
+	}
+	if s.hasLetter(c.namespace, c.id, same) {
+		return Pending
+	}
+	if s.level < recoveryLevel {
+		return unknownFate
+	}
+	t, first := s.find(c.namespace, saved.laterID()), saved.firstCreated()
+	diedAgain := func(letter *body, _ *logv1.Dead) bool { return letter.more().FirstCreatedMs == first }
+	switch end := s.finishedOrReceipt(&t); {
+	case t.pending && s.edit(&t).extra.FirstCreatedMs == first:
+		return Pending
+	case s.hasLetter(t.namespace, t.id, diedAgain):
+		return Dead
+	case slices.Contains(s.purged(t.namespace, t.id), first):
+		return Cancelled
+	case end != nil && end.known().firstCreated == first:
+		return end.state
+	}
+	return unknownFate
+}
+
+// laterID is the ID under which the shard remembers what has become of a dead letter.
+func (e *edit) laterID() string {
+	id, _ := e.redrivenID()
+	return cmp.Or(id, e.extra.Dead.Id) // a letter that cannot be redriven can still be purged
+}
+
+// purgedNamespace is where the purges of a namespace are remembered. No job has that name.
+func purgedNamespace(namespace string) string { return JobNamespace(namespace, "purged") }
+
+// purged returns the firstCreated of the dead letters that were purged under an ID lately.
+func (s *state) purged(namespace, id string) []int64 {
+	t := s.find(purgedNamespace(namespace), id)
+	if !t.pending || t.record.nextDue <= s.clock {
+		return nil
+	}
+	return s.edit(&t).extra.Purged
+}
+
+// rememberPurge keeps a dead letter from coming back for as long as the cancel of its timer would be remembered.
+func (s *state) rememberPurge(namespace string, letter *edit) {
+	id, retention := letter.laterID(), letter.extra.Retention
+	purged := append(s.purged(namespace, id), letter.firstCreated())
+	s.keepAside(aside{
+		namespace: purgedNamespace(namespace),
+		id:        id,
+		extra:     &logv1.Extra{Purged: purged[max(0, len(purged)-MaxRunLetters):]},
+		revision:  s.revise(),
+		since:     s.clock,
+		until:     s.clock + max(s.retention, retention.GetMs()),
+	})
+	if retention != nil {
+		s.trimReceipts(purgedNamespace(namespace), retention)
+	}
+}
+
+// hasLetter says whether one of the dead letters of a timer matches.
+func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) bool) bool {
 	if s.dead == 0 {
 		return false
 	}
-	namespace := deadNamespace(c.namespace)
-	for slot := s.letters.head(s.hash(namespace, c.id)); slot != noSlot; slot = s.letters.links[slot].next {
+	namespace = deadNamespace(namespace)
+	for slot := s.letters.head(s.hash(namespace, id)); slot != noSlot; slot = s.letters.links[slot].next {
 		r := s.table.at(slot)
 		letter := s.table.body(&r)
 		dead := letter.more().GetDead()
-		if s.table.namespace(&r) == namespace && dead.GetId() == c.id && match(&letter, dead) {
+		if s.table.namespace(&r) == namespace && dead.GetId() == id && match(&letter, dead) {
 			return true
 		}
 	}

@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -93,5 +95,66 @@ func TestWhatComesBackIsNotFinished(t *testing.T) {
 		w.do(oneShot(w.now, withRetention, withAttempts(1)))
 		story(w, func() { expectFinished(1) })
 		expectFinished(0)
+	}
+}
+
+// A dead letter that was redriven and acked came back with a merge, and its next redrive delivered it again.
+func TestMergeKnowsWhatBecameOfADeadLetter(t *testing.T) {
+	t.Parallel()
+	purgeAll := func(w *flight, _ string) { w.do(&Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{}}}) }
+	redrive := func(w *flight, _ string) { w.do(redriveAll()) }
+	ack := func(w *flight, id string) { w.attempt(id, "") }
+	die := func(w *flight, id string) { w.attempt(id, "!again") }
+	wait := func(w *flight, _ string) { w.now += day; w.failOver() }
+	for name, story := range map[string]struct {
+		steps []func(w *flight, id string)
+		code  Code
+		state State
+	}{
+		"still there":      {code: AlreadyExists},
+		"redriven":         {steps: []func(*flight, string){redrive, wait}, code: AlreadyExists},
+		"acked":            {steps: []func(*flight, string){redrive, wait, ack}, code: NotPending, state: Fired},
+		"acked a day ago":  {steps: []func(*flight, string){redrive, ack, wait}, code: NotPending, state: Fired},
+		"died again":       {steps: []func(*flight, string){redrive, die, wait}, code: NotPending, state: Dead},
+		"acked at last":    {steps: []func(*flight, string){redrive, die, redrive, ack}, code: NotPending, state: Fired},
+		"purged":           {steps: []func(*flight, string){purgeAll, wait}, code: NotPending, state: Cancelled},
+		"purged once more": {steps: []func(*flight, string){redrive, die, purgeAll}, code: NotPending, state: Cancelled},
+	} {
+		for _, recurs := range []bool{false, true} {
+			w := newFlight(t, 0)
+			timer, id := oneShot(w.now, withRetention, withAttempts(1)), "a"
+			if recurs {
+				timer = declared(&logv1.Repeat{EveryMs: 30 * day}, withRetention, withAttempts(1))
+			}
+			if due := w.do(timer).Due; recurs {
+				id = fmt.Sprint("{a}@", due)
+			}
+			w.attempt("a", "!broken")
+			saved := mergesOf(t, w.replica)
+			letter := saved[slices.IndexFunc(saved, func(m *logv1.Merge) bool { return m.Record.Timer.Extra.Dead != nil })]
+			for _, step := range story.steps {
+				w.now += 10
+				step(w, id)
+			}
+			if got := w.do(mergeCommand(letter)); got.Code != story.code || got.State != story.state {
+				t.Errorf("%s, recurring %v: the merge answers %+v", name, recurs, got)
+			}
+			letter.IncludeCancelled = true
+			if got := w.do(mergeCommand(letter)); (got.Code == OK) != (story.state == Cancelled) {
+				t.Errorf("%s, recurring %v: with the cancelled ones, the merge answers %+v", name, recurs, got)
+			}
+		}
+	}
+}
+
+// After a total loss, the application may use the ID of a dead letter again before the merge.
+func TestAnotherTimerKeepsNoDeadLetterOut(t *testing.T) {
+	t.Parallel()
+	from, to := newestReplica(t), newestReplica(t)
+	settleNew(from, 1100, true)
+	settleNew(to, 2500, true)
+	settleNew(to, 2600, false)
+	if got := to.one(1, 3000, mergeCommand(mergesOf(t, from)[0])); got.Code != OK {
+		t.Errorf("the merge answers %+v", got)
 	}
 }

@@ -283,7 +283,7 @@ func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
 	}
 	if e != nil {
 		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
-		l.deadRuns, l.health = e.extra.Repeat.GetDeadRuns(), e.extra.Health
+		l.deadRuns, l.health, l.firstCreated = e.extra.Repeat.GetDeadRuns(), e.extra.Health, e.extra.FirstCreatedMs
 	}
 	f.s.finish(t, how, firing, l)
 	f.s.remove(t)
@@ -303,13 +303,10 @@ const knownEndLevel = 4
 // knownEnd says how a timer that is not pending has ended; nil if that is forgotten. It looks where Get looks, so that
 // a cancel never says "not found" of a timer that Get shows.
 func (s *state) knownEnd(t *target) *finishedItem {
-	it := s.finishedItem(t)
-	if it != nil || s.level < knownEndLevel {
-		return it
+	if s.level < knownEndLevel {
+		return s.finishedItem(t)
 	}
-	if s.receipts.count > 0 {
-		it = s.receipt(t.namespace, t.id)
-	}
+	it := s.finishedOrReceipt(t)
 	if it != nil || s.dead == 0 {
 		return it
 	}
@@ -318,6 +315,15 @@ func (s *state) knownEnd(t *target) *finishedItem {
 		return nil
 	}
 	return &finishedItem{state: Dead, revision: letter.Revision}
+}
+
+// finishedOrReceipt is finishedItem that also looks among the receipts.
+func (s *state) finishedOrReceipt(t *target) *finishedItem {
+	it := s.finishedItem(t)
+	if it == nil && s.receipts.count > 0 {
+		return s.receipt(t.namespace, t.id)
+	}
+	return it
 }
 
 // finishedItem returns a finished timer within the retention.

@@ -329,12 +329,13 @@ func checkFinished(m *logv1.Finished, revision uint64) error {
 func finishedFrom(m *logv1.Finished) *finishedItem {
 	failures := m.Failures[:min(len(m.Failures), maxFailures)]
 	l := life{
-		dispatched: m.HandedMs,
-		epoch:      m.Epoch,
-		fired:      m.Fired,
-		deadRuns:   m.DeadRuns,
-		failures:   failures,
-		health:     m.Health,
+		dispatched:   m.HandedMs,
+		epoch:        m.Epoch,
+		fired:        m.Fired,
+		deadRuns:     m.DeadRuns,
+		failures:     failures,
+		health:       m.Health,
+		firstCreated: m.FirstCreatedMs,
 	}
 	return &finishedItem{
 		namespace: m.Namespace,

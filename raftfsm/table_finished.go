@@ -67,6 +67,8 @@ type life struct {
 	failures []*logv1.Failure
 	// health is that of the timer at its end; nil if none was kept.
 	health *logv1.Health
+	// firstCreated is that of a timer which was redriven.
+	firstCreated int64
 }
 
 // maxFinishedFailureBytes is how much is kept of what each failed attempt of a finished timer said.
@@ -81,17 +83,29 @@ func (it *finishedItem) known() life {
 	epoch, b := cutUvarint(b)
 	fired, b := cutVarint(b)
 	x := decodeExtra(b)
-	l := life{epoch: epoch, fired: fired, deadRuns: x.GetRepeat().GetDeadRuns(), failures: x.GetFailures(), health: x.GetHealth()}
+	l := life{
+		epoch:        epoch,
+		fired:        fired,
+		deadRuns:     x.GetRepeat().GetDeadRuns(),
+		failures:     x.GetFailures(),
+		health:       x.GetHealth(),
+		firstCreated: x.GetFirstCreatedMs(),
+	}
 	if ago != 0 {
 		l.dispatched = it.at + 1 - ago
 	}
 	return l
 }
 
+// needsExtra says that the life has what only few have.
+func (l life) needsExtra() bool {
+	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0
+}
+
 // append writes the life of an item that ended at an instant; nothing if nothing is known. It is part of the state
 // hash.
 func (l life) append(b []byte, at int64) []byte {
-	if l.dispatched == 0 && l.epoch == 0 && l.fired == 0 && len(l.failures) == 0 && l.health == nil {
+	if l.dispatched == 0 && l.epoch == 0 && l.fired == 0 && !l.needsExtra() {
 		return b
 	}
 	ago := int64(0)
@@ -102,10 +116,10 @@ func (l life) append(b []byte, at int64) []byte {
 		}
 	}
 	b = binary.AppendVarint(binary.AppendUvarint(binary.AppendVarint(b, ago), l.epoch), l.fired)
-	if len(l.failures) == 0 && l.deadRuns == 0 && l.health == nil {
+	if !l.needsExtra() {
 		return b
 	}
-	x := &logv1.Extra{Health: l.health}
+	x := &logv1.Extra{Health: l.health, FirstCreatedMs: l.firstCreated}
 	if l.deadRuns > 0 {
 		x.Repeat = &logv1.Repeat{DeadRuns: l.deadRuns}
 	}
