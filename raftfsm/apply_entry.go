@@ -25,6 +25,8 @@ type command struct {
 	job       string
 	testClock int64
 	knownDue  *logv1.KnownDue
+	// ofJob says that it is a job's, also once job has been dealt with.
+	ofJob bool
 	// parts are the commands of an Atomic.
 	parts []command
 	// hash is the place of the timer in the indexes. If guessed, the timer may well be in slot guess.

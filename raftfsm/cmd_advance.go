@@ -34,6 +34,7 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 	}
 	f.skip(t, e, n)
 	f.recordAdvance(t, e, m)
+	n = s.withExtraRun(e, n)
 	repeat := e.extra.Repeat
 	if repeat.MaxCount > 0 {
 		spawn = spawn[:min(int64(len(spawn)), max(0, repeat.MaxCount-repeat.Fired))]

@@ -179,6 +179,7 @@ func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Resu
 			r.DeadRuns++
 		}
 		f.skip(t, e, n)
+		n = f.s.withExtraRun(e, n)
 		child = e.lasts(n)
 	}
 	f.bury(t, e, event, reason, child)

@@ -172,7 +172,7 @@ func keepProgress(r, old *logv1.Repeat) {
 	r.Fired, r.DeadRuns, r.Skipped = old.Fired, old.DeadRuns, old.Skipped
 	r.SinceMs, r.DisplacedMs = old.SinceMs, old.DisplacedMs
 	r.Armed, r.RewoundMs = old.Armed, old.RewoundMs
-	r.ImportedBackoff = old.ImportedBackoff
+	r.ImportedBackoff, r.FireAfterwards = old.ImportedBackoff, old.FireAfterwards
 }
 
 // ruleDifferences names the settings that differ among those which say when the runs are due.

@@ -37,7 +37,7 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	var out Result
 	f.reportInFlight(&t, m.Firing, &out)
 	if m.Now {
-		return f.fireNow(&t, e).with(out)
+		return f.fireNow(&t, e, c, m).with(out)
 	}
 	run, begun := e.event(), e.record.attempt > 0 || m.Firing && !e.extra.AtMostOnce
 	if r := e.extra.Repeat; r != nil {
@@ -64,26 +64,6 @@ func (r Result) with(out Result) Result {
 		r.Answer, r.inFlight = out.Answer, out.inFlight
 	}
 	return r
-}
-
-// fireNow makes a timer due at once; one that is due, and may be out, stays as it is. A recurring timer whose due time
-// is to come keeps it, and goes on at it.
-func (f *FSM) fireNow(t *target, e *edit) Result {
-	s := f.s
-	if e.extra.Paused {
-		return Result{Code: IsPaused, Revision: e.record.revision, Detail: revisionText(e.record.revision)}
-	}
-	if e.record.nextDue <= s.now() {
-		return Result{Revision: e.record.revision, Due: e.record.nextDue}
-	}
-	run, due := e.event(), min(e.body.due, s.now())
-	isExtra := e.extra.Repeat != nil && !e.hasFailed() && !e.hasMovedRun(s.now())
-	s.accept(e, s.now())
-	e.body.due = due
-	if !isExtra {
-		s.keepEvent(e, run)
-	}
-	return f.put(t, e)
 }
 
 func (f *FSM) pause(t *target, c *command, m *logv1.Pause) Result {

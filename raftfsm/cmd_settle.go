@@ -80,7 +80,7 @@ func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 	f.recordSuccess(t, e, m)
 	e.extra.Repeat.Fired++
 	f.skip(t, e, m.Next)
-	return f.moveToNextRun(t, e, m.Next, l)
+	return f.moveToNextRun(t, e, f.s.withExtraRun(e, m.Next), l)
 }
 
 // known refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.

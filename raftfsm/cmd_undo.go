@@ -28,7 +28,7 @@ func tenantOf(namespace string) string {
 
 func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
 	s, before, copies := f.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
-	c.job = ""
+	c.job, c.ofJob = "", true
 	t, id := s.find(c.namespace, c.id), c.id
 	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
 		t, before.Key = s.find(deadNamespace(c.namespace), m.Keys[0]), m.Keys[0]

@@ -53,6 +53,17 @@ const (
 	AnswerUnchanged
 )
 
+// Warning says that a command was applied, but not as its client may expect. The numbers travel between nodes.
+type Warning uint8
+
+// The warnings. A write that is repeated under its request ID has none.
+const (
+	// WarnFiresAfterwards: the extra run waits for the end of the present run.
+	WarnFiresAfterwards Warning = iota + 1
+	// WarnDueAlready: a run that waits for a consumer stands for the extra run.
+	WarnDueAlready
+)
+
 // Result is the outcome of one command. A field that does not concern the command is zero.
 type Result struct {
 	Code Code
@@ -60,6 +71,7 @@ type Result struct {
 	State State
 	// inFlight says that a delivery of the timer as it was is in flight; only the caller that waits is told.
 	inFlight bool
+	Warning  Warning
 	Revision uint64
 	// Due is the timer's next due time in Unix milliseconds (Schedule, Reschedule, Pause, Resume, Retry, Advance).
 	Due int64

@@ -113,7 +113,7 @@ func ResultsToProto(cmds []*Command, results []Result) *logv1.ResultList {
 }
 
 func resultToProto(kind resultKind, r *Result) *logv1.Result {
-	p := &logv1.Result{Code: uint32(r.Code), Revision: r.Revision, Detail: r.Detail, Key: r.Key}
+	p := &logv1.Result{Code: uint32(r.Code), Revision: r.Revision, Detail: r.Detail, Key: r.Key, Warning: uint32(r.Warning)}
 	p.DueMs, p.Answer = r.pack(kind)
 	for i := range r.Items {
 		p.Items = append(p.Items, resultToProto(timerResult, &r.Items[i]))
@@ -131,7 +131,7 @@ func ResultsFromProto(cmds []*Command, list *logv1.ResultList) []Result {
 }
 
 func resultFromProto(kind resultKind, p *logv1.Result) Result {
-	r := Result{Code: Code(p.Code), Revision: p.Revision, Detail: p.Detail, Key: p.Key}
+	r := Result{Code: Code(p.Code), Revision: p.Revision, Detail: p.Detail, Key: p.Key, Warning: Warning(p.Warning)}
 	r.unpack(kind, p.DueMs, p.Answer)
 	for _, item := range p.Items {
 		r.Items = append(r.Items, resultFromProto(timerResult, item))

@@ -195,5 +195,6 @@ func (t *timerService) FireNow(ctx context.Context, r *carillonv1.FireNowRequest
 		Due:              convert.Timestamp(result.Due),
 		Revision:         int64(result.Revision),
 		DeliveryUnderWay: convert.DeliveryInFlight(result),
+		Warnings:         convert.ResultWarnings(result),
 	}, nil
 }

@@ -174,6 +174,9 @@ func (h *history) dueText() string {
 		if intoWindow > 0 && repeat.TickMs != 0 && h.record.Extra.WindowMs > 0 {
 			parts = append(parts, formatDurationMillis(intoWindow)+" into its window")
 		}
+		if repeat.FireAfterwards {
+			parts = append(parts, "an extra run follows this one")
+		}
 	}
 	if h.awaitsDispatch() && h.record.Attempt == 0 && h.status.Returned == nil {
 		if late := h.lateText(max(h.record.NextDue, h.record.Created), h.until); late != "" {

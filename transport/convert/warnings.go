@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
@@ -26,6 +27,20 @@ func (w *Warnings) Add(text string) {
 	if text != "" {
 		*w = append(*w, text)
 	}
+}
+
+// resultWarnings are the texts of what a shard can warn of.
+var resultWarnings = map[raftfsm.Warning]string{
+	raftfsm.WarnFiresAfterwards: "the present run has not ended; one extra run follows it",
+	raftfsm.WarnDueAlready:      "a run is due already and waits for a consumer; it stands for the extra run",
+}
+
+// ResultWarnings returns the warnings of a shard about a command that it has applied.
+func ResultWarnings(r raftfsm.Result) Warnings {
+	if r.Warning == 0 {
+		return nil
+	}
+	return Warnings{resultWarnings[r.Warning]}
 }
 
 // timerWarnings returns the warnings about an accepted timer. For most timers it allocates nothing.

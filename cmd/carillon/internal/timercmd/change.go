@@ -165,8 +165,8 @@ func NewFireCommand() *cobra.Command {
 	return changeCommand(&cobra.Command{
 		Use:   "fire ID",
 		Short: "Make a pending timer fire now",
-		Long: `Make a pending timer fire now. A recurring timer gets one extra run, and keeps its schedule. A
-paused timer is refused.`,
+		Long: `Make a pending timer fire now. A timer that waits for a retry is retried now. A recurring timer gets
+one extra run, after the run that is under way, and keeps its schedule. A paused timer is refused.`,
 		Example: `  carillon fire report
   carillon fire order-42/expire --expected-revision 17`,
 	}, &x, func(ctx context.Context, c *client.Client, id string) (client.Scheduled, error) {
