@@ -21,10 +21,11 @@ type command struct {
 	namespace, id string
 	requestID     []byte
 	lock          uint64
-	// job, testClock and knownDue are those of the Command.
+	// job, testClock, knownDue and excepted are those of the Command.
 	job       string
 	testClock int64
 	knownDue  *logv1.KnownDue
+	excepted  *logv1.Excepted
 	// ofJob says that it is a job's, also once job has been dealt with.
 	ofJob bool
 	// parts are the commands of an Atomic.
@@ -77,7 +78,7 @@ func commandsOf(messages []*logv1.Command, into []command) []command {
 
 // of reads a message into a command that is empty.
 func (c *command) of(m *logv1.Command) {
-	c.job, c.testClock, c.knownDue = m.Job, m.TestClockMs, m.KnownDue
+	c.job, c.testClock, c.knownDue, c.excepted = m.Job, m.TestClockMs, m.KnownDue, m.Excepted
 	switch k := m.Kind.(type) {
 	case *logv1.Command_Schedule:
 		c.message = k.Schedule

@@ -37,7 +37,7 @@ func (f *FSM) declare(t *target, c *command, m *logv1.Schedule) Result {
 	case !t.pending && m.Apply.Ended:
 		return Result{Answer: AnswerEnded}
 	case !t.pending:
-		return Result{Revision: f.create(t, c, m), Due: m.DueMs, Answer: AnswerMade}
+		return Result{Revision: f.create(t, c, m), Due: m.DueMs, Answer: AnswerMade, Warning: firstRunWarning(m)}
 	}
 	e := s.edit(t)
 	queue, priority, key := e.profile.queue, e.extra.Priority, e.extra.Key
@@ -51,6 +51,7 @@ func (f *FSM) declare(t *target, c *command, m *logv1.Schedule) Result {
 	case countReached(repeat): // below level 4
 		r.Revision = f.end(t, e, Fired, false, life{}).Revision
 	default:
+		r.Warning = e.leaveExceptedDay(c.excepted, s.now())
 		rerouted := queue != e.profile.queue || priority != e.extra.Priority || key != e.extra.Key || repeat.Overlap == overlapAllow
 		waits := m.OutRevision != s.table.tokenRevision(&t.record)
 		notDue := e.extra.Paused || e.record.nextDue != t.record.nextDue || t.record.nextDue > s.now()+stillMillis

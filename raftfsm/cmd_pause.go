@@ -1,6 +1,10 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	"cmp"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
 
 // All methods here are called with mu held.
 
@@ -55,13 +59,14 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	e.renew()
 	e.extra.OutRevision = 0
 	s.keepLeft(e)
+	out.Warning = e.leaveExceptedDay(c.excepted, s.now())
 	return f.put(&t, e).with(out)
 }
 
-// with adds what reportInFlight has found to the answer, if the change was made.
+// with adds what reportInFlight has found, and a warning, to the answer, if the change was made.
 func (r Result) with(out Result) Result {
 	if r.Code == OK {
-		r.Answer, r.inFlight = out.Answer, out.inFlight
+		r.Answer, r.inFlight, r.Warning = out.Answer, out.inFlight, cmp.Or(r.Warning, out.Warning)
 	}
 	return r
 }
@@ -103,10 +108,10 @@ func (f *FSM) resume(t *target, c *command, m *logv1.Resume) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return f.once(c, func() Result { return f.resumeNow(t, m) })
+	return f.once(c, func() Result { return f.resumeNow(t, m, c.excepted) })
 }
 
-func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
+func (f *FSM) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Result {
 	s := f.s
 	if !t.pending {
 		return s.notPending(t)
@@ -159,6 +164,7 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume) Result {
 	}
 	if frozen {
 		s.keepEvent(e, run)
+		out.Warning = e.leaveExceptedDay(excepted, s.now())
 	}
 	return f.put(t, e).with(out)
 }

@@ -91,7 +91,7 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 		if m.Imported != nil {
 			s.takeImported(m)
 		}
-		result.Revision, result.Due = f.create(&t, c, m), m.DueMs
+		result.Revision, result.Due, result.Warning = f.create(&t, c, m), m.DueMs, firstRunWarning(m)
 	}
 }
 

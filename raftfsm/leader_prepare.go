@@ -56,15 +56,12 @@ func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
 		}
 	}
 	f.prepareKnownDue(epoch, c)
+	c.Excepted = nil // an earlier leader may have set it
 	switch k := c.Kind.(type) {
 	case *logv1.Command_Schedule:
-		return f.prepareSchedule(epoch, k.Schedule)
+		return f.prepareSchedule(epoch, c, k.Schedule)
 	case *logv1.Command_Reschedule:
-		k.Reschedule.Firing = f.inFlightBefore(epoch, k.Reschedule.Namespace, k.Reschedule.Id)
-		if k.Reschedule.Now {
-			return nil
-		}
-		return f.prepareDue(&k.Reschedule.DueMs, &k.Reschedule.DelayMs, &k.Reschedule.IsDelay)
+		return f.prepareReschedule(epoch, c, k.Reschedule)
 	case *logv1.Command_Cancel:
 		t := f.s.find(space(k.Cancel.Namespace), k.Cancel.Id)
 		k.Cancel.Firing = t.pending && (f.mayBeInFlight(epoch, &t) || f.s.hasLapsed(&t) || f.wasReturnedUnanswered(&t))
@@ -81,6 +78,7 @@ func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
 	case *logv1.Command_Resume:
 		t := f.s.find(space(k.Resume.Namespace), k.Resume.Id)
 		k.Resume.Next, k.Resume.Revision = f.withSkippedRuns(&t, f.resumed(&t), afterPause), t.record.revision
+		c.Excepted = f.exceptedByResume(&t)
 	case *logv1.Command_Complete:
 		return f.prepareComplete(epoch, k.Complete)
 	case *logv1.Command_Retry:
@@ -99,6 +97,18 @@ func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
 	case *logv1.Command_Atomic:
 		return f.prepareAtomic(epoch, k.Atomic)
 	}
+	return nil
+}
+
+func (f *FSM) prepareReschedule(epoch uint64, c *Command, m *logv1.Reschedule) *Result {
+	m.Firing = f.inFlightBefore(epoch, m.Namespace, m.Id)
+	if m.Now {
+		return nil
+	}
+	if r := f.prepareDue(&m.DueMs, &m.DelayMs, &m.IsDelay); r != nil {
+		return r
+	}
+	c.Excepted = f.exceptedByMove(m)
 	return nil
 }
 

@@ -16,7 +16,7 @@ import (
 // An apply that changes the queue, the priority or the key gives a run that waits a new token, so that the executor
 // files it anew. Without the lock the run could be dispatched between Prepare and Apply. Its ack would then be stale,
 // and the run would be delivered twice.
-func (f *FSM) prepareApply(epoch uint64, m *logv1.Schedule) *Result {
+func (f *FSM) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Result {
 	t, now := f.s.find(space(m.Namespace), m.Id), f.lead.now
 	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
 		return f.prepareSettings(m) // it is refused there, or by Apply
@@ -31,6 +31,7 @@ func (f *FSM) prepareApply(epoch uint64, m *logv1.Schedule) *Result {
 	if f.s.level >= recurringLevel {
 		m.Apply.OffsetMs = f.offsetAfter(&t, m, now)
 	}
+	c.Excepted = f.exceptedByApply(&t, m, m.Apply.NextMs, now)
 	m.OutRevision = f.outRevision(&t)
 	m.Hold = f.lockDelivery(epoch, &t)
 	return nil
@@ -109,6 +110,9 @@ func (f *FSM) plan(t *target, m *logv1.Schedule, now int64) *Result {
 	e := f.s.edit(t)
 	r := f.s.redeclare(e, m, now, next)
 	r.Revision = t.record.revision
+	if r.Answer == AnswerChanged {
+		r.Warning = e.leaveExceptedDay(f.exceptedByApply(t, m, next, now), now)
+	}
 	if r.Answer != AnswerEnded {
 		r.Due = e.record.nextDue
 	}

@@ -5,7 +5,7 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // What a leader computes for timers with a rule or a window, before it proposes. All methods here are called with mu
 // held.
 
-func (f *FSM) prepareSchedule(epoch uint64, c *logv1.Schedule) *Result {
+func (f *FSM) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
 	c.Firing = c.IfExists == ifExistsReplace && f.inFlightBefore(epoch, c.Namespace, c.Id)
 	if r := f.prepareDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
 		return r
@@ -14,7 +14,7 @@ func (f *FSM) prepareSchedule(epoch uint64, c *logv1.Schedule) *Result {
 		f.prepareTouch(epoch, c)
 	}
 	if c.Apply != nil {
-		return f.prepareApply(epoch, c)
+		return f.prepareApply(epoch, command, c)
 	}
 	return f.prepareSettings(c)
 }
@@ -76,6 +76,7 @@ func (f *FSM) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
 	if marks && c.Imported.GetPlaced() {
 		f.markImported(r, c.Imported.TickMs)
 	}
+	f.leaveExceptedFirstRun(c)
 	return nil
 }
 

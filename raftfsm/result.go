@@ -62,6 +62,10 @@ const (
 	WarnFiresAfterwards Warning = iota + 1
 	// WarnDueAlready: a run that waits for a consumer stands for the extra run.
 	WarnDueAlready
+	// WarnExcepted: the run was on an excepted day and is dropped. Result.Due is that of the next run.
+	WarnExcepted
+	// WarnExceptedLast is WarnExcepted if no run follows. Result.Due is then that of the run which will be dropped.
+	WarnExceptedLast
 )
 
 // Result is the outcome of one command. A field that does not concern the command is zero.

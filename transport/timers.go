@@ -152,7 +152,7 @@ func (t *timerService) Reschedule(
 	if err != nil {
 		return nil, err
 	}
-	var warnings convert.Warnings
+	warnings := convert.ResultWarnings(result)
 	warnings.Add(convert.DelayWarning(r.GetDelay(), env.Now))
 	warnings.Add(convert.PastWarning(r.GetDue(), env.Now))
 	return &carillonv1.RescheduleResponse{
@@ -183,6 +183,7 @@ func (t *timerService) Resume(ctx context.Context, r *carillonv1.ResumeRequest) 
 		Due:              convert.Timestamp(result.Due),
 		Revision:         int64(result.Revision),
 		DeliveryUnderWay: convert.DeliveryInFlight(result),
+		Warnings:         convert.ResultWarnings(result),
 	}, nil
 }
 

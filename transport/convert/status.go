@@ -210,7 +210,7 @@ func FillScheduleResponse(resp *carillonv1.ScheduleResponse, timer *carillonv1.T
 		return
 	}
 	resp.Due = Timestamp(r.Due)
-	warnings := timerWarnings(timer, env)
+	warnings := append(timerWarnings(timer, env), ResultWarnings(r)...)
 	if r.Answer == raftfsm.AnswerChanged {
 		warnings.Add(historyWarning(timer, r.Detail))
 	}

@@ -43,6 +43,9 @@ func (p *progress) record(job *logv1.Job, timers []raftfsm.Status, outcomes []tr
 			if outcome.Answer == raftfsm.AnswerFiring && !timer.Extra.GetAtMostOnce() {
 				p.inFlight++
 			}
+			if outcome.Warning == raftfsm.WarnExcepted || outcome.Warning == raftfsm.WarnExceptedLast {
+				p.excepted++
+			}
 		case outcome.Code == raftfsm.NotFound:
 			// The timer has finished meanwhile.
 		case outcome.Code == raftfsm.RevisionMismatch && job.Undo:
@@ -96,6 +99,7 @@ func (m *Manager) writeReport(job *logv1.Job, p *progress) {
 	}
 	job.InFlight = max(job.InFlight, p.inFlight)
 	job.Skipped = max(job.Skipped, p.skipped)
+	job.Excepted = max(job.Excepted, p.excepted) // no shard warns of one below the level of this field
 }
 
 // saveReport keeps the count of timers in flight from being lost with this leader.
@@ -126,6 +130,10 @@ func warnings(job *logv1.Job) []string {
 	if job.InFlight > 0 {
 		const text = "%d of the changed timers may have been with a worker: %s"
 		texts = append(texts, fmt.Sprintf(text, job.InFlight, actions[job.Action].inFlightEffect))
+	}
+	if job.Excepted > 0 {
+		const text = "%d of the changed runs are on a day that their schedule excepts, and are dropped"
+		texts = append(texts, fmt.Sprintf(text, job.Excepted))
 	}
 	if job.Skipped > 0 {
 		const text = "%d of the selected timers could not be changed; the last refusal says why"

@@ -41,9 +41,9 @@ type progress struct {
 	refusal string
 	// atQuota says that an undo has met the quota of its namespace, and stops.
 	atQuota bool
-	// inFlight and skipped are the counts of the job's report (report.go), which was last saved at savedAt.
-	inFlight, skipped int64
-	savedAt           time.Time
+	// inFlight, skipped and excepted are the counts of the job's report (report.go), which was last saved at savedAt.
+	inFlight, skipped, excepted int64
+	savedAt                     time.Time
 }
 
 // Run runs the jobs whenever this node leads the metadata group, until the context ends.
@@ -71,7 +71,7 @@ func (m *Manager) lead(ctx context.Context, leader *directory.Replica) {
 			name := runName{job: directory.RecordName{Namespace: job.Namespace, Name: job.Name}, undo: job.Undo}
 			p := earlier[name]
 			if p == nil {
-				p = &progress{inFlight: job.InFlight}
+				p = &progress{inFlight: job.InFlight, excepted: job.Excepted}
 			}
 			runs[name] = p
 			if err := m.step(ctx, job, p); err != nil {
