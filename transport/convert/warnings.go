@@ -56,6 +56,7 @@ func timerWarnings(t *carillonv1.Timer, env Env) Warnings {
 		w.Add("notify names the timer's own queue: its workers get the notices, and nobody does while they are gone")
 	}
 	w.Add(DelayWarning(t.GetDelay(), env.Now))
+	w.Add(TimerPastWarning(t, env.In(t.Namespace).Now))
 	if t.Local != "" {
 		if zone := ZoneOf(t, env.Zones); zone != nil {
 			w.Add(zone.Warning())
