@@ -90,16 +90,36 @@ const (
 	longestWord = 128
 )
 
-// wrapped is base64 in lines, as the base64 command and MIME encoders write it.
-var wrapped = regexp.MustCompile(`^([^\r\n]{60,}\r?\n)+([^\r\n]+(\r?\n)?)?$`)
+// minWrappedLine is the length from which encoders break the lines of base64.
+const minWrappedLine = 60
+
+// unwrap joins base64 in lines, as the base64 command and MIME encoders write it: only the last of several lines may be
+// short. It leaves any other text as it is.
+func unwrap(text string) string {
+	if !strings.Contains(text, "\n") {
+		return text
+	}
+	var joined strings.Builder
+	wasShort := false
+	for line := range strings.Lines(text) {
+		if content, ended := strings.CutSuffix(line, "\n"); ended {
+			line = strings.TrimSuffix(content, "\r")
+		}
+		isShort := len(line) < minWrappedLine
+		if wasShort || line == "" || isShort && joined.Len() == 0 {
+			return text
+		}
+		wasShort = isShort
+		joined.WriteString(line)
+	}
+	return joined.String()
+}
 
 // Bytes reads base64: with either alphabet, padded or not, in lines or not, but nothing that no encoder writes. A word that
 // decodes to bytes which are no text is returned with ErrWord. That is a suspicion, worth a warning and never a refusal:
 // random bytes look like a word now and then.
 func Bytes(text string) ([]byte, error) {
-	if wrapped.MatchString(text) {
-		text = strings.NewReplacer("\r", "", "\n", "").Replace(text)
-	}
+	text = unwrap(text)
 	encoding := base64.StdEncoding
 	if strings.ContainsAny(text, "-_") {
 		encoding = base64.URLEncoding

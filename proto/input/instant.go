@@ -46,7 +46,7 @@ func formOf(text string) instantForm {
 	switch {
 	case len(text) >= len(time.DateOnly) && text[4] == '-' && text[7] == '-':
 		return formDate
-	case numberForm.MatchString(text):
+	case len(text) <= maxTimeBytes && numberForm.MatchString(text):
 		return formNumber
 	case strings.Contains(text, ":"):
 		return formTimeOfDay

@@ -17,6 +17,9 @@ var ErrSpan = errors.New("expected a duration such as 180s, 1500ms, 30m, 1h30m, 
 
 var errMonths = fmt.Errorf("%w; months and years have no fixed length: a repeat takes them as its period, such as 1mo", ErrSpan)
 
+// maxTimeBytes is far above the length of any duration or instant. No pattern is matched against a longer text.
+const maxTimeBytes = 1 << 10
+
 // Span reads a duration. The spelling decides which form it is, and no form is tried after another has failed:
 //
 //	1w2d3h, 90 min       numbers with units
@@ -29,6 +32,8 @@ func Span(text string) (time.Duration, error) {
 	text = strings.TrimSpace(text)
 	unsigned := strings.TrimLeft(text, "+-")
 	switch {
+	case len(text) > maxTimeBytes:
+		return 0, ErrSpan
 	case strings.Contains(text, ":"):
 		return clockDuration(text)
 	case strings.HasPrefix(unsigned, "P"), strings.HasPrefix(unsigned, "p"):
