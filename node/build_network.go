@@ -220,6 +220,7 @@ func (n *Node) buildPeerPort() {
 func (n *Node) buildClientPort() {
 	config := transport.Config{
 		Node:                n.config.ID,
+		ClusterID:           func() string { return n.state().ClusterID },
 		StopTimeout:         n.config.StopTimeout / drainParts,
 		MemoryLimit:         n.resources.Memory().Limit.Bytes,
 		AuditTimers:         n.config.Auth.AuditTimers,

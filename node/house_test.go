@@ -82,7 +82,7 @@ var mayImport = map[string][]string{
 	cli + "servercmd": {
 		cli + "cliflag", cli + "exit", cli + "instant", cli + "render", cli + "roots", cli + "tune", "node", "proto/input",
 	},
-	cli + "outboxcmd": {"cmd/carillon/outbox", cli + "cliflag", cli + "conn", cli + "exit"},
+	cli + "outboxcmd": {"client", "cmd/carillon/outbox", cli + "cliflag", cli + "conn", cli + "exit", cli + "render"},
 	// the relay is a client; it shares the gateway's parser, which reads local times by the rules of shard/recur
 	"cmd/carillon/outbox": {"client", "proto/carillon/v1", "proto/input", "shard/recur", "transport/jsonreq"},
 	"cmd/carillon/bench":  {"client"},

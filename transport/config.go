@@ -64,6 +64,8 @@ type Config struct {
 
 	// Node is this node's ID.
 	Node string
+	// ClusterID returns the ID of the node's cluster, or "" while it belongs to none.
+	ClusterID func() string
 	// Tunnel connects to ServeTunnel of another node. Without it no Work stream is relayed.
 	Tunnel func(ctx context.Context, node string) (net.Conn, error)
 	// Peers lists the other members that are alive.

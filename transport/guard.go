@@ -18,7 +18,7 @@ import (
 // would already have made the node decompress and decode megabytes. So a guard wraps the handler of every unary method,
 // for gRPC and for HTTP. Each step runs only if the cheaper one before it has passed:
 //
-//  1. check token and role, before a byte of the request is read;
+//  1. check token, role and cluster ID, before a byte of the request is read;
 //  2. read and decompress the request, up to the size limit and within a byte budget (messagereader.go);
 //  3. wait for admission, if it is large;
 //  4. count its items, and decode it (rawmessage.go);
@@ -80,6 +80,9 @@ func (g *guard) handle(
 ) (any, error) {
 	s := g.server
 	ctx, err := s.checkCaller(ctx, g.method)
+	if err == nil && !isPublic(g.method) {
+		err = s.checkCluster(ctx)
+	}
 	if err == nil && g.method == carillonv1.Deliveries_Receive_FullMethodName {
 		err = checkPartHeader(ctx)
 	}

@@ -227,7 +227,7 @@ func TestOptionsAreUsed(t *testing.T) {
 // needsOnlyACluster reports whether the examples of a command can be run here. A benchmark takes too long, and the outbox
 // needs PostgreSQL.
 func needsOnlyACluster(c *cobra.Command) bool {
-	elsewhere := strings.HasPrefix(c.CommandPath(), "carillon bench") || c.Name() == "outbox"
+	elsewhere := strings.HasPrefix(c.CommandPath(), "carillon bench") || strings.HasPrefix(c.CommandPath(), "carillon outbox")
 	return !c.HasSubCommands() && c.Flags().Lookup("addr") != nil && !elsewhere
 }
 

@@ -113,7 +113,7 @@ func optionTables() string {
 	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return place(a) - place(b) })
 	for _, top := range commands {
 		for _, c := range append([]*cobra.Command{top}, top.Commands()...) {
-			if !c.HasSubCommands() {
+			if !c.HasSubCommands() || c.Flags().HasFlags() {
 				optionTable(&b, c, said)
 			}
 		}

@@ -410,6 +410,13 @@ groups:
         annotations:
           summary: "No relay can read the outbox. A relay's /readyz says why."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#run-the-relay
+      - alert: CarillonOutboxClusterChanged
+        expr: max by (job) (carillon_outbox_cluster_changed) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The relays have found a new cluster, and send nothing. Finish its recovery, then run carillon outbox resume."
+          runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/guides/outbox.md#when-the-cluster-is-replaced
       - alert: CarillonOutboxBehind
         expr: max by (job) (carillon_outbox_oldest_row_age_seconds) > 1 * 60
         for: 30s

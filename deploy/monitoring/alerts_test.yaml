@@ -123,3 +123,14 @@ tests:
           - {labels: '{job="ill", alertname="CarillonFarTimersStalled"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonSpillsFailing"}', value: 1}
           - {labels: '{job="ill", alertname="CarillonFarTimersDamaged"}', value: 1}
+
+  - name: an outbox alerts while any of its relays waits for a recovery, and not for the moment after a resume
+    interval: 15s
+    input_series:
+      - {series: 'carillon_outbox_cluster_changed{job="well", instance="a"}', values: '0x4 1 0x5'}
+      - {series: 'carillon_outbox_cluster_changed{job="ill", instance="a"}', values: '0x10'}
+      - {series: 'carillon_outbox_cluster_changed{job="ill", instance="b"}', values: '0x4 1x5'}
+    promql_expr_test:
+      - expr: count by (job, alertname) (last_over_time(ALERTS{alertstate="firing", job=~".+"}[5m]))
+        eval_time: 2m30s
+        exp_samples: [{labels: '{job="ill", alertname="CarillonOutboxClusterChanged"}', value: 1}]

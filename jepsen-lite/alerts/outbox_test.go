@@ -53,6 +53,14 @@ var outboxes = []scenario{
 		fires:  "OutboxDatabaseDown",
 	},
 	{
+		name:  "outbox/the-rows-are-for-a-lost-cluster",
+		nodes: 1,
+		strike: func(d *drill) {
+			d.startOutbox().execute(d, "UPDATE carillon.lease SET holder = 'earlier cluster=lost'")
+		},
+		fires: "OutboxClusterChanged",
+	},
+	{
 		name:  "outbox/rows-are-refused-or-wait",
 		nodes: 1,
 		strike: func(d *drill) {

@@ -174,17 +174,17 @@ const backlogSQL = `
 SELECT count(*), count(retry_at), greatest(0, extract(epoch FROM clock_timestamp() - min(created_at)))::float8
 FROM carillon.outbox`
 
-// survey returns the backlog and the schema's default namespace.
-func (db *database) survey(ctx context.Context) (b Backlog, namespace string, err error) {
+func (db *database) survey(ctx context.Context) (s State, err error) {
 	var age float64
 	err = db.transact(ctx, countTimeout, func(batch *pgx.Batch) {
-		batch.Queue(backlogSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&b.Rows, &b.Waiting, &age) })
+		batch.Queue(backlogSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&s.Rows, &s.Waiting, &age) })
 		batch.Queue("SELECT default_namespace FROM carillon.settings").QueryRow(func(row pgx.Row) error {
-			return row.Scan(&namespace)
+			return row.Scan(&s.DefaultNamespace)
 		})
+		batch.Queue(leaseStateSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&s.RecordedCluster, &s.ActiveRelay) })
 	})
-	b.OldestAge = seconds(age)
-	return b, namespace, err
+	s.OldestAge = seconds(age)
+	return s, err
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

@@ -13,6 +13,7 @@
 //  4. No byte goes to Carillon once the lease has lapsed by the relay's own clock (lease.go).
 //  5. The relay takes no lock that the application needs, and holds none between two messages to the database.
 //  6. The database's clock is never compared with another clock.
+//  7. A row goes only to the cluster that the lease records, and only the operator changes that record (recovery.go).
 //
 // # Goroutines
 //

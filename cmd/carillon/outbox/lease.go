@@ -9,10 +9,17 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
 // The active relay has a lease, which is a row in the database. A session's advisory lock would not do: a frozen relay
 // would keep it, and PgBouncer would lose it.
+//
+// The holder is a relay for one cluster, written "RELAY cluster=ID". It stays in the row when the lease lapses, and so
+// records where the rows go. A column for that would protect nobody until the schema's owner has added it.
 
 const (
 	// leaseDuration is how long the others wait for a relay that has died.
@@ -26,23 +33,37 @@ var errLeaseLost = errors.New("the lease has lapsed")
 
 // lease is one tenure of the lease. Once it has lapsed it stays so.
 type lease struct {
-	db     *database
-	holder string
+	db *database
+	// relay is the name of this relay, and cluster the ID of the only cluster that it may send to.
+	relay, cluster string
 	// renewed is the time just before the last successful acquisition was sent. The term's goroutine writes it.
 	renewed atomic.Pointer[time.Time]
 }
 
-// The last condition holds after the database's clock was set back.
+const clusterMark = " cluster="
+
+func holderOf(relay, cluster string) string { return relay + clusterMark + cluster }
+
+// recordedClusterSQL is empty in a new schema, and after a relay of an older version has had the lease.
+const recordedClusterSQL = `split_part(holder, '` + clusterMark + `', 2)`
+
+// heldSQL has an upper bound, twice leaseDuration, because the database's clock may have been set back.
+const heldSQL = `expires_at BETWEEN clock_timestamp() AND clock_timestamp() + interval '10 seconds'`
+
+const leaseStateSQL = `
+SELECT ` + recordedClusterSQL + `, CASE WHEN ` + heldSQL + ` THEN split_part(holder, '` + clusterMark + `', 1) ELSE '' END
+FROM carillon.lease`
+
 const acquireSQL = `
 UPDATE carillon.lease SET holder = $1, expires_at = clock_timestamp() + make_interval(secs => $2)
-WHERE holder = $1 OR expires_at < clock_timestamp() OR expires_at > clock_timestamp() + make_interval(secs => 2 * $2)`
+WHERE (holder = $1 OR NOT (` + heldSQL + `)) AND coalesce(nullif(` + recordedClusterSQL + `, ''), $4) = $3`
 
 const renewSQL = `UPDATE carillon.lease SET expires_at = clock_timestamp() + make_interval(secs => $2) WHERE holder = $1`
 
-// acquire takes the lease if it is free.
-func (l *lease) acquire(ctx context.Context) (bool, error) {
+// acquire takes the lease if it is free, and is for this cluster. If it records no cluster, the remembered one counts.
+func (l *lease) acquire(ctx context.Context, remembered string) (bool, error) {
 	began := time.Now()
-	acquired, err := l.write(ctx, acquireSQL, int(leaseDuration.Seconds()))
+	acquired, err := l.write(ctx, acquireSQL, int(leaseDuration.Seconds()), l.cluster, remembered)
 	if acquired {
 		l.renewed.Store(&began)
 	}
@@ -78,9 +99,10 @@ func (l *lease) release(ctx context.Context) error {
 }
 
 // write runs a statement that gives the lease so many seconds, and reports whether it changed the row.
-func (l *lease) write(ctx context.Context, sql string, seconds int) (changed bool, err error) {
+func (l *lease) write(ctx context.Context, sql string, seconds int, more ...any) (changed bool, err error) {
+	args := append([]any{holderOf(l.relay, l.cluster), seconds}, more...)
 	err = l.db.transact(ctx, queryTimeout, func(batch *pgx.Batch) {
-		batch.Queue(sql, l.holder, seconds).Exec(func(tag pgconn.CommandTag) error {
+		batch.Queue(sql, args...).Exec(func(tag pgconn.CommandTag) error {
 			changed = tag.RowsAffected() == 1
 			return nil
 		})
@@ -105,6 +127,14 @@ func (l *lease) dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	return fencedConn{Conn: conn, lease: l}, nil
+}
+
+// intercept makes each call name its cluster. The SDK reconnects by itself, and a proxy keeps its connections, so only the
+// node that gets a call can tell in time that it belongs to another cluster.
+func (l *lease) intercept(ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	ctx = metadata.AppendToOutgoingContext(ctx, carillonv1.HeaderCluster, l.cluster)
+	return invoke(ctx, method, request, response, conn, options...)
 }
 
 type fencedConn struct {

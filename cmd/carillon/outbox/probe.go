@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/carillon-timers/carillon/client"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -20,6 +19,8 @@ type clusterProbe struct {
 	// after that answer the addresses take turns.
 	only  string
 	turns int
+	// id is the cluster ID that was seen last.
+	id string
 }
 
 func (p *clusterProbe) close() {
@@ -58,11 +59,18 @@ func (p *clusterProbe) checkLeaders(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	shards, err := p.cluster.Shards(ctx)
-	if err == nil && !slices.ContainsFunc(shards, func(s client.Shard) bool { return s.Leader != "" }) {
+	status, err := p.cluster.Status(ctx)
+	for err == nil && status.ClusterID == "" && sleep(ctx, standbyPause) { // the node has not joined yet, but another may have
+		status, err = p.cluster.Status(ctx)
+	}
+	switch {
+	case err != nil:
+		return err
+	case status.ShardsWithLeader == 0:
 		return errNoLeader
 	}
-	return err
+	p.id = status.ClusterID
+	return nil
 }
 
 // checkToken checks that the token covers a namespace, and has the role schedule.

@@ -43,13 +43,17 @@ type Status struct {
 	Active bool
 	// DatabaseUp and ClusterUp say that the last check succeeded.
 	DatabaseUp, ClusterUp bool
-	// Backlog is that of the last check. It means nothing unless DatabaseUp.
-	Backlog
-	// DefaultNamespace is that of the schema. It is empty until the database has been reached.
-	DefaultNamespace string
+	// State is that of the last check. Its backlog means nothing unless DatabaseUp. While the database records no cluster,
+	// RecordedCluster is the last that it did record, or else the first that this relay has seen.
+	State
+	// Cluster is the ID of the cluster that this relay has reached last. It is empty until it has reached one.
+	Cluster string
 	// Applied, Refused and Deferred count how the sends of this relay have ended.
 	Applied, Refused, Deferred int64
 }
+
+// ClusterChanged reports whether the relay has reached another cluster than the recorded one, and waits for the operator.
+func (s Status) ClusterChanged() bool { return !s.Active && s.Cluster != "" && s.WaitsAt(s.Cluster) }
 
 // Relay carries the rows of one database to one cluster.
 type Relay struct {
@@ -130,16 +134,20 @@ func (r *Relay) compete(ctx context.Context) {
 	defer db.close()
 	standsBy := false
 	for sleep(ctx, standbyPause) {
-		if status := r.Status(); !status.DatabaseUp || !status.ClusterUp {
+		status := r.Status()
+		if !status.DatabaseUp || !status.ClusterUp {
 			continue
 		}
-		held := &lease{db: db, holder: r.name}
-		acquired, err := held.acquire(context.WithoutCancel(ctx))
+		held := &lease{db: db, relay: r.name, cluster: status.Cluster}
+		acquired, err := held.acquire(context.WithoutCancel(ctx), status.RecordedCluster)
 		switch {
 		case err != nil:
 			r.warn("failed to acquire the lease", "error", err)
 		case acquired:
 			r.runTerm(ctx, db, held)
+			standsBy = false
+		case status.ClusterChanged():
+			r.warn("cluster changed; "+ResumeHint, "cluster", status.Cluster, "recorded_cluster", status.RecordedCluster)
 			standsBy = false
 		case !standsBy:
 			r.config.Logger.Info("relay stands by; another has the lease")
@@ -150,7 +158,7 @@ func (r *Relay) compete(ctx context.Context) {
 
 func (r *Relay) runTerm(ctx context.Context, db *database, held *lease) {
 	r.update(func(s *Status) { s.Active = true })
-	r.config.Logger.Info("relay is active")
+	r.config.Logger.Info("relay is active", "cluster", held.cluster)
 	err := newTerm(r, db, held).run(ctx)
 	r.update(func(s *Status) { s.Active = false })
 	if err != nil {

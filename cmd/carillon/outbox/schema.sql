@@ -64,7 +64,7 @@ BEGIN
             message    text NOT NULL
         );
 
-        -- Which relay is active.
+        -- Which relay is active, and for which cluster.
         CREATE TABLE carillon.lease (
             only_row   boolean PRIMARY KEY DEFAULT true CHECK (only_row),
             holder     text NOT NULL DEFAULT '',

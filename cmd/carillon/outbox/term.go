@@ -27,7 +27,10 @@ const (
 	retriesPerSecond = 1000
 )
 
-var errClusterDown = errors.New("the cluster is unavailable")
+var (
+	errClusterDown    = errors.New("the cluster is unavailable")
+	errClusterChanged = errors.New("the cluster has another ID")
+)
 
 // load is what is in flight.
 type load struct{ rows, bytes int }
@@ -82,8 +85,11 @@ func (t *term) run(stop context.Context) error {
 	t.sender = newSender(cluster)
 
 	for stop.Err() == nil {
-		if !t.relay.Status().ClusterUp {
+		switch status := t.relay.Status(); {
+		case !status.ClusterUp:
 			return errors.Join(errClusterDown, t.drain(ctx))
+		case status.Cluster != t.lease.cluster:
+			return errors.Join(errClusterChanged, t.drain(ctx))
 		}
 		if err := t.step(ctx); err != nil {
 			return err
@@ -98,7 +104,8 @@ func (t *term) dial(ctx context.Context) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	config := t.relay.config.Cluster
-	config.DialOptions = append(slices.Clone(config.DialOptions), grpc.WithContextDialer(t.lease.dial))
+	config.DialOptions = append(slices.Clone(config.DialOptions),
+		grpc.WithContextDialer(t.lease.dial), grpc.WithChainUnaryInterceptor(t.lease.intercept))
 	cluster, err := client.Dial(ctx, config)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errClusterDown, err)

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,13 +38,13 @@ func (r *Relay) watchDatabase(ctx context.Context) error {
 	return r.watch(ctx, dependency{
 		name: "database",
 		check: func(ctx context.Context) error {
-			backlog, namespace, err := db.survey(ctx)
+			state, err := db.survey(ctx)
 			if err != nil {
 				return err
 			}
 			r.update(func(s *Status) {
-				s.Backlog = backlog
-				s.DefaultNamespace = namespace
+				state.RecordedCluster = cmp.Or(state.RecordedCluster, s.RecordedCluster)
+				s.State = state
 			})
 			markRead()
 			return nil
@@ -62,8 +63,15 @@ func (r *Relay) watchCluster(ctx context.Context) error {
 	probe := &clusterProbe{config: r.config.Cluster}
 	defer probe.close()
 	return r.watch(ctx, dependency{
-		name:  "cluster",
-		check: func(ctx context.Context) error { return probe.check(ctx, r.Status().DefaultNamespace) },
+		name: "cluster",
+		check: func(ctx context.Context) error {
+			err := probe.check(ctx, r.Status().DefaultNamespace)
+			r.update(func(s *Status) {
+				s.Cluster = probe.id
+				s.RecordedCluster = cmp.Or(s.RecordedCluster, probe.id)
+			})
+			return err
+		},
 		isMistake: func(err error) bool {
 			_, denied := errors.AsType[*client.DeniedError](err)
 			_, invalid := errors.AsType[*client.InvalidError](err)

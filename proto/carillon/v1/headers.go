@@ -11,4 +11,6 @@ const (
 	HeaderWorker = "carillon-worker"
 	// HeaderNoWait, with any value: what is for a shard without a leader is refused at once, as the caller tries again by itself.
 	HeaderNoWait = "carillon-no-wait"
+	// HeaderCluster, of a unary call: the ID of the cluster that it is for. A node of another cluster answers UNAVAILABLE.
+	HeaderCluster = "carillon-cluster"
 )

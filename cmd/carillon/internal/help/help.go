@@ -64,10 +64,14 @@ func writeUsage(cmd *cobra.Command, columns int) error {
 }
 
 func usageLines(cmd *cobra.Command) string {
-	if cmd.HasAvailableSubCommands() {
-		return "  " + cmd.CommandPath() + " [command]"
+	own, group := "  "+cmd.UseLine(), "  "+cmd.CommandPath()+" [command]"
+	switch {
+	case !cmd.HasAvailableSubCommands():
+		return own
+	case strings.HasSuffix(cmd.Use, "[flags]"): // it also runs without a subcommand
+		return own + "\n" + group
 	}
-	return "  " + cmd.UseLine()
+	return group
 }
 
 // commandList lists the subcommands of one group with their summaries.

@@ -59,6 +59,8 @@ func handler(status func() outbox.Status) http.Handler {
 			http.Error(w, "database unavailable", http.StatusServiceUnavailable)
 		case !s.ClusterUp:
 			http.Error(w, "cluster unavailable", http.StatusServiceUnavailable)
+		case s.ClusterChanged():
+			http.Error(w, "cluster changed; "+outbox.ResumeHint, http.StatusServiceUnavailable)
 		case s.Active:
 			fmt.Fprintln(w, "active")
 		default:

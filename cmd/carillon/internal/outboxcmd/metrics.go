@@ -33,6 +33,11 @@ var Metrics = []Metric{
 		values: flag(func(s outbox.Status) bool { return s.ClusterUp }),
 	},
 	{
+		Name:   "carillon_outbox_cluster_changed",
+		Help:   "1 if this relay has found another cluster ID, and sends nothing until carillon outbox resume is run.",
+		values: flag(outbox.Status.ClusterChanged),
+	},
+	{
 		Name:   "carillon_outbox_oldest_row_age_seconds",
 		Help:   "Age of the oldest row that has not reached the cluster; 0 if there is none.",
 		values: ofBacklog(func(b outbox.Backlog) float64 { return b.OldestAge.Seconds() }),

@@ -17,7 +17,8 @@ const help = `Schedule timers inside your own PostgreSQL transactions.
 
 The application calls carillon.schedule, carillon.touch or carillon.cancel in SQL, which write a row.
 This command is the relay that carries committed rows to the cluster, in commit order for each ID.
-Run two or more: one is active, and another takes over within seconds.
+Run two or more: one is active, and another takes over within seconds. Relays that find a new cluster
+in place of theirs wait until you run carillon outbox resume.
 
 --print-sql prints the schema for your migrations. With --namespace, that schema makes the namespace
 the default of calls that name none.
@@ -37,17 +38,12 @@ type options struct {
 func NewCommand() *cobra.Command {
 	o := &options{poll: outbox.DefaultPoll}
 	cmd := &cobra.Command{
-		Use:   "outbox",
+		Use:   "outbox [flags]",
 		Short: "Relay timers from a PostgreSQL outbox, or print its schema",
 		Long:  help,
 		Example: `  carillon outbox --print-sql | psql shop
   carillon outbox --postgres postgres://relay@localhost/shop --http 127.0.0.1:7490`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 { // it is not repeated, because it may have a password
-				return exit.Usagef("unexpected argument; give the database as --postgres URL")
-			}
-			return nil
-		},
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.printSQL {
 				return o.printSchema(cmd)
@@ -62,7 +58,19 @@ func NewCommand() *cobra.Command {
 	f.StringVar(&o.http, "http", "", "serve /livez, /readyz and /metrics at this `address`, such as 127.0.0.1:7490")
 	o.log.Register(f, "info")
 	o.cluster.RegisterWithoutTimeout(f)
+	cmd.AddCommand(newStatusCommand(), newResumeCommand())
 	return cmd
+}
+
+// noArgs does not repeat an argument, because it may have a password.
+func noArgs(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) == 0:
+		return nil
+	case cmd.HasSubCommands():
+		return exit.Usagef("unexpected argument: expected status or resume; give the database as --postgres URL")
+	}
+	return exit.Usagef("unexpected argument; give the database as --postgres URL")
 }
 
 func (o *options) printSchema(cmd *cobra.Command) error {
