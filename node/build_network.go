@@ -231,6 +231,7 @@ func (n *Node) buildClientPort() {
 		Unsent:              n.limits.Unsent(),
 		QueueLimits:         n.limits.DescribeQueue,
 		Retention:           n.limits.Retention,
+		Deleted:             func(namespace string) bool { return n.state().Tenancy.IsDeleted(namespace) },
 		Level:               n.clusterView().Level,
 		CheckWebhookURL:     n.webhooks.Policy().CheckURL,
 		CheckWebhookHeaders: webhook.CheckHeaders,

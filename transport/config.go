@@ -87,6 +87,8 @@ type Config struct {
 	QueueLimits func(namespace, queue string) string
 	// Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
 	Retention func(namespace string) int64
+	// Deleted reports whether a namespace was deleted, and has not been created again.
+	Deleted func(namespace string) bool
 	// Level returns the feature level of the cluster; nil is the newest.
 	Level func() uint32
 

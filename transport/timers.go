@@ -17,6 +17,9 @@ type timerService struct {
 }
 
 func (t *timerService) Schedule(ctx context.Context, r *carillonv1.ScheduleRequest) (*carillonv1.ScheduleResponse, error) {
+	if err := t.server.checkReuse(ctx, r.Timer); err != nil {
+		return nil, err
+	}
 	env := t.server.Env()
 	var late convert.LateSchedules
 	cmd, err := late.Command(r, env)
@@ -37,6 +40,9 @@ func (t *timerService) fillScheduleResponse(
 ) {
 	convert.FillScheduleResponse(resp, timer, result, env)
 	resp.Shard = int32(t.server.backend.ShardOf(timer.Namespace, timer.Id))
+	if warning := t.server.reuseWarning(timer); warning != "" {
+		resp.Warnings = append(resp.Warnings, warning)
+	}
 }
 
 func (t *timerService) Touch(ctx context.Context, r *carillonv1.ScheduleRequest) (*carillonv1.ScheduleResponse, error) {
@@ -67,6 +73,9 @@ func (t *timerService) ScheduleBatch(
 	env := t.server.Env()
 	var late convert.LateSchedules
 	commands := authorizedCommands(ctx, r.Items, func(item *carillonv1.ScheduleRequest) (*raftfsm.Command, error) {
+		if err := t.server.checkReuse(ctx, item.GetTimer()); err != nil {
+			return nil, err
+		}
 		return late.Command(item, env)
 	})
 	outcomes, err := t.server.applyBatch(ctx, r.Atomic, len(r.Items), commands)

@@ -74,6 +74,34 @@ func TestAFullNamespaceHoldsUpNoOther(t *testing.T) {
 	}
 }
 
+// Once the deletion had ended, the rows of the namespace became timers again, now without its quota.
+func TestRowsOfADeletedNamespaceAreRefused(t *testing.T) {
+	s := newSharedSite(t)
+	admin := s.dial(s.name)
+	s.exec("SELECT carillon.schedule('before', " + inAnHour + ")")
+	_, err := admin.DeleteNamespace(t.Context(), s.name)
+	must(t, err)
+	eventually(t, "the deletion has ended", func() bool {
+		all, err := admin.Namespaces(t.Context())
+		must(t, err)
+		return !slices.ContainsFunc(all, func(ns client.Namespace) bool { return ns.Name == s.name })
+	})
+	s.exec("SELECT carillon.touch('after', " + inAnHour + "), carillon.cancel('other')")
+	s.startRelay()
+	s.awaitEmpty()
+	s.expectTimers()
+	got := s.texts("SELECT id FROM carillon.refusals WHERE message LIKE '%it was deleted%' ORDER BY id")
+	if !slices.Equal(got, []string{"after", "before"}) {
+		t.Errorf("got the refusals %q", got)
+	}
+
+	_, err = admin.CreateNamespace(t.Context(), s.name, client.NamespaceSettings{})
+	must(t, err)
+	s.exec("SELECT carillon.schedule('again', " + inAnHour + ")")
+	s.awaitEmpty()
+	s.expectTimers("again")
+}
+
 // More rows are locked than one query looks at. Half of them are new, and half have waited.
 func TestLockedRowsHoldUpNoOther(t *testing.T) {
 	s := newSharedSite(t)

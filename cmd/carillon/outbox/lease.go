@@ -131,9 +131,11 @@ func (l *lease) dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // intercept makes each call name its cluster. The SDK reconnects by itself, and a proxy keeps its connections, so only the
 // node that gets a call can tell in time that it belongs to another cluster.
+//
+// It also asks the node to refuse a timer in a deleted namespace: the application would never see the warning.
 func (l *lease) intercept(ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
 	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	ctx = metadata.AppendToOutgoingContext(ctx, carillonv1.HeaderCluster, l.cluster)
+	ctx = metadata.AppendToOutgoingContext(ctx, carillonv1.HeaderCluster, l.cluster, carillonv1.HeaderNoReuse, "1")
 	return invoke(ctx, method, request, response, conn, options...)
 }
 

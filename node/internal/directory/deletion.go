@@ -86,7 +86,7 @@ func (t Tenancy) IsDeleted(name string) bool {
 	if ns := t.Namespaces[name]; ns != nil {
 		return ns.Deleting
 	}
-	return slices.Contains(t.Stored.GetDeletedNamespaces(), name)
+	return t.deleted[name]
 }
 
 // DeletingError refuses a request whose field names a namespace that is being deleted.

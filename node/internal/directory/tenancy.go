@@ -24,6 +24,8 @@ type Tenancy struct {
 	Signer    *auth.Signer
 	Queues    map[RecordName]*logv1.Queue
 	Calendars map[RecordName]*logv1.Calendar
+	// deleted has the remembered names of deleted namespaces. Each schedule looks its namespace up.
+	deleted map[string]bool
 }
 
 // NewTenancy indexes the stored form, which must not be changed afterwards.
@@ -38,6 +40,7 @@ func NewTenancy(stored *logv1.Tenancy) Tenancy {
 		Signer:     auth.NewSigner(stored.DeliveryKey),
 		Queues:     Queues.index(stored),
 		Calendars:  Calendars.index(stored),
+		deleted:    map[string]bool{},
 	}
 	for _, token := range stored.Tokens {
 		var hash auth.Hash
@@ -46,6 +49,9 @@ func NewTenancy(stored *logv1.Tenancy) Tenancy {
 	}
 	for _, ns := range stored.Namespaces {
 		t.Namespaces[ns.Name] = ns
+	}
+	for _, name := range stored.DeletedNamespaces {
+		t.deleted[name] = true
 	}
 	return t
 }

@@ -13,4 +13,7 @@ const (
 	HeaderNoWait = "carillon-no-wait"
 	// HeaderCluster, of a unary call: the ID of the cluster that it is for. A node of another cluster answers UNAVAILABLE.
 	HeaderCluster = "carillon-cluster"
+	// HeaderNoReuse, with any value: a schedule in a namespace that was deleted and not created again is refused. Without it the
+	// schedule is accepted with a warning.
+	HeaderNoReuse = "carillon-no-reuse"
 )
