@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -57,8 +58,8 @@ func (c *Client) Resume(ctx context.Context, id string, x Change) (Scheduled, er
 	return changed(pb, x.RequestID), err
 }
 
-// FireNow makes a pending timer due at once. A recurring timer fires one more time and keeps its schedule. Errors:
-// those of Pause, and ErrPaused.
+// FireNow makes a pending timer due at once. A recurring timer fires one more time, after the run that is under way,
+// and keeps its schedule. Errors: those of Pause, and ErrPaused.
 func (c *Client) FireNow(ctx context.Context, id string, x Change) (Scheduled, error) {
 	fillRequestID(&x.RequestID)
 	pb, err := write(ctx, c, "fire", id, (*endpoint).FireNow, &carillonv1.FireNowRequest{
@@ -72,6 +73,7 @@ type changeResponse interface {
 	GetDue() *timestamppb.Timestamp
 	GetRevision() int64
 	GetDeliveryUnderWay() bool
+	GetWarnings() []string
 }
 
 func changed(pb changeResponse, requestID string) Scheduled {
@@ -80,6 +82,7 @@ func changed(pb changeResponse, requestID string) Scheduled {
 		Revision:         pb.GetRevision(),
 		DeliveryUnderWay: pb.GetDeliveryUnderWay(),
 		RequestID:        requestID,
+		Warnings:         Warnings(strings.Join(pb.GetWarnings(), "\n")),
 	}
 }
 
@@ -93,8 +96,8 @@ type Explanation struct {
 // Event is something that happened to a timer.
 type Event struct {
 	At time.Time
-	// Kind is one of accepted, due, waits, handed-out, failed, lapsed, acked, cancelled, paused, expired, dead, leader
-	// and skipped.
+	// Kind is one of accepted, due, waits, handed-out, failed, lapsed, acked, sent, cancelled, paused, expired, dead,
+	// leader and skipped.
 	Kind string
 	// Node and Epoch identify the leader at the time. They are empty and 0 if that is no longer known.
 	Node  string

@@ -11,7 +11,7 @@ import (
 
 // Bulk describes a change to all timers that match.
 type Bulk struct {
-	// Action is "cancel", "pause", "resume", "move" or "redrive". The last applies to dead letters.
+	// Action is "cancel", "pause", "resume", "move", "fire" or "redrive". The last applies to dead letters.
 	Action string
 	// Prefix selects timers by the start of their IDs. One of Prefix, Filter and All must be set.
 	Prefix string

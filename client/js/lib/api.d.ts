@@ -238,7 +238,7 @@ export interface FinishedFilter extends Pick<Filter, "prefix" | "search" | "queu
   finishedBefore?: Instant | undefined;
 }
 
-export type JobAction = "cancel" | "pause" | "resume" | "move" | "redrive";
+export type JobAction = "cancel" | "pause" | "resume" | "move" | "fire" | "redrive";
 
 export interface JobOptions extends Filter {
   /** All timers of the namespace. */

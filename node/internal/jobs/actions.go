@@ -16,8 +16,12 @@ const (
 	actionPause   = "pause"
 	actionResume  = "resume"
 	actionMove    = "move"
+	actionFire    = "fire"
 	actionRedrive = "redrive"
 )
+
+// fireLevel is the feature level from which any node that may run a job knows the action fire.
+const fireLevel = 5
 
 // action is what a job does to each of its timers.
 type action struct {
@@ -43,6 +47,10 @@ var actions = map[string]action{
 	actionMove: {
 		command:        moveCommand,
 		inFlightEffect: "a moved timer runs again at its new due time, and the earlier ack does not count",
+	},
+	actionFire: {
+		command:        fireCommand,
+		inFlightEffect: "such a timer is delivered again",
 	},
 	actionRedrive: {
 		command: redriveCommand,
@@ -79,6 +87,11 @@ func moveCommand(job *logv1.Job, timer *raftfsm.Record) *raftfsm.Command {
 	return &raftfsm.Command{Kind: &logv1.Command_Reschedule{Reschedule: move}}
 }
 
+func fireCommand(job *logv1.Job, timer *raftfsm.Record) *raftfsm.Command {
+	fire := &logv1.Reschedule{Namespace: job.Namespace, Id: timer.ID, ExpectedRevision: timer.Revision, Now: true}
+	return &raftfsm.Command{Kind: &logv1.Command_Reschedule{Reschedule: fire}}
+}
+
 func redriveCommand(job *logv1.Job, letter *raftfsm.Record) *raftfsm.Command {
 	redrive := &logv1.Redrive{Namespace: job.Namespace, Keys: []string{letter.ID}}
 	return &raftfsm.Command{Kind: &logv1.Command_Redrive{Redrive: redrive}}
@@ -103,6 +116,8 @@ func timersQuery(job *logv1.Job) raftfsm.ListQuery {
 		query.Filter.States = selectedStates(job, raftfsm.Pending, raftfsm.Firing)
 	case actionResume:
 		query.Filter.States = selectedStates(job, raftfsm.Paused)
+	case actionFire:
+		query.Filter.States = selectedStates(job, raftfsm.Pending)
 	case actionRedrive:
 		query.Dead = true
 		query.Filter.States = nil

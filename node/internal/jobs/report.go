@@ -28,6 +28,9 @@ const (
 // errSameID is why a redrive leaves a dead letter. The shard has answered OK, as it does to any repeated command of a job.
 var errSameID = errors.New("another dead letter with this ID was redriven; redrive again when that timer has finished")
 
+// errDueAlready is why a fire leaves a timer as it is.
+var errDueAlready = errors.New("it is due already, and waits for a consumer")
+
 // record takes in the outcomes of a piece, and decides whether the piece must be read again.
 func (p *progress) record(job *logv1.Job, timers []raftfsm.Status, outcomes []transport.Outcome) (scan.Verdict, error) {
 	var (
@@ -37,7 +40,7 @@ func (p *progress) record(job *logv1.Job, timers []raftfsm.Status, outcomes []tr
 	)
 	for i, outcome := range outcomes {
 		timer := timers[i].Record
-		outcome = timerOutcome(job, outcome)
+		outcome = timerOutcome(job, timer, outcome)
 		switch {
 		case outcome.Err == nil:
 			if outcome.Answer == raftfsm.AnswerFiring && !timer.Extra.GetAtMostOnce() {
@@ -76,12 +79,14 @@ func (p *progress) record(job *logv1.Job, timers []raftfsm.Status, outcomes []tr
 }
 
 // timerOutcome returns what became of the one timer of a command. A redrive has that in its items.
-func timerOutcome(job *logv1.Job, outcome transport.Outcome) transport.Outcome {
+func timerOutcome(job *logv1.Job, timer *raftfsm.Record, outcome transport.Outcome) transport.Outcome {
 	switch {
 	case len(outcome.Items) > 0:
 		return transport.Outcome{Result: outcome.Items[0], Err: shard.ErrOf(outcome.Items[0])}
 	case outcome.Err == nil && job.Action == actionRedrive && !job.Undo:
 		return transport.Outcome{Result: raftfsm.Result{Code: raftfsm.AlreadyExists}, Err: errSameID}
+	case outcome.Err == nil && job.Action == actionFire && !job.Undo && outcome.Revision == timer.Revision:
+		return transport.Outcome{Result: raftfsm.Result{Code: raftfsm.Invalid}, Err: errDueAlready}
 	default:
 		return outcome
 	}

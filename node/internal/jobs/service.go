@@ -38,7 +38,11 @@ func (m *Manager) plan(ctx context.Context, request *carillonv1.JobRequest) (*lo
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := m.deps.Directory.RequireLevel(directory.RecordsLevel); err != nil {
+	level := uint32(directory.RecordsLevel)
+	if job.Action == actionFire {
+		level = fireLevel
+	}
+	if err := m.deps.Directory.RequireLevel(level); err != nil {
 		return nil, nil, err
 	}
 	query := timersQuery(job)

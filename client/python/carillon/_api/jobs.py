@@ -15,7 +15,7 @@ from ..errors import StillWaitingError, invalid
 from .base import BaseClient, Operation
 from .timers import FILTER_ARGUMENTS, filter_of
 
-Action = Literal["cancel", "pause", "resume", "move", "redrive"]
+Action = Literal["cancel", "pause", "resume", "move", "fire", "redrive"]
 
 
 def plan_job(

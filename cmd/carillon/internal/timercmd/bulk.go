@@ -30,7 +30,7 @@ See docs/guides/bulk-jobs.md.`
 func NewBulkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bulk",
-		Short: "Cancel, pause, resume, move or redrive many timers, with undo",
+		Short: "Cancel, pause, resume, move, fire or redrive many timers, with undo",
 		Long:  bulkHelp,
 		Example: `  carillon bulk cancel --label campaign=xmas
   carillon bulk cancel --label campaign=xmas --run`,
@@ -58,6 +58,7 @@ func NewBulkCommand() *cobra.Command {
 		newBulkAction("pause", "Pause the timers that match", "--prefix report/"),
 		newBulkAction("resume", "Resume the paused timers that match", "--all"),
 		newBulkAction("move", "Change the due times of the timers that match", "--queue mail --due-before 1d --by 2h"),
+		newBulkAction("fire", "Fire or retry the pending timers that match now", "--failing --queue mail --run"),
 		newBulkAction("redrive", "Retry the dead letters that match", "--queue mail"),
 		conn.TimerCommand(list, conn.Show((*client.Client).Jobs, printJobs)),
 		conn.TimerCommand(stop, changeJob((*client.Client).StopJob)),

@@ -8,7 +8,7 @@ import { filterFields, filterOf } from "./timers.js";
 
 /** @typedef {import("../api.js").Json} Json */
 
-const ACTIONS = { pause: "pause", resume: "resume", move: "move", cancel: "cancel", redrive: "redrive" };
+const ACTIONS = { pause: "pause", resume: "resume", move: "move", fire: "fire", cancel: "cancel", redrive: "redrive" };
 /** @type {Record<string, string>} */
 const TONES = { running: "warn", undoing: "warn", done: "good" };
 
