@@ -210,6 +210,20 @@ func TestAJobIsPlannedRunAndUndone(t *testing.T) {
 	})
 }
 
+func TestFireMakesTimersDueAndSkipsThoseThatAre(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		sure(f.Start(t.Context(), &carillonv1.JobRequest{Action: "fire", Prefix: "t1-"}))
+		if job := f.onlyJob(); job.Changed != timersPerShard || f.timersDueAt(f.due) != timersPerShard {
+			t.Errorf("the first job: %v", job)
+		}
+		f.skip(2 * time.Hour) // the first job is no longer listed
+		sure(f.Start(t.Context(), &carillonv1.JobRequest{Action: "fire", All: true}))
+		if job := f.onlyJob(); job.Changed != timersPerShard || job.Skipped != timersPerShard || f.timersDueAt(f.due) != 0 {
+			t.Errorf("the second job: %v", job)
+		}
+	})
+}
+
 // A new leader begins at the beginning, and meets timers that were moved already.
 func TestANewLeaderChangesNoTimerTwice(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
