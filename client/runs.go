@@ -22,7 +22,7 @@ const (
 	RunExpired = RunOutcome(carillonv1.RunOutcome_RUN_OUTCOME_EXPIRED)
 	// RunCancelled was due when its timer was cancelled.
 	RunCancelled = RunOutcome(carillonv1.RunOutcome_RUN_OUTCOME_CANCELLED)
-	// RunSent was at most once, and a consumer took it. That counts as a success.
+	// RunSent was at most once, and no answer has come: its outcome is unknown.
 	RunSent = RunOutcome(carillonv1.RunOutcome_RUN_OUTCOME_SENT)
 	// RunWaiting is due, and waits for a consumer or a limit.
 	RunWaiting = RunOutcome(carillonv1.RunOutcome_RUN_OUTCOME_WAITING)

@@ -19,7 +19,7 @@ type settlement struct {
 	nack       *carillonv1.Nack
 	note       string    // of an ack
 	released   bool      // the delivery goes back, and no attempt is counted
-	atMostOnce bool      // the timer is already completed, so this only tells the node that the worker has capacity
+	atMostOnce bool      // the timer is already completed, so this counts only for its health
 	expires    time.Time // afterwards the timer is delivered again, and the settlement is useless
 	from       *stream   // the stream that the delivery came on
 	tries      int       // how often it was resent

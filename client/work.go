@@ -94,7 +94,7 @@ type Delivery struct {
 	Shard           int
 	// Last is true if a failure of this attempt makes the timer a dead letter.
 	Last bool
-	// AtMostOnce is true if the timer is already completed. Then the handler's result changes nothing, there is no
+	// AtMostOnce is true if the timer is already completed. Then the result counts only for health, there is no
 	// lease, and no other attempt follows.
 	AtMostOnce bool
 	// Token identifies this delivery in an ack or nack. It is opaque.

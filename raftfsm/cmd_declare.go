@@ -248,7 +248,7 @@ func (s *state) adopt(e *edit, m *logv1.Schedule) {
 	x, was := cmp.Or(decodeExtra(encodeExtra(m.Extra)), &logv1.Extra{}), e.extra
 	x.Paused, x.PausedMs, x.Frozen, x.LeftMs = was.Paused, was.PausedMs, was.Frozen, was.LeftMs
 	x.OutRevision, x.Failures, x.Event, x.Touched = was.OutRevision, was.Failures, was.Event, was.Touched
-	x.Health, x.RunOf, x.FirstCreatedMs = was.Health, was.RunOf, was.FirstCreatedMs
+	x.Health, x.RunOf, x.Sent, x.FirstCreatedMs = was.Health, was.RunOf, was.Sent, was.FirstCreatedMs
 	e.extra = x
 	e.fitHealth()
 }

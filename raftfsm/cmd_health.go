@@ -31,7 +31,7 @@ func (f *FSM) updateHealth(t *target, e *edit, change func(monitored)) {
 	if f.s.level < ReportingLevel || e.extra.RunOf != nil && f.updateParentHealth(t, e.extra.RunOf, change) {
 		return
 	}
-	if e.extra.Repeat != nil || e.extra.Reporting.GetKeepRuns() > 0 || e.hasDeadline() || e.notifies() {
+	if e.extra.Repeat != nil || e.extra.Reporting.GetKeepRuns() > 0 || e.hasDeadline() || e.notifies() || e.extra.AwaitsAnswer {
 		change(e.monitored(t))
 	}
 }
@@ -80,8 +80,12 @@ func (s *state) markRunOf(settings *logv1.Extra, parent *target, e *edit) {
 	}
 }
 
-// recordSuccess is called when the present run of a timer was acked.
+// recordSuccess is called when the present run of a timer was acked, or is completed ahead.
 func (f *FSM) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
+	if ack.Ahead && f.s.level >= answersLevel {
+		f.recordSent(t, e, ack)
+		return
+	}
 	now := f.s.now()
 	f.updateHealth(t, e, func(m monitored) {
 		run := e.attemptedRun(runSucceeded, ack.HandedMs, now, ack.Note)
@@ -91,12 +95,16 @@ func (f *FSM) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
 		}
 		f.missIfLate(m)
 		m.addRun(run)
-		f.raiseRecovered(m, run)
-		m.health.LastSuccessMs = now
-		m.health.FailuresInARow = 0
-		m.health.AwaitedMs = 0
-		m.health.Missed = nil
+		f.noteSuccess(m, run)
 	})
+}
+
+func (f *FSM) noteSuccess(m monitored, run *logv1.Run) {
+	f.raiseRecovered(m, run)
+	m.health.LastSuccessMs = f.s.now()
+	m.health.FailuresInARow = 0
+	m.health.AwaitedMs = 0
+	m.health.Missed = nil
 }
 
 // recordFailure is called when an attempt has failed and was counted, and its run may have another.
@@ -122,10 +130,14 @@ func (f *FSM) recordLastFailure(t *target, e *edit) {
 // countFailure counts the last attempt of a timer, and returns its run.
 func (m monitored) countFailure(failed *edit) *logv1.Run {
 	run := failed.unsuccessfulRun(runFailed)
-	m.health.LastFailureMs = failed.lastFailure().AtMs
-	m.health.LastFailureError = cmp.Or(failed.body.lastError, run.Note)
-	m.health.FailuresInARow++
+	m.noteFailure(failed.lastFailure().AtMs, cmp.Or(failed.body.lastError, run.Note))
 	return run
+}
+
+func (m monitored) noteFailure(at int64, text string) {
+	m.health.LastFailureMs = at
+	m.health.LastFailureError = text
+	m.health.FailuresInARow++
 }
 
 // FailureText is what a failed attempt said, or else how it failed.

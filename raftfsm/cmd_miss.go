@@ -80,17 +80,25 @@ func (f *FSM) restartDeadlines() {
 
 // miss applies a Miss.
 func (f *FSM) miss(t *target, m *logv1.Miss) Result {
+	if standIn := f.s.standInOf(t); standIn.pending && f.s.hasPassed(&standIn, m) {
+		return f.missStandIn(t, &standIn, m.Reason)
+	}
 	if !t.pending {
 		return *stale(t)
 	}
-	d, open := f.s.table.deadlineOf(&t.record)
-	if !open || d.since != m.SinceMs || f.s.now() < d.at {
+	if !f.s.hasPassed(t, m) {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has no such deadline"}
 	}
 	e := f.s.edit(t)
 	f.markMissed(e.monitored(t), m.Reason)
 	f.putHealth(t, e)
 	return Result{Revision: e.record.revision}
+}
+
+// hasPassed says that a record has the deadline which a Miss is about, and that it has passed.
+func (s *state) hasPassed(t *target, m *logv1.Miss) bool {
+	d, open := s.table.deadlineOf(&t.record)
+	return open && d.since == m.SinceMs && s.now() >= d.at
 }
 
 // missIfLate is called before a success is recorded. It may come after the deadline and before any leader has proposed a

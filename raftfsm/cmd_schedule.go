@@ -275,6 +275,9 @@ func (s *state) notPending(t *target) Result {
 // end takes a pending timer out of the table. Of its life the caller knows the last delivery; a plain timer has no
 // edit.
 func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
+	if l.unanswered {
+		f.s.leaveStandIn(t, e)
+	}
 	if how != Dead { // it has the revision of its letter
 		f.s.revise()
 	}

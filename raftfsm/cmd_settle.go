@@ -57,9 +57,12 @@ func (s *state) keepLeft(e *edit) {
 
 func (f *FSM) complete(t *target, m *logv1.Complete) Result {
 	if r := f.delivered(t, m); r != nil {
-		return *r
+		if m.Ahead {
+			return *r
+		}
+		return f.recordAnswer(t, answer{revision: m.Revision, outcome: runSucceeded, text: m.Note}, *r)
 	}
-	l := life{dispatched: m.HandedMs, epoch: m.TokenEpoch}
+	l := life{dispatched: m.HandedMs, epoch: m.TokenEpoch, unanswered: m.Ahead && f.s.level >= answersLevel}
 	if !f.s.table.profiles[t.record.profile].extra {
 		if m.Ahead {
 			return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it is not at-most-once"}
@@ -133,7 +136,10 @@ func (f *FSM) retry(t *target, m *logv1.Retry) Result {
 		return *r
 	}
 	if r := f.delivered(t, m); r != nil {
-		return *r
+		if m.Returned {
+			return *r
+		}
+		return f.recordAnswer(t, answer{revision: m.Revision, outcome: runFailed, text: m.Error}, *r)
 	}
 	e := s.edit(t)
 	e.extra.OutRevision = 0

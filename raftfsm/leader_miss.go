@@ -20,6 +20,8 @@ type PassedDeadline struct {
 	// due is the due time that waits for a success, and health that of the timer.
 	due    int64
 	health *logv1.Health
+	// sent says that an at-most-once run has had no answer.
+	sent bool
 	// ledSince is when the present leader's epoch began.
 	ledSince int64
 }
@@ -77,7 +79,8 @@ func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
 	p := PassedDeadline{
 		ID:        timer.ID,
 		Run:       status,
-		namespace: timer.Namespace,
+		namespace: tenantOf(timer.Namespace),
+		sent:      timer.Extra.Sent.GetRevision() > timer.Extra.Sent.GetAnswered(),
 		deadline:  d,
 		due:       cmp.Or(timer.Extra.Health.GetAwaitedMs(), timer.Due),
 		health:    timer.Extra.Health,
@@ -121,6 +124,8 @@ func (p PassedDeadline) reason(waits string) string {
 	switch {
 	case waits != "":
 		causes = append(causes, waits)
+	case p.sent:
+		causes = append(causes, "the run was sent at most once, and no answer has come")
 	case p.Run.State == Firing:
 		causes = append(causes, "a consumer has the run and has not answered yet")
 	case p.Run.State == Paused:

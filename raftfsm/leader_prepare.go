@@ -137,6 +137,9 @@ func (f *FSM) prepareAtomic(epoch uint64, m *logv1.Atomic) *Result {
 func (f *FSM) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 	t := f.s.find(space(c.Namespace), c.Id)
 	if r := f.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
+		if !c.Ahead && f.s.awaitingAnswer(&t, c.Revision).pending {
+			return nil
+		}
 		return r
 	}
 	if c.Ahead {
@@ -152,6 +155,9 @@ func (f *FSM) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 	if f.repeats(&t, c.Revision, c.Attempt) {
 		c.Next = f.withSkippedRuns(&t, f.nextOf(&t), afterDelivery)
 		c.Next.Rule = f.s.appliedRule(&t)
+		if c.Ahead && f.s.level >= answersLevel { // the answer to the run before may be applied first, and give it a token revision
+			c.Next.Rule = ruleHash(f.s.edit(&t).extra.Repeat)
+		}
 	}
 	c.Hold = f.lockDelivery(epoch, &t)
 	return nil
@@ -160,6 +166,9 @@ func (f *FSM) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 func (f *FSM) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
 	t := f.s.find(space(c.Namespace), c.Id)
 	if r := f.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
+		if !c.Returned && f.s.awaitingAnswer(&t, c.Revision).pending {
+			return nil
+		}
 		return r
 	}
 	if r := f.prepareNextAttempt(&t, c); r != nil {

@@ -45,8 +45,8 @@ func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 		Attempt:   it.attempt,
 		Created:   it.created,
 	}
-	if len(l.failures) > 0 || l.health != nil {
-		record.Extra = &logv1.Extra{Failures: l.failures, Health: l.health}
+	if len(l.failures) > 0 || l.health != nil || l.unanswered {
+		record.Extra = &logv1.Extra{Failures: l.failures, Health: l.health, AtMostOnce: l.unanswered}
 	}
 	if it.state == Dead {
 		if letter := f.s.letterOf(namespace, id, it.revision); letter != nil {

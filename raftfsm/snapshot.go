@@ -367,6 +367,7 @@ func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
 		Failures:       l.failures,
 		Health:         l.health,
 		FirstCreatedMs: l.firstCreated,
+		Unanswered:     l.unanswered,
 	}
 }
 

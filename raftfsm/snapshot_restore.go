@@ -336,6 +336,7 @@ func finishedFrom(m *logv1.Finished) *finishedItem {
 		failures:     failures,
 		health:       m.Health,
 		firstCreated: m.FirstCreatedMs,
+		unanswered:   m.Unanswered,
 	}
 	return &finishedItem{
 		namespace: m.Namespace,

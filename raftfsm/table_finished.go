@@ -69,6 +69,8 @@ type life struct {
 	health *logv1.Health
 	// firstCreated is that of a timer which was redriven.
 	firstCreated int64
+	// unanswered says that the last run was sent at most once, and that its outcome is unknown.
+	unanswered bool
 }
 
 // maxFinishedFailureBytes is how much is kept of what each failed attempt of a finished timer said.
@@ -90,6 +92,7 @@ func (it *finishedItem) known() life {
 		failures:     x.GetFailures(),
 		health:       x.GetHealth(),
 		firstCreated: x.GetFirstCreatedMs(),
+		unanswered:   x.GetAwaitsAnswer(),
 	}
 	if ago != 0 {
 		l.dispatched = it.at + 1 - ago
@@ -99,7 +102,7 @@ func (it *finishedItem) known() life {
 
 // needsExtra says that the life has what only few have.
 func (l life) needsExtra() bool {
-	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0
+	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0 || l.unanswered
 }
 
 // append writes the life of an item that ended at an instant; nothing if nothing is known. It is part of the state
@@ -119,7 +122,7 @@ func (l life) append(b []byte, at int64) []byte {
 	if !l.needsExtra() {
 		return b
 	}
-	x := &logv1.Extra{Health: l.health, FirstCreatedMs: l.firstCreated}
+	x := &logv1.Extra{Health: l.health, FirstCreatedMs: l.firstCreated, AwaitsAnswer: l.unanswered}
 	if l.deadRuns > 0 {
 		x.Repeat = &logv1.Repeat{DeadRuns: l.deadRuns}
 	}

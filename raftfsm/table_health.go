@@ -13,6 +13,7 @@ const (
 	extraReportingField = 9
 	extraHealthField    = 31
 	extraRunOfField     = 32
+	extraAwaitsField    = 41
 
 	reportingKeepRunsField      = 1
 	reportingSucceedWithinField = 2
@@ -30,6 +31,7 @@ const (
 // reportingHeader has the few fields of a timer's Reporting and Health that the table needs at each change.
 type reportingHeader struct {
 	recurs, isRun, missed         bool
+	standsIn                      bool
 	keepRuns, succeedWithin       int64
 	failures                      int64
 	lastSuccess, awaited, resumed int64
@@ -46,6 +48,8 @@ func (v *view) reportingOf(r *record) (h reportingHeader) {
 			h.recurs = true
 		case extraRunOfField:
 			h.isRun = true
+		case extraAwaitsField:
+			h.standsIn = true
 		case extraReportingField:
 			eachField(bytes, h.readReporting)
 		case extraHealthField:
@@ -89,7 +93,7 @@ type deadline struct{ since, at int64 }
 // has followed, but not from before the timer could have been delivered. The runs of a recurring timer share its deadline.
 func (v *view) deadlineOf(r *record) (d deadline, open bool) {
 	h := v.reportingOf(r)
-	if h.succeedWithin == 0 || h.missed || h.isRun || v.profiles[r.profile].parked {
+	if h.succeedWithin == 0 || h.missed || h.isRun || v.profiles[r.profile].parked && !h.standsIn {
 		return deadline{}, false
 	}
 	c := v.body(r)

@@ -10,7 +10,17 @@ func (s *state) checkHealth() error {
 	unhealthy, open := map[queueKey]QueueHealth{}, 0
 	for slot := range s.table.length {
 		r := s.table.at(slot)
-		if r.where == 0 || s.table.profiles[r.profile].parked {
+		if r.where == 0 {
+			continue
+		}
+		if d, isOpen := s.table.deadlineOf(&r); isOpen {
+			open++
+			h := s.deadlines[tenantOf(s.table.namespace(&r))]
+			if h == nil || h.items[h.places[slot]] != (deadlineItem{at: d.at, slot: slot}) {
+				return fmt.Errorf("the deadline of %s, %d, is not in the index", s.table.id(&r), d.at)
+			}
+		}
+		if s.table.profiles[r.profile].parked {
 			continue
 		}
 		timer := s.table.build(&r)
@@ -30,13 +40,6 @@ func (s *state) checkHealth() error {
 		}
 		if len(x.GetHealth().GetRuns()) > int(x.GetReporting().GetKeepRuns()) {
 			return fmt.Errorf("%s has more runs than it keeps: %v", timer.ID, x)
-		}
-		if d, isOpen := s.table.deadlineOf(&r); isOpen {
-			open++
-			h := s.deadlines[timer.Namespace]
-			if h == nil || h.items[h.places[slot]] != (deadlineItem{at: d.at, slot: slot}) {
-				return fmt.Errorf("the deadline of %s, %d, is not in the index", timer.ID, d.at)
-			}
 		}
 	}
 	for _, h := range s.deadlines {

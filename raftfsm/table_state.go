@@ -256,6 +256,7 @@ func (s *state) countRare(p *profile, r *record, n int) {
 		s.indexLetter(r, n)
 	case p.isReceipt():
 		s.countReceipt(p.namespace, r, n)
+		s.indexDeadline(tenantOf(p.namespace), r, int64(n)) // only a stand-in has one
 	default:
 		s.paused += n
 	}

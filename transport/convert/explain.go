@@ -331,6 +331,12 @@ func (h *history) notTakenText() string {
 	return "no consumer took it"
 }
 
+// failedLast reports whether the last delivery of a finished timer has failed.
+func (h *history) failedLast() bool {
+	last := lastFailure(h.record)
+	return last != nil && last.AtMs >= h.status.FinishedAt && last.HandedMs == h.status.DispatchedAt
+}
+
 // addEnd adds what the timer waits for now, or how it ended.
 func (h *history) addEnd() {
 	if h.status.Waits != "" {
@@ -342,6 +348,10 @@ func (h *history) addEnd() {
 	}
 	text := ""
 	switch {
+	case h.status.State == raftfsm.Fired && h.record.Extra.GetAtMostOnce():
+		kind, text = "sent", unknownOutcome
+	case h.status.State == raftfsm.Fired && h.failedLast():
+		kind, text = "sent", "at most once, so no other attempt follows"
 	case h.status.Fired > 1:
 		text = fmt.Sprintf("after %d due times that were fired%s", h.status.Fired, h.deadRunsText())
 	case h.status.State == raftfsm.Expired && h.status.DispatchedAt == 0 && h.record.Due <= h.until:

@@ -20,6 +20,9 @@ const recentOutcomes = 20
 // maxExceptInNote is how much of a rule's except the note of a holiday quotes.
 const maxExceptInNote = 100
 
+// unknownOutcome is said of an at-most-once run without an answer.
+const unknownOutcome = "outcome unknown: it was sent at most once, and no answer is recorded"
+
 // skipNotes are the notes of skipped runs.
 var skipNotes = map[raftfsm.SkipReason]string{
 	raftfsm.SkipOverlap:  "overlap: the run before had not ended",
@@ -114,6 +117,8 @@ func noteOf(run *logv1.Run, rule *logv1.Repeat) string {
 	switch {
 	case reason == raftfsm.SkipExcepted && rule.GetExcept() != "":
 		return skipNotes[reason] + " (" + apierr.Truncate(rule.Except, maxExceptInNote) + ")"
+	case carillonv1.RunOutcome(run.Outcome) == carillonv1.RunOutcome_RUN_OUTCOME_SENT:
+		return unknownOutcome
 	case reason != 0:
 		return skipNotes[reason]
 	case run.Attempts == 0 && carillonv1.RunOutcome(run.Outcome) == carillonv1.RunOutcome_RUN_OUTCOME_EXPIRED:

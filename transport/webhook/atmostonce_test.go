@@ -4,7 +4,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -52,4 +54,27 @@ func TestCompletionsTakeTheCapacityOfTheirHost(t *testing.T) {
 			return
 		}
 	}
+}
+
+// The health of an at-most-once timer never heard how its post had gone, and counted each as a success.
+func TestAtMostOncePostsAreReported(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, n *network, r *rig) {
+		n.serve(t, "8.8.8.8:80", func(w http.ResponseWriter, q *http.Request) {
+			switch q.URL.Path {
+			case "/bad":
+				w.WriteHeader(http.StatusInternalServerError)
+			case "/cut":
+				w.Header().Set("Content-Length", "10")
+			}
+		})
+		for i, path := range []string{"good", "bad", "cut"} {
+			d := r.delivery(path, "http://8.8.8.8/"+path)
+			d.Record.Extra.AtMostOnce, d.Record.Extra.Reporting, d.LeaseEnd = true, &logv1.Reporting{KeepRuns: 1}, 0
+			r.fire(d)
+			time.Sleep(time.Second)
+			if want := min(i+1, 2); r.count() != want { // the outcome of the last is unknown
+				t.Errorf("after /%s, %d posts are reported, want %d", path, r.count(), want)
+			}
+		}
+	})
 }

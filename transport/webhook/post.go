@@ -45,9 +45,6 @@ func (p *Poster) deliver(j *job) {
 		p.logFailed(j, res, took)
 	}
 	p.finishPost(j, res.outcome)
-	if res.outcome == Incomplete && !j.atMostOnce {
-		res.outcome = Gone // it is settled in the same way
-	}
 	p.settle(j, res)
 }
 

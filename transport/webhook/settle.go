@@ -21,10 +21,8 @@ var settleBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
 // token is stale then.
 func (p *Poster) settle(j *job, res result) {
 	defer p.releaseSlot()
-	if j.atMostOnce { // it is settled already
-		if res.outcome != OK {
-			p.count(&p.stats.Lost)
-		}
+	if j.atMostOnce {
+		p.report(j, res)
 		return
 	}
 	if res.outcome == Unanswered {
@@ -55,6 +53,29 @@ func (p *Poster) settle(j *job, res result) {
 	}
 }
 
+// report tells the health of an at-most-once timer how its post has gone. The timer is completed already. If the report
+// does not get through within settleTimeout, or the post or its response was broken off, the outcome stays unknown.
+func (p *Poster) report(j *job, res result) {
+	if res.outcome != OK {
+		p.count(&p.stats.Lost)
+	}
+	if res.outcome == Unanswered || res.outcome == Incomplete || !j.Record.KeepsHealth() {
+		return
+	}
+	res.uncounted = false // no other attempt follows
+	ctx, cancel := context.WithTimeout(p.settling, settleTimeout)
+	defer cancel()
+	for failures := 0; ctx.Err() == nil; failures++ {
+		if err := p.config.Settle(ctx, settleCommand(j, res)); err == nil || errors.Is(err, shard.ErrStaleToken) {
+			return
+		}
+		select {
+		case <-time.After(settleBackoff.Delay(failures)):
+		case <-ctx.Done():
+		}
+	}
+}
+
 // settleCommand returns the command for the result of a post.
 func settleCommand(j *job, res result) *raftfsm.Command {
 	if res.outcome == OK {
@@ -66,7 +87,7 @@ func settleCommand(j *job, res result) *raftfsm.Command {
 	}
 	cmd := j.Token.Retry(cleanText(res.text))
 	retry := cmd.GetRetry()
-	retry.Dead = res.outcome == Gone
+	retry.Dead = res.outcome == Gone || res.outcome == Incomplete
 	retry.Returned = res.uncounted
 	if res.delay > 0 && !res.uncounted {
 		retry.HasDelay = true

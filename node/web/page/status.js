@@ -13,7 +13,7 @@ import { badge, excerpt, queueLink, time } from "./parts.js";
  */
 const TONES = {
   pending: "info", firing: "warn", fired: "good", dead: "bad", expired: "bad", failing: "bad", missed: "bad",
-  succeeded: "good", sent: "good", failed: "bad", retrying: "warn", overdue: "warn", waiting: "info", running: "info",
+  succeeded: "good", sent: "info", failed: "bad", retrying: "warn", overdue: "warn", waiting: "info", running: "info",
 };
 
 /** A timer is marked as overdue after so long, which leaves room for a browser's clock that is a little off. */

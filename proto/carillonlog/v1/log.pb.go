@@ -5129,8 +5129,8 @@ type Finished struct {
 	Health   *Health `protobuf:"bytes,17,opt,name=health,proto3" json:"health,omitempty"`
 	// FirstCreatedMs is that of Extra.
 	FirstCreatedMs int64 `protobuf:"varint,18,opt,name=first_created_ms,json=firstCreatedMs,proto3" json:"first_created_ms,omitempty"`
-	// AtMostOnce says that the timer was finished before it was sent.
-	AtMostOnce    bool `protobuf:"varint,19,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
+	// Unanswered says that the last run was sent at most once, and that its outcome is unknown.
+	Unanswered    bool `protobuf:"varint,19,opt,name=unanswered,proto3" json:"unanswered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5291,9 +5291,9 @@ func (x *Finished) GetFirstCreatedMs() int64 {
 	return 0
 }
 
-func (x *Finished) GetAtMostOnce() bool {
+func (x *Finished) GetUnanswered() bool {
 	if x != nil {
-		return x.AtMostOnce
+		return x.Unanswered
 	}
 	return false
 }
@@ -6936,7 +6936,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"\xd4\x04\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"\xd2\x04\n" +
 	"\bFinished\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -6958,9 +6958,10 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\bfailures\x18\x0f \x03(\v2\x17.carillonlog.v1.FailureR\bfailures\x12!\n" +
 	"\tdead_runs\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x04R\bdeadRuns\x124\n" +
 	"\x06health\x18\x11 \x01(\v2\x16.carillonlog.v1.HealthB\x04\x88\xb5\x18\x04R\x06health\x12.\n" +
-	"\x10first_created_ms\x18\x12 \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12&\n" +
-	"\fat_most_once\x18\x13 \x01(\bB\x04\x88\xb5\x18\x05R\n" +
-	"atMostOnce\"Q\n" +
+	"\x10first_created_ms\x18\x12 \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12$\n" +
+	"\n" +
+	"unanswered\x18\x13 \x01(\bB\x04\x88\xb5\x18\x05R\n" +
+	"unanswered\"Q\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +

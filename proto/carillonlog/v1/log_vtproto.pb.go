@@ -4660,9 +4660,9 @@ func (m *Finished) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.AtMostOnce {
+	if m.Unanswered {
 		i--
-		if m.AtMostOnce {
+		if m.Unanswered {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -7978,7 +7978,7 @@ func (m *Finished) SizeVT() (n int) {
 	if m.FirstCreatedMs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.FirstCreatedMs))
 	}
-	if m.AtMostOnce {
+	if m.Unanswered {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -20642,7 +20642,7 @@ func (m *Finished) UnmarshalVT(dAtA []byte) error {
 			}
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AtMostOnce", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Unanswered", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20659,7 +20659,7 @@ func (m *Finished) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.AtMostOnce = bool(v != 0)
+			m.Unanswered = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -35861,7 +35861,7 @@ func (m *Finished) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AtMostOnce", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Unanswered", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -35878,7 +35878,7 @@ func (m *Finished) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
-			m.AtMostOnce = bool(v != 0)
+			m.Unanswered = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

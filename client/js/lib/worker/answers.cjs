@@ -124,11 +124,13 @@ class Answers {
   /** @param {Answer} answer */
   #refused(answer) {
     const { delivery: { id, attempt }, nack, failures } = answer;
-    this.#session.warn(
-      `the ${nack ? "nack" : "ack"} of ${JSON.stringify(id)} (attempt ${attempt}) is refused`,
-      `${failures ? "either an earlier try has counted, or " : ""}its lease had ended or the timer had changed, `
-        + "so it may be delivered again or be a dead letter",
-    );
+    if (answer.delivery.leaseEnd) { // the answer to an at-most-once delivery is stale unless a health is kept of its timer
+      this.#session.warn(
+        `the ${nack ? "nack" : "ack"} of ${JSON.stringify(id)} (attempt ${attempt}) is refused`,
+        `${failures ? "either an earlier try has counted, or " : ""}its lease had ended or the timer had changed, `
+          + "so it may be delivered again or be a dead letter",
+      );
+    }
     this.#finish(answer);
   }
 

@@ -160,7 +160,7 @@ class Pump {
   #finished({ token, nack, note }) {
     const delivery = this.#running.get(token);
     this.#running.delete(token);
-    if (!delivery?.leaseEnd) return; // what is at most once is settled before it is delivered
+    if (!delivery) return;
     this.#leases.handled(token);
     this.#answers.add(delivery, nack, note);
   }

@@ -81,9 +81,11 @@ class Answers:
             return
         failed = answers[len(settled):]
         for answer, result in zip(answers, settled):
-            if result.get("outcome") == "SETTLE_OUTCOME_DONE":
+            stale = result.get("outcome") == "SETTLE_OUTCOME_STALE"
+            # The answer to an at-most-once delivery is stale unless a health is kept of its timer.
+            if result.get("outcome") == "SETTLE_OUTCOME_DONE" or stale and answer.delivery.at_most_once:
                 self._finish(answer)
-            elif result.get("outcome") == "SETTLE_OUTCOME_STALE":
+            elif stale:
                 self._refused(answer)
             else:
                 failed.append(answer)

@@ -165,9 +165,8 @@ class Pump:
         while self._finished:
             delivery, nack, note = self._finished.popleft()
             self._running -= 1
-            if not delivery.at_most_once:  # that is settled before it is delivered
-                self._leases.handled(delivery)
-                self._answers.add(delivery, nack, note)
+            self._leases.handled(delivery)
+            self._answers.add(delivery, nack, note)
         self._notify()
 
     def _settled(self, delivery: Delivery) -> None:

@@ -1,0 +1,193 @@
+package raftfsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
+// An at-most-once run is completed before it is sent, when nobody knows how it will go. Until its consumer answers, it is
+// neither a success nor a failure, and its deadline goes on. The answer is an ordinary Complete or Retry, whose token no
+// longer fits the timer. It changes only the health.
+//
+// A recurring timer waits for those answers itself (Extra.sent). A timer that ends leaves a stand-in among the receipts,
+// with its health and its Reporting, so that its ID is free and it can still be missed or fail. The stand-in goes with
+// the answer, or when that is no longer expected. A timer of which no health is kept waits for nothing.
+//
+// All methods here are called with mu held.
+
+// answersLevel is the feature level from which that holds. Below it, a run that was sent counts as a success.
+const answersLevel = 5
+
+// sentNamespace is where the stand-ins of a namespace lie. No job has that name.
+func sentNamespace(namespace string) string { return JobNamespace(namespace, "sent") }
+
+// KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
+func (r *Record) KeepsHealth() bool {
+	return r.Extra.GetRepeat() != nil || r.Extra.GetReporting() != nil || r.Extra.GetRunOf() != nil
+}
+
+// recordSent is called when an at-most-once run is completed.
+func (f *FSM) recordSent(t *target, e *edit, m *logv1.Complete) {
+	run := e.attemptedRun(runSent, f.s.now(), f.s.now(), "")
+	run.Attempts++
+	run.SentRevision = m.Revision
+	f.updateHealth(t, e, func(timer monitored) {
+		timer.addRun(run)
+		timer.await(run.DueMs)
+		answered := cmp.Or(e.extra.Sent.GetAnswered(), m.Revision-1)
+		e.extra.Sent = &logv1.Sent{Revision: m.Revision, DueMs: run.DueMs, Answered: answered}
+	})
+}
+
+// leaveStandIn is called before a timer ends with a run that is sent.
+func (s *state) leaveStandIn(t *target, e *edit) {
+	if e.extra.Sent == nil {
+		return
+	}
+	x, until := e.extra, max(s.retention, e.profile.retry.Lease)
+	standIn := &edit{
+		record:  record{nextDue: s.clock + until + x.Reporting.GetSucceedWithinMs()},
+		body:    body{due: e.body.due, created: e.body.created},
+		profile: profile{queue: e.profile.queue, retry: policyOf(nil)},
+		extra: &logv1.Extra{
+			AwaitsAnswer: true,
+			Sent:         x.Sent,
+			Webhook:      x.Webhook,
+			Reporting:    x.Reporting,
+			Retention:    x.Retention,
+			Health:       x.Health,
+			RunOf:        x.RunOf,
+		},
+	}
+	s.dropAside(sentNamespace(t.namespace), t.id)
+	place := s.find(sentNamespace(t.namespace), t.id)
+	s.refile(&place, standIn, s.revise())
+	s.insert(&place, &standIn.record, &standIn.body)
+}
+
+// standInOf finds the stand-in of a timer.
+func (s *state) standInOf(t *target) target {
+	if s.receipts.count == 0 {
+		return target{}
+	}
+	return s.find(sentNamespace(t.namespace), t.id)
+}
+
+// awaitingAnswer finds the timer, or the stand-in, that waits for the answer to a run with a revision in its token.
+func (s *state) awaitingAnswer(t *target, revision uint64) target {
+	for _, candidate := range []target{*t, s.standInOf(t)} {
+		if !candidate.pending || !s.table.profiles[candidate.record.profile].extra {
+			continue
+		}
+		x := s.edit(&candidate).extra
+		isNewest := x.Sent.GetAnswered() < revision && revision <= x.Sent.GetRevision()
+		if isNewest || x.Sent != nil && sentRun(x.Health, revision) != nil {
+			return candidate
+		}
+	}
+	return target{}
+}
+
+// sentRun finds a run of the history that has no answer yet.
+func sentRun(health *logv1.Health, revision uint64) *logv1.Run {
+	i := slices.IndexFunc(health.GetRuns(), func(run *logv1.Run) bool { return run.SentRevision == revision })
+	if i < 0 || revision == 0 {
+		return nil
+	}
+	return health.Runs[i]
+}
+
+// answer is what a consumer says of an at-most-once run. The text is its note or its error.
+type answer struct {
+	revision uint64
+	outcome  uint32
+	text     string
+}
+
+// recordAnswer applies the answer to an at-most-once run. If none is awaited, the result is the refusal of its token.
+func (f *FSM) recordAnswer(t *target, a answer, refusal Result) Result {
+	holder := f.s.awaitingAnswer(t, a.revision)
+	if !holder.pending {
+		return refusal
+	}
+	e := f.s.edit(&holder)
+	timer := target{namespace: t.namespace, id: t.id, slot: holder.slot, pending: true, record: holder.record}
+	f.updateHealth(&timer, e, func(m monitored) { f.countAnswer(m, e.extra.Sent, a) })
+	if !e.extra.AwaitsAnswer {
+		f.putHealth(t, e)
+		return Result{Revision: e.record.revision}
+	}
+	f.s.amendEnd(t, e, a)
+	if a.revision == e.extra.Sent.Revision {
+		f.s.remove(&holder)
+	} else {
+		f.s.putStandIn(&holder, e)
+	}
+	return Result{Revision: f.s.revision}
+}
+
+// countAnswer changes the history and the health. An answer that a later run's has overtaken changes only the history.
+func (f *FSM) countAnswer(m monitored, sent *logv1.Sent, a answer) {
+	now := f.s.now()
+	run := cmp.Or(sentRun(m.health, a.revision), &logv1.Run{DueMs: sent.DueMs, StartedMs: now, Attempts: 1})
+	run.Outcome, run.Note, run.SentRevision = a.outcome, cutError(a.text, MaxNoteBytes), 0
+	run.DurationMs = max(0, now-run.StartedMs)
+	if a.revision <= sent.Answered {
+		return
+	}
+	sent.Answered = a.revision
+	if a.outcome == runFailed {
+		m.noteFailure(now, cutError(a.text, MaxErrorBytes))
+		f.raise(m, NoticeFailing, run)
+		return
+	}
+	f.missIfLate(m)
+	f.noteSuccess(m, run)
+	if sent.Revision > a.revision {
+		m.await(sent.DueMs)
+	}
+}
+
+func (s *state) putStandIn(standIn *target, e *edit) {
+	s.refile(standIn, e, s.revise())
+	s.replace(standIn, &e.record, &e.body)
+}
+
+// amendEnd gives what is remembered of a timer's end the health of its stand-in, and the answer if one has come.
+func (s *state) amendEnd(t *target, standIn *edit, a answer) {
+	it := s.finishedOrReceipt(t)
+	if t.pending || it == nil || it.created != standIn.body.created {
+		return // a later timer has the ID
+	}
+	l := it.known()
+	l.health = standIn.extra.Health
+	it.namespace, it.id, it.queue = t.namespace, t.id, strings.Clone(it.queue)
+	if a.revision == standIn.extra.Sent.Revision {
+		l.unanswered = false
+		if a.outcome == runFailed {
+			it.attempt++
+			l.failures = []*logv1.Failure{{AtMs: s.now(), Epoch: l.epoch, HandedMs: l.dispatched, Error: a.text}}
+		}
+	}
+	it.life = l.append(nil, it.at)
+	if seq, ok := s.findFinished(t); ok {
+		s.forget(seq)
+	}
+	s.keepFinished(t.hash, it)
+	s.keepReceipt(s.finished.last, standIn.extra.Retention)
+	for s.finished.over() {
+		s.forget(s.finished.first)
+	}
+}
+
+// missStandIn is miss for a timer that has ended with a run whose answer has not come.
+func (f *FSM) missStandIn(t, standIn *target, reason string) Result {
+	e := f.s.edit(standIn)
+	f.markMissed(e.monitored(t), reason)
+	f.s.amendEnd(t, e, answer{})
+	f.s.putStandIn(standIn, e)
+	return Result{Revision: f.s.revision}
+}
