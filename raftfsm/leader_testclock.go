@@ -13,6 +13,17 @@ import (
 // now is the time for the timer of the command that is being applied.
 func (s *state) now() int64 { return cmp.Or(s.testClock, s.clock) }
 
+// testEndLevel is the feature level from which a finished timer has the time of its test clock.
+const testEndLevel = 5
+
+// testEnd is what a timer that finishes now keeps of its test clock; 0 in real time.
+func (s *state) testEnd() int64 {
+	if s.level < testEndLevel {
+		return 0
+	}
+	return s.testClock
+}
+
 // prepareTestClock is called with mu held, as the next.
 func (f *FSM) prepareTestClock(m *Command) {
 	var c command

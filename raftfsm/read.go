@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -56,7 +57,7 @@ func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 	return Status{
 		Record:        record,
 		State:         it.state,
-		FinishedAt:    it.at,
+		FinishedAt:    cmp.Or(l.testEnd, it.at),
 		DispatchedAt:  l.dispatched,
 		DispatchEpoch: l.epoch,
 		Fired:         l.fired,

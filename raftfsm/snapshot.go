@@ -368,6 +368,7 @@ func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
 		Health:         l.health,
 		FirstCreatedMs: l.firstCreated,
 		Unanswered:     l.unanswered,
+		TestClockMs:    l.testEnd,
 	}
 }
 

@@ -337,6 +337,7 @@ func finishedFrom(m *logv1.Finished) *finishedItem {
 		health:       m.Health,
 		firstCreated: m.FirstCreatedMs,
 		unanswered:   m.Unanswered,
+		testEnd:      m.TestClockMs,
 	}
 	return &finishedItem{
 		namespace: m.Namespace,

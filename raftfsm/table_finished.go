@@ -71,6 +71,8 @@ type life struct {
 	firstCreated int64
 	// unanswered says that the last run was sent at most once, and that its outcome is unknown.
 	unanswered bool
+	// testEnd is when it ended by a test clock, which is what readers see; 0 in real time.
+	testEnd int64
 }
 
 // maxFinishedFailureBytes is how much is kept of what each failed attempt of a finished timer said.
@@ -93,6 +95,7 @@ func (it *finishedItem) known() life {
 		health:       x.GetHealth(),
 		firstCreated: x.GetFirstCreatedMs(),
 		unanswered:   x.GetAwaitsAnswer(),
+		testEnd:      x.GetReceipt().GetTestClockMs(),
 	}
 	if ago != 0 {
 		l.dispatched = it.at + 1 - ago
@@ -102,7 +105,7 @@ func (it *finishedItem) known() life {
 
 // needsExtra says that the life has what only few have.
 func (l life) needsExtra() bool {
-	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0 || l.unanswered
+	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0 || l.unanswered || l.testEnd != 0
 }
 
 // append writes the life of an item that ended at an instant; nothing if nothing is known. It is part of the state
@@ -123,6 +126,9 @@ func (l life) append(b []byte, at int64) []byte {
 		return b
 	}
 	x := &logv1.Extra{Health: l.health, FirstCreatedMs: l.firstCreated, AwaitsAnswer: l.unanswered}
+	if l.testEnd != 0 {
+		x.Receipt = &logv1.Finished{TestClockMs: l.testEnd}
+	}
 	if l.deadRuns > 0 {
 		x.Repeat = &logv1.Repeat{DeadRuns: l.deadRuns}
 	}

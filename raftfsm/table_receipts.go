@@ -148,7 +148,7 @@ func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
 		id:        it.id,
 		extra:     &logv1.Extra{Receipt: finishedMessage(0, it)},
 		revision:  it.revision,
-		since:     it.at,
+		since:     cmp.Or(it.known().testEnd, it.at),
 		until:     it.at + keep.Ms,
 	})
 	s.trimReceipts(namespace, keep)

@@ -280,6 +280,7 @@ func (s *state) give(where place) {
 func (s *state) finish(t *target, how State, firing bool, l life) {
 	r := &t.record
 	c := s.table.body(r)
+	l.testEnd = s.testEnd()
 	var buffer [64]byte
 	it := finishedItem{
 		namespace: t.namespace,

@@ -35,15 +35,12 @@ var finalKinds = map[raftfsm.State]string{
 	raftfsm.Dead:      "dead",
 }
 
-// InTestTime removes from a status what was measured by the real clock, for a namespace that runs on a test clock. A
-// timer that ended without a delivery is shown as having ended now.
+// InTestTime removes from a status what was measured by the real clock, for a namespace that runs on a test clock.
 func InTestTime(s raftfsm.Status, now int64) raftfsm.Status {
 	s.Epochs = nil
 	s.Returned = nil
 	if s.State == raftfsm.Firing {
 		s.DispatchedAt = now
-	} else if s.FinishedAt != 0 {
-		s.FinishedAt = cmp.Or(s.DispatchedAt, now)
 	}
 	return s
 }

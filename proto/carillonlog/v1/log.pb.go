@@ -5130,7 +5130,9 @@ type Finished struct {
 	// FirstCreatedMs is that of Extra.
 	FirstCreatedMs int64 `protobuf:"varint,18,opt,name=first_created_ms,json=firstCreatedMs,proto3" json:"first_created_ms,omitempty"`
 	// Unanswered says that the last run was sent at most once, and that its outcome is unknown.
-	Unanswered    bool `protobuf:"varint,19,opt,name=unanswered,proto3" json:"unanswered,omitempty"`
+	Unanswered bool `protobuf:"varint,19,opt,name=unanswered,proto3" json:"unanswered,omitempty"`
+	// TestClockMs is when it finished by the test clock of its namespace. Its retention counts from finished_ms.
+	TestClockMs   int64 `protobuf:"varint,20,opt,name=test_clock_ms,json=testClockMs,proto3" json:"test_clock_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5296,6 +5298,13 @@ func (x *Finished) GetUnanswered() bool {
 		return x.Unanswered
 	}
 	return false
+}
+
+func (x *Finished) GetTestClockMs() int64 {
+	if x != nil {
+		return x.TestClockMs
+	}
+	return 0
 }
 
 // EpochStart is an epoch and who led it; a snapshot keeps the last 64.
@@ -6936,7 +6945,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\a \x01(\tR\tlastError\"\xd2\x04\n" +
+	"last_error\x18\a \x01(\tR\tlastError\"\xfc\x04\n" +
 	"\bFinished\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -6961,7 +6970,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x10first_created_ms\x18\x12 \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12$\n" +
 	"\n" +
 	"unanswered\x18\x13 \x01(\bB\x04\x88\xb5\x18\x05R\n" +
-	"unanswered\"Q\n" +
+	"unanswered\x12(\n" +
+	"\rtest_clock_ms\x18\x14 \x01(\x03B\x04\x88\xb5\x18\x05R\vtestClockMs\"Q\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +

@@ -4660,6 +4660,13 @@ func (m *Finished) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TestClockMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TestClockMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa0
+	}
 	if m.Unanswered {
 		i--
 		if m.Unanswered {
@@ -7980,6 +7987,9 @@ func (m *Finished) SizeVT() (n int) {
 	}
 	if m.Unanswered {
 		n += 3
+	}
+	if m.TestClockMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.TestClockMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -20660,6 +20670,25 @@ func (m *Finished) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Unanswered = bool(v != 0)
+		case 20:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TestClockMs", wireType)
+			}
+			m.TestClockMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TestClockMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -35879,6 +35908,25 @@ func (m *Finished) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Unanswered = bool(v != 0)
+		case 20:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TestClockMs", wireType)
+			}
+			m.TestClockMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TestClockMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
