@@ -49,6 +49,9 @@ func (f *FSM) describeTestTime(info *DueInfo) {
 	}
 }
 
+// TestClockDue is the due time by its test clock of a timer that the executor knows as due long ago.
+func TestClockDue(longAgo int64) int64 { return longAgo + maxDueMillis }
+
 // TestClockScan is what a test clock has to know of a namespace.
 type TestClockScan struct {
 	// ID is that of the timer to which something happens first, at Due: it is due, expires or becomes missed. It is empty

@@ -109,6 +109,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		Deliverer: d.Deliverer,
 		Limiter:   d.Limiter,
 		Meter:     d.Meter,
+		TestClock: d.TestClock,
 		LeaseHeld: s.Holds,
 		Settle:    s.settleOwn,
 	})

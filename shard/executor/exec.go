@@ -283,6 +283,8 @@ func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth)
 			d.Ready += int64(l.len() - l.stale)
 			if due := e.oldest(l); due > 0 {
 				d.OverdueMs = max(d.OverdueMs, now-due)
+			} else if due < 0 && e.o.TestClock != nil {
+				d.OverdueMs = max(d.OverdueMs, e.o.TestClock(q.Namespace)-raftfsm.TestClockDue(due))
 			}
 		}
 	}

@@ -94,6 +94,8 @@ type Options struct {
 	LeaseHeld func() bool
 	// Limiter bounds what is dispatched; may be nil.
 	Limiter Limiter
+	// TestClock is that of raftfsm.Options. Only lateness is measured by it.
+	TestClock func(namespace string) int64
 	// Meter counts it by queue; may be nil.
 	Meter *Meter
 	// Settle takes commands to be proposed: the Retry of leases that lapsed, what follows from verdicts of the table

@@ -64,7 +64,7 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	}
 	e.mu.Unlock()
 
-	e.o.Meter.fired(q.Stream(), r.deliveries, now.nanos/1000)
+	e.o.Meter.fired(q.Stream(), r.deliveries, e.microsIn(q.Namespace, now))
 	if r.stop == stoppedEarly {
 		e.retryIn(now, leaseRetry)
 	}
@@ -222,6 +222,14 @@ func (e *Exec) token(r *raftfsm.Record) raftfsm.Token {
 	}
 }
 
+// microsIn is the time by which the timers of a namespace are late, in Unix microseconds.
+func (e *Exec) microsIn(namespace string, now reading) int64 {
+	if e.o.TestClock != nil {
+		return e.o.TestClock(namespace) * 1000
+	}
+	return now.nanos / 1000
+}
+
 // observe counts a dispatch. A timer that was scheduled in the past is late from its creation on.
 func (e *Exec) observe(entry readyEntry, record *raftfsm.Record, now reading) {
 	e.stats.fired.Add(1)
@@ -229,8 +237,8 @@ func (e *Exec) observe(entry readyEntry, record *raftfsm.Record, now reading) {
 		e.stats.redelivered.Add(1)
 		return
 	}
-	e.stats.dispatchLate.Observe(now.nanos/1000 - max(record.NextDue, record.Created)*1000)
-	if record.NextDue >= record.Created {
+	e.stats.dispatchLate.Observe(e.microsIn(record.Namespace, now) - max(record.NextDue, record.Created)*1000)
+	if record.NextDue >= record.Created && e.o.TestClock == nil {
 		e.stats.wheelLate.Observe(int64(entry.late))
 	}
 }

@@ -135,7 +135,7 @@ func (e *Exec) finish(p *proposal, o Outcome) {
 			completed = append(completed, d)
 		}
 	}
-	e.o.Meter.fired(p.queue.Stream(), completed, now.nanos/1000)
+	e.o.Meter.fired(p.queue.Stream(), completed, e.microsIn(p.queue.Namespace, now))
 	if p.completion != nil {
 		p.completion.Finish(completed)
 	}
