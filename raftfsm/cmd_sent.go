@@ -156,7 +156,7 @@ func (s *state) putStandIn(standIn *target, e *edit) {
 	s.replace(standIn, &e.record, &e.body)
 }
 
-// amendEnd gives what is remembered of a timer's end the health of its stand-in, and the answer if one has come.
+// amendEnd lets a timer end anew, now that an answer has come, with the health of its stand-in.
 func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 	it := s.finishedOrReceipt(t)
 	if t.pending || it == nil || it.created != standIn.body.created {
@@ -172,7 +172,7 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 			l.failures = []*logv1.Failure{{AtMs: s.now(), Epoch: l.epoch, HandedMs: l.dispatched, Error: a.text}}
 		}
 	}
-	it.life = l.append(nil, it.at)
+	it.at, it.life = s.clock, l.append(nil, s.clock)
 	if seq, ok := s.findFinished(t); ok {
 		s.forget(seq)
 	}
@@ -187,7 +187,6 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 func (f *FSM) missStandIn(t, standIn *target, reason string) Result {
 	e := f.s.edit(standIn)
 	f.markMissed(e.monitored(t), reason)
-	f.s.amendEnd(t, e, answer{})
 	f.s.putStandIn(standIn, e)
 	return Result{Revision: f.s.revision}
 }
