@@ -131,6 +131,7 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	}
 	if s.level >= recoveryLevel {
 		x.FirstCreatedMs = e.firstCreated()
+		s.rememberGone(redrivenNamespace(namespace), id, e)
 	}
 	s.dropReceipt(&t)
 	b := e.body
@@ -154,7 +155,8 @@ func (e *edit) firstCreated() int64 { return cmp.Or(e.extra.FirstCreatedMs, e.bo
 
 func (f *FSM) purgeOne(letter *target, namespace string) Result {
 	if f.s.level >= recoveryLevel {
-		f.s.rememberPurge(namespace, f.s.edit(letter))
+		e := f.s.edit(letter)
+		f.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
 	}
 	f.s.remove(letter)
 	return Result{Revision: f.s.revise()}

@@ -127,10 +127,12 @@ func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
 		return Pending
 	case s.hasLetter(t.namespace, t.id, diedAgain):
 		return Dead
-	case slices.Contains(s.purged(t.namespace, t.id), first):
+	case slices.Contains(s.goneLetters(purgedNamespace(t.namespace), t.id), first):
 		return Cancelled
 	case end != nil && end.known().firstCreated == first:
 		return end.state
+	case slices.Contains(s.goneLetters(redrivenNamespace(t.namespace), t.id), first): // another timer has its ID now
+		return Fired
 	}
 	return unknownFate
 }
@@ -141,32 +143,33 @@ func (e *edit) laterID() string {
 	return cmp.Or(id, e.extra.Dead.Id) // a letter that cannot be redriven can still be purged
 }
 
-// purgedNamespace is where the purges of a namespace are remembered. No job has that name.
-func purgedNamespace(namespace string) string { return JobNamespace(namespace, "purged") }
+// The purges and the redrives of a namespace are remembered among the receipts. No job has such a name.
+func purgedNamespace(namespace string) string   { return JobNamespace(namespace, "purged") }
+func redrivenNamespace(namespace string) string { return JobNamespace(namespace, "redriven") }
 
-// purged returns the firstCreated of the dead letters that were purged under an ID lately.
-func (s *state) purged(namespace, id string) []int64 {
-	t := s.find(purgedNamespace(namespace), id)
+// goneLetters returns the firstCreated of the dead letters that one of those namespaces remembers under an ID.
+func (s *state) goneLetters(namespace, id string) []int64 {
+	t := s.find(namespace, id)
 	if !t.pending || t.record.nextDue <= s.clock {
 		return nil
 	}
-	return s.edit(&t).extra.Purged
+	return s.edit(&t).extra.GoneLetters
 }
 
-// rememberPurge keeps a dead letter from coming back for as long as the cancel of its timer would be remembered.
-func (s *state) rememberPurge(namespace string, letter *edit) {
-	id, retention := letter.laterID(), letter.extra.Retention
-	purged := append(s.purged(namespace, id), letter.firstCreated())
+// rememberGone keeps a dead letter from coming back for as long as the end of its timer would be remembered.
+func (s *state) rememberGone(namespace, id string, letter *edit) {
+	retention := letter.extra.Retention
+	gone := append(s.goneLetters(namespace, id), letter.firstCreated())
 	s.keepAside(aside{
-		namespace: purgedNamespace(namespace),
+		namespace: namespace,
 		id:        id,
-		extra:     &logv1.Extra{Purged: purged[max(0, len(purged)-MaxRunLetters):]},
+		extra:     &logv1.Extra{GoneLetters: gone[max(0, len(gone)-MaxRunLetters):]},
 		revision:  s.revise(),
 		since:     s.clock,
 		until:     s.clock + max(s.retention, retention.GetMs()),
 	})
 	if retention != nil {
-		s.trimReceipts(purgedNamespace(namespace), retention)
+		s.trimReceipts(namespace, retention)
 	}
 }
 

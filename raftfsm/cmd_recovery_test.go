@@ -105,6 +105,7 @@ func TestMergeKnowsWhatBecameOfADeadLetter(t *testing.T) {
 	redrive := func(w *flight, _ string) { w.do(redriveAll()) }
 	ack := func(w *flight, id string) { w.attempt(id, "") }
 	die := func(w *flight, id string) { w.attempt(id, "!again") }
+	reuse := func(w *flight, id string) { w.do(schedule(id, w.now+day)) }
 	wait := func(w *flight, _ string) { w.now += day; w.failOver() }
 	for name, story := range map[string]struct {
 		steps []func(w *flight, id string)
@@ -115,6 +116,7 @@ func TestMergeKnowsWhatBecameOfADeadLetter(t *testing.T) {
 		"redriven":         {steps: []func(*flight, string){redrive, wait}, code: AlreadyExists},
 		"acked":            {steps: []func(*flight, string){redrive, wait, ack}, code: NotPending, state: Fired},
 		"acked a day ago":  {steps: []func(*flight, string){redrive, ack, wait}, code: NotPending, state: Fired},
+		"ID used again":    {steps: []func(*flight, string){redrive, ack, reuse}, code: NotPending, state: Fired},
 		"died again":       {steps: []func(*flight, string){redrive, die, wait}, code: NotPending, state: Dead},
 		"acked at last":    {steps: []func(*flight, string){redrive, die, redrive, ack}, code: NotPending, state: Fired},
 		"purged":           {steps: []func(*flight, string){purgeAll, wait}, code: NotPending, state: Cancelled},

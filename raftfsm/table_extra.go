@@ -273,7 +273,7 @@ func (s *state) validExtra(m *logv1.Schedule) *Result {
 	case x.Paused || x.Frozen || x.LeftMs != 0 || x.PausedMs != 0,
 		x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.Event != nil,
 		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0,
-		x.FirstCreatedMs != 0 || x.Sent != nil || x.AwaitsAnswer || x.Purged != nil:
+		x.FirstCreatedMs != 0 || x.Sent != nil || x.AwaitsAnswer || x.GoneLetters != nil:
 		return invalid("extra", "it has fields that a schedule cannot set")
 	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs && !ended:
 		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)

@@ -170,7 +170,7 @@ type aside struct {
 
 // isAside says that an extra part is that of a record among the receipts which is no receipt itself.
 func isAside(x *logv1.Extra) bool {
-	return x.GetBefore() != nil || x.GetKeyUsedMs() != 0 || x.GetAwaitsAnswer() || x.GetPurged() != nil
+	return x.GetBefore() != nil || x.GetKeyUsedMs() != 0 || x.GetAwaitsAnswer() || x.GetGoneLetters() != nil
 }
 
 // keepAside puts such a record in the place of the one with its ID.

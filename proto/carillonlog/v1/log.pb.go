@@ -1732,8 +1732,9 @@ type Extra struct {
 	KeyUsedMs int64 `protobuf:"varint,40,opt,name=key_used_ms,json=keyUsedMs,proto3" json:"key_used_ms,omitempty"`
 	// AwaitsAnswer marks the record that stands in for an at-most-once timer from its end until its consumer answers.
 	AwaitsAnswer bool `protobuf:"varint,41,opt,name=awaits_answer,json=awaitsAnswer,proto3" json:"awaits_answer,omitempty"`
-	// Purged is all that is set in the record of purged dead letters: when the timer of each was first created.
-	Purged        []int64 `protobuf:"varint,42,rep,packed,name=purged,proto3" json:"purged,omitempty"`
+	// GoneLetters is all that is set in a record of dead letters that were purged, or redriven: when the timer of each was
+	// first created.
+	GoneLetters   []int64 `protobuf:"varint,42,rep,packed,name=gone_letters,json=goneLetters,proto3" json:"gone_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1978,9 +1979,9 @@ func (x *Extra) GetAwaitsAnswer() bool {
 	return false
 }
 
-func (x *Extra) GetPurged() []int64 {
+func (x *Extra) GetGoneLetters() []int64 {
 	if x != nil {
-		return x.Purged
+		return x.GoneLetters
 	}
 	return nil
 }
@@ -6627,7 +6628,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12\x19\n" +
-	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\x8c\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\"\x97\n" +
 	"\n" +
 	"\x05Extra\x12.\n" +
 	"\x06repeat\x18\x01 \x01(\v2\x16.carillonlog.v1.RepeatR\x06repeat\x12\x1b\n" +
@@ -6661,8 +6662,8 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x10first_created_ms\x18\" \x01(\x03B\x04\x88\xb5\x18\x05R\x0efirstCreatedMs\x12.\n" +
 	"\x04sent\x18# \x01(\v2\x14.carillonlog.v1.SentB\x04\x88\xb5\x18\x05R\x04sent\x12$\n" +
 	"\vkey_used_ms\x18( \x01(\x03B\x04\x88\xb5\x18\x04R\tkeyUsedMs\x12)\n" +
-	"\rawaits_answer\x18) \x01(\bB\x04\x88\xb5\x18\x05R\fawaitsAnswer\x12\x1c\n" +
-	"\x06purged\x18* \x03(\x03B\x04\x88\xb5\x18\x05R\x06purged\"U\n" +
+	"\rawaits_answer\x18) \x01(\bB\x04\x88\xb5\x18\x05R\fawaitsAnswer\x12'\n" +
+	"\fgone_letters\x18* \x03(\x03B\x04\x88\xb5\x18\x05R\vgoneLetters\"U\n" +
 	"\x04Sent\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x02 \x01(\x03R\x05dueMs\x12\x1a\n" +

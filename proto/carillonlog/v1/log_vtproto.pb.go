@@ -1694,14 +1694,14 @@ func (m *Extra) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.Purged) > 0 {
+	if len(m.GoneLetters) > 0 {
 		var pksize2 int
-		for _, num := range m.Purged {
+		for _, num := range m.GoneLetters {
 			pksize2 += protohelpers.SizeOfVarint(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
-		for _, num1 := range m.Purged {
+		for _, num1 := range m.GoneLetters {
 			num := uint64(num1)
 			for num >= 1<<7 {
 				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
@@ -6809,9 +6809,9 @@ func (m *Extra) SizeVT() (n int) {
 	if m.AwaitsAnswer {
 		n += 3
 	}
-	if len(m.Purged) > 0 {
+	if len(m.GoneLetters) > 0 {
 		l = 0
-		for _, e := range m.Purged {
+		for _, e := range m.GoneLetters {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 2 + protohelpers.SizeOfVarint(uint64(l)) + l
@@ -13106,7 +13106,7 @@ func (m *Extra) UnmarshalVT(dAtA []byte) error {
 						break
 					}
 				}
-				m.Purged = append(m.Purged, v)
+				m.GoneLetters = append(m.GoneLetters, v)
 			} else if wireType == 2 {
 				var packedLen int
 				for shift := uint(0); ; shift += 7 {
@@ -13141,8 +13141,8 @@ func (m *Extra) UnmarshalVT(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Purged) == 0 {
-					m.Purged = make([]int64, 0, elementCount)
+				if elementCount != 0 && len(m.GoneLetters) == 0 {
+					m.GoneLetters = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
 					var v int64
@@ -13160,10 +13160,10 @@ func (m *Extra) UnmarshalVT(dAtA []byte) error {
 							break
 						}
 					}
-					m.Purged = append(m.Purged, v)
+					m.GoneLetters = append(m.GoneLetters, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Purged", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field GoneLetters", wireType)
 			}
 		default:
 			iNdEx = preIndex
@@ -28174,7 +28174,7 @@ func (m *Extra) UnmarshalVTUnsafe(dAtA []byte) error {
 						break
 					}
 				}
-				m.Purged = append(m.Purged, v)
+				m.GoneLetters = append(m.GoneLetters, v)
 			} else if wireType == 2 {
 				var packedLen int
 				for shift := uint(0); ; shift += 7 {
@@ -28209,8 +28209,8 @@ func (m *Extra) UnmarshalVTUnsafe(dAtA []byte) error {
 					}
 				}
 				elementCount = count
-				if elementCount != 0 && len(m.Purged) == 0 {
-					m.Purged = make([]int64, 0, elementCount)
+				if elementCount != 0 && len(m.GoneLetters) == 0 {
+					m.GoneLetters = make([]int64, 0, elementCount)
 				}
 				for iNdEx < postIndex {
 					var v int64
@@ -28228,10 +28228,10 @@ func (m *Extra) UnmarshalVTUnsafe(dAtA []byte) error {
 							break
 						}
 					}
-					m.Purged = append(m.Purged, v)
+					m.GoneLetters = append(m.GoneLetters, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Purged", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field GoneLetters", wireType)
 			}
 		default:
 			iNdEx = preIndex
