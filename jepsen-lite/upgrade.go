@@ -106,6 +106,8 @@ func (o *operator) storeMuch() {
 		{"schedule", id(3), "--queue", "nobody", "--in", "1h", "--key", "k", "--at-most-once"},
 		{"schedule", id(4), "--queue", "nobody", "--every", "1h", "--overlap", "allow", "--max-late", "1m"},
 		{"calendar", "set", name, "--days", "2030-12-24..2031-01-01"},
+		{"reschedule", id(0), "--at", "2030-12-24T12:00:00Z"},
+		{"reschedule", id(3), "--in", "2h"},
 		{"token", "create", name, "--role", "read"},
 	} {
 		o.carillon(append(args, "--namespace", "aside")...)

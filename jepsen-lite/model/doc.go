@@ -14,7 +14,8 @@
 //   - Each seed uses a random part of the features. A rare pair of features meets far more often in a small mix.
 //
 // The model shares no code with the server. It is in timer.go, recurring.go, rule.go and tenant.go, and what timers report
-// of their runs is in health.go, history.go and notices.go. compare.go holds it against the cluster. The files steps_*.go,
+// of their runs is in health.go, history.go and notices.go. keys.go follows the deduplication key of each run.
+// compare.go holds it against the cluster. The files steps_*.go,
 // events.go and merges.go have the steps, and exports.go the export that is under way during each event. tiers.go compares
 // the replicas, which keep their far timers in different places.
 // Webhooks come without being asked for, so webhooks.go has a model of its own for them.

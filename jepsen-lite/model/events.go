@@ -193,6 +193,7 @@ func (r *run) moveToNewCluster(ctx context.Context) (backup string, err error) {
 func (t *tenant) restored(at interval) {
 	t.forgetLeaders()
 	for _, tm := range t.all((*timer).live) {
+		tm.restartDeadline(at)
 		tm.pauseIfDue(at)
 	}
 }

@@ -105,6 +105,12 @@ func (t *timer) changeSettings(s settings) {
 
 // succeed settles a run as done. It ends the period.
 func (t *tenant) succeed(tm *timer, run endedRun) {
+	t.countSuccess(tm, run)
+	t.endKey(tm)
+	tm.ack(t.holidays, run.ended)
+}
+
+func (t *tenant) countSuccess(tm *timer, run endedRun) {
 	at := run.ended
 	if tm.monitored() {
 		tm.addRun(run, tm.keepRuns)
@@ -117,7 +123,31 @@ func (t *tenant) succeed(tm *timer, run endedRun) {
 		tm.failures = 0
 		t.beginPeriod(tm, at, at)
 	}
-	tm.ack(t.holidays, at)
+}
+
+// settleSent settles an at-most-once run that was sent in an interval. Only its answer, if it has had one, counts for the health.
+func (t *tenant) settleSent(tm *timer, run endedRun, sent interval) {
+	switch {
+	case run.outcome == runSucceeded:
+		t.countSuccess(tm, run)
+	case tm.monitored():
+		tm.addRun(run, tm.keepRuns)
+		if tm.rule.recurs() {
+			tm.await(exactly(run.due), true)
+		}
+		if run.outcome == runFailed {
+			tm.countFailure(run)
+			tm.raise(failingNotice)
+		}
+	}
+	t.endKey(tm)
+	tm.ack(t.holidays, sent)
+}
+
+func (t *timer) countFailure(run endedRun) {
+	t.failures++
+	t.lastFailure = run.ended
+	t.lastError = run.note
 }
 
 // fail settles an attempt as failed. The next one is due after a delay, unless the run is refused or has had its last.
@@ -126,9 +156,7 @@ func (t *tenant) fail(tm *timer, run endedRun, delay interval, refuse bool) {
 	tm.runDue = run.due
 	died := tm.nack(delay, refuse, t.holidays, at)
 	if tm.monitored() {
-		tm.failures++
-		tm.lastFailure = at
-		tm.lastError = run.note
+		tm.countFailure(run)
 	}
 	if !died || tm.rule.recurs() {
 		tm.raise(failingNotice)
@@ -136,6 +164,7 @@ func (t *tenant) fail(tm *timer, run endedRun, delay interval, refuse bool) {
 	if !died {
 		return
 	}
+	t.endKey(tm)
 	tm.raise(deadNotice)
 	tm.addRun(run, tm.keepRuns)
 	t.letters = append(t.letters, tm.payload)
@@ -168,6 +197,12 @@ func (t *timer) await(due interval, surely bool) {
 func (t *timer) restartDeadline(at interval) {
 	t.notBefore = at
 	t.awaited = noInterval
+	t.surelyAwaited = false
+}
+
+// mayRestartDeadline is restartDeadline for an undo, which may have left the timer alone.
+func (t *timer) mayRestartDeadline(at interval) {
+	t.notBefore.to = at.to
 	t.surelyAwaited = false
 }
 

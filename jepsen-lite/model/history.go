@@ -28,7 +28,7 @@ const (
 
 func sameNote(shown, known string) bool { return shown == known || known == anyNote && shown != "" }
 
-// endedRun is a run with its last attempt.
+// endedRun is a run with its last attempt. The start of an at-most-once run is not known exactly, and is 0.
 type endedRun struct {
 	due, started millis
 	ended        interval
@@ -162,7 +162,7 @@ func (e endedRun) matches(run *carillonv1.Run) bool {
 		return true // a leader that has taken over may not know
 	}
 	started := instantOf(run.Started)
-	return e.ended.contains(started+run.Duration.AsDuration().Milliseconds()) && (e.outcome == runSent || started == e.started)
+	return e.ended.contains(started+run.Duration.AsDuration().Milliseconds()) && (e.started == 0 || started == e.started)
 }
 
 // checkNoGaps checks that the runs, the newest first, account for each due time of the rule exactly once, from the first

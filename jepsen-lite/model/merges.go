@@ -43,8 +43,12 @@ func mergeAfterCancels(ctx context.Context, r *run, t *tenant) error {
 		return err
 	}
 	savedNotices := t.waitingNotices()
+	steps := []func(context.Context, *run, *tenant) error{receive, answer, answer, schedule}
+	if r.has("dead-letters") {
+		steps = append(steps, redrive)
+	}
 	for range 8 {
-		if err := pick(r, receive, answer, answer, schedule)(ctx, r, t); err != nil {
+		if err := pick(r, steps...)(ctx, r, t); err != nil {
 			return err
 		}
 		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {

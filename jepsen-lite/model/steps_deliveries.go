@@ -85,7 +85,8 @@ func (r *run) receiveOnce(ctx context.Context, t *tenant, queue string, most int
 	return len(response.Deliveries), r.accept(ctx, t, queue, response.Deliveries, at)
 }
 
-// accept checks what a consumer of a queue has got in an interval, and puts it in flight. It answers children at once.
+// accept checks what a consumer of a queue has got in an interval, and puts it in flight. It answers children and
+// at-most-once runs at once.
 func (r *run) accept(ctx context.Context, t *tenant, queue string, deliveries []*carillonv1.Delivery, at interval) error {
 	for _, tm := range t.all(func(tm *timer) bool { return tm.state == pending && tm.queue == queue }) {
 		tm.noteJudged(at)
@@ -99,8 +100,34 @@ func (r *run) accept(ctx context.Context, t *tenant, queue string, deliveries []
 			if err := r.answerChild(ctx, t, d); err != nil {
 				return err
 			}
+		} else if tm := t.timer(d.Id); tm.atMostOnce {
+			if err := r.answerSent(ctx, t, tm, d, at); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
+}
+
+// answerSent acks or nacks an at-most-once run that was sent in an interval, or leaves its outcome unknown.
+func (r *run) answerSent(ctx context.Context, t *tenant, tm *timer, sent *carillonv1.Delivery, at interval) error {
+	d := &delivery{id: tm.id, token: sent.Token, dispatched: instantOf(sent.HandedOut)}
+	run := endedRun{due: instantOf(sent.Due), ended: at, attempts: 1, outcome: runSent, note: anyNote}
+	if tm.succeedWithin != 0 || r.chance(0.7) { // the model follows no deadline of a timer that has ended
+		nack, retries := r.drawNack(d), r.retries
+		done, answered, err := r.sendAnswer(ctx, d, nack)
+		if err != nil {
+			return err
+		}
+		if done != tm.monitored() && r.retries == retries {
+			return fmt.Errorf("the answer for %s should count if and only if its health is kept; it is %v", tm.id, tm)
+		}
+		run.ended, run.outcome, run.note = answered, runSucceeded, r.ackNote(d)
+		if nack != nil {
+			run.outcome, run.note = runFailed, nack.Error
+		}
+	}
+	t.settleSent(tm, run, at)
 	return nil
 }
 
@@ -119,15 +146,14 @@ func (t *tenant) receive(d *carillonv1.Delivery, queue string, shards int, at in
 	if tm.delivery != nil && tm.delivery.inDoubt {
 		tm.delivery = nil
 	}
-	if err := errors.Join(t.checkDelivery(tm, d, queue), t.checkLimits(tm), t.checkOrder(tm, shards, at)); err != nil {
+	err := errors.Join(t.checkDelivery(tm, d, queue), t.checkKey(tm, d), t.checkLimits(tm), t.checkOrder(tm, shards, at))
+	if err != nil {
 		return fmt.Errorf("%w; it is %v", err, tm)
 	}
 	q := t.queues[queue]
 	q.used[tm.key] = true
 	q.spent[tm.key] = q.oncePerKey
-	due := instantOf(d.Due)
 	if tm.atMostOnce {
-		t.succeed(tm, endedRun{due: due, ended: at, attempts: 1, outcome: runSent})
 		return nil
 	}
 	tm.delivery = &delivery{
@@ -135,7 +161,7 @@ func (t *tenant) receive(d *carillonv1.Delivery, queue string, shards int, at in
 		queue:      queue,
 		key:        tm.key,
 		token:      d.Token,
-		due:        due,
+		due:        instantOf(d.Due),
 		dispatched: instantOf(d.HandedOut),
 		limits:     q.limits,
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -25,7 +26,7 @@ type change struct {
 
 func startJob(ctx context.Context, r *run, t *tenant) error {
 	group, by := pick(r, groups...), pick(r, 10*minute, -10*minute, 500)
-	j := &job{action: pick(r, "cancel", "pause", "pause", "resume", "move", "move")}
+	j := &job{action: pick(r, "cancel", "pause", "pause", "resume", "move", "move", "fire")}
 	request := &carillonv1.JobRequest{
 		Namespace: t.namespace,
 		Action:    j.action,
@@ -34,6 +35,13 @@ func startJob(ctx context.Context, r *run, t *tenant) error {
 	}
 	if j.action == "move" {
 		request.By = protoDuration(by)
+	}
+	far := now() + 5*minute
+	if j.action == "fire" { // as the step fireNow, it takes the timers that fire once and are far from due
+		request.Filter.Search, request.Filter.DueFrom = once, protoInstant(far)
+		if len(t.all(func(tm *timer) bool { return tm.state == pending && tm.nextDue().contains(far) })) > 0 {
+			return nil
+		}
 	}
 	started, at, err := call(ctx, r, carillonv1.JobsClient.Start, request)
 	if err != nil {
@@ -55,6 +63,8 @@ func startJob(ctx context.Context, r *run, t *tenant) error {
 			tm.resume(at)
 		case j.action == "move":
 			tm.alsoOffHoliday(t.holidays, at, func(tm *timer) { tm.moveBy(by, at) })
+		case j.action == "fire" && tm.state == pending && strings.Contains(tm.id, once) && tm.due.from > far:
+			tm.setDue(at, at)
 		}
 		if tm.version != before.version {
 			j.changes = append(j.changes, change{before: before, version: tm.version})
@@ -128,7 +138,7 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		t.putBack(c.before, at)
 	case j.action == "cancel" && !tm.live():
 		tm.otherwise = c.before.restored(at) // it depends on how a later timer of the ID has ended
-	case j.action == "move" && unchanged && tm.delivery == nil:
+	case (j.action == "move" || j.action == "fire") && unchanged && tm.delivery == nil:
 		t.putBack(c.before, at)
 		// A calendar may have re-armed the timer, which is a change, and the list does not show a paused timer's next run.
 		t.timer(tm.id).mayHaveChanged = left.state == paused && left.rule.skipHolidays || left.mayHaveChanged
@@ -164,5 +174,6 @@ func (t *timer) restored(at interval) *timer {
 	tm := t.copy()
 	tm.delivery = nil
 	tm.changed = at.to
+	tm.mayRestartDeadline(at)
 	return tm
 }

@@ -52,6 +52,8 @@ type tenant struct {
 	deadHealth map[string]health
 	// comparedRuns says of each timer how it was when its runs were last compared.
 	comparedRuns map[string]string
+	// endedKeys are those of the runs that were acked or have died.
+	endedKeys map[dedupKey]bool
 }
 
 func newTenant(namespace string) *tenant {
@@ -65,6 +67,7 @@ func newTenant(namespace string) *tenant {
 		notices:        map[string]*notice{},
 		deadHealth:     map[string]health{},
 		comparedRuns:   map[string]string{},
+		endedKeys:      map[dedupKey]bool{},
 	}
 	for _, name := range queueNames {
 		t.queues[name] = &queue{spent: map[string]bool{}, used: map[string]bool{}}

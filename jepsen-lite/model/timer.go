@@ -64,6 +64,7 @@ type timer struct {
 
 	recurrence
 	health
+	runKey
 
 	// otherwise is what else the timer may be after a step whose outcome the manual leaves open. The next comparison decides.
 	otherwise *timer
@@ -163,6 +164,7 @@ func (t *timer) ownTime(at interval) interval {
 
 // reschedule forgets failed attempts and the delivery in flight.
 func (t *timer) reschedule(due, at interval) {
+	t.moveKey(due)
 	t.attempts = 0
 	t.importedBackoff = false
 	t.firstRun = noInterval
@@ -212,6 +214,7 @@ func (t *timer) resume(at interval) {
 		t.firstRun = noInterval
 		t.setDue(at.plus(t.left), at)
 		if t.attempts == 0 && !t.importedBackoff {
+			t.moveKey(t.due)
 			t.offset = 0
 			t.judged = 0
 		}
@@ -234,6 +237,7 @@ func (t *timer) touch(delay, maxWait, slack millis, at interval) {
 		due = interval{from: min(due.from, t.bound.from), to: min(due.to, t.bound.to)}
 	}
 	t.reschedule(due, at)
+	t.runID = 0
 	if t.state == pending {
 		t.slack = slack
 	}

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -37,6 +38,8 @@ type hook struct {
 	// posts counts its requests, and attempt is that of the last. accepted says that one got a 2xx status.
 	posts, attempt int
 	accepted       bool
+	// key is the webhook-id of its first post.
+	key string
 }
 
 // receiver is the host of all webhooks of a run.
@@ -111,7 +114,11 @@ func (r *receiver) arrive(request *http.Request, payload string) (h *hook, fail 
 	}
 	h.posts++
 	h.attempt, _ = strconv.Atoi(request.Header.Get("Ce-Attempt")) // 0 is no valid attempt
+	key := request.Header.Get("Webhook-Id")
+	h.key = cmp.Or(h.key, key)
 	switch {
+	case key != h.key:
+		r.wrong = append(r.wrong, fmt.Errorf("the webhook %s came as %s, and before as %s", id, key, h.key))
 	case now() < h.due:
 		r.wrong = append(r.wrong, fmt.Errorf("the webhook %s was posted at %s, and is due at %s", id, show(now()), show(h.due)))
 	case payload != id || request.URL.Path != h.path || h.attempt < 1:
