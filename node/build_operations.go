@@ -80,13 +80,14 @@ func (n *Node) buildRebalancer() {
 		SettleTime:       n.config.BalanceAfter,
 		ReplaceDeadAfter: n.config.ReplaceDeadAfter,
 	}, rebalance.Deps{
-		Peers:    n.peers,
-		Metadata: n.directory,
-		Reports:  n.reports,
-		Liveness: n.liveness,
-		Gossip:   n.gossip,
-		Router:   n.router,
-		Replicas: n.replicas,
+		Peers:     n.peers,
+		Metadata:  n.directory,
+		Reports:   n.reports,
+		Liveness:  n.liveness,
+		Gossip:    n.gossip,
+		Router:    n.router,
+		Replicas:  n.replicas,
+		Resources: n.resources,
 		Shard: func(id int) (rebalance.Shard, bool) {
 			open := n.replicas.Shard(id)
 			return open, open != nil

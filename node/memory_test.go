@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/raftfsm"
 )
 
 // Nothing was refused when memory ran out, and the kernel killed the nodes again and again. While a follower's memory is
@@ -76,4 +77,41 @@ func TestMemoryThatIsNearlyFull(t *testing.T) {
 	})
 	full.Store("")
 	eventually(t, func() error { return schedule("new", 1) })
+}
+
+// Timers on disk were rescheduled into memory, and a split copied into it, whatever was left of it.
+func TestTimersOnDiskStayThereWhileMemoryIsFull(t *testing.T) {
+	t.Parallel()
+	const limit, timers = 1 << 40, 4
+	c := newTestCluster(t, 1)
+	config := c.farConfig()
+	config.MemoryLimit = limit
+	var used atomic.Int64
+	cl := c.run(config, Deps{MemoryInUse: used.Load})
+	c.scheduleFar(cl, 0, timers)
+	c.awaitStorage(cl, 0, timers)
+	used.Store(limit / 100 * 80)
+	eventually(t, func() error {
+		guard := c.nodes["n1"].resources
+		if guard.ForShard(0).CheckCapacity(raftfsm.LoadedTimers) == nil || guard.CheckSplit() == nil {
+			return errors.New("the node has not noticed the shortage")
+		}
+		return nil
+	})
+
+	if _, err := cl.Split(t.Context(), 2); !strings.Contains(fmt.Sprint(err), "node n1 has too little free memory for a split") {
+		t.Errorf("split: got %v, want a refusal that names the node", err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := cl.FireNow(ctx, farID(0), client.Change{})
+	if refusal, ok := errors.AsType[*client.OverloadedError](err); !ok || !strings.Contains(refusal.Limit, "--memory-limit") {
+		t.Errorf("fire: got %v, want a refusal that names the limit", err)
+	}
+	must(cl.Cancel(t.Context(), farID(1)))
+	must(cl.Pause(t.Context(), farID(2), client.Pause{}))
+	for range 2 { // the second would be answered without an entry, and keep the timer in memory
+		must(cl.Touch(t.Context(), client.Timer{ID: farID(3), After: 24 * time.Hour, Queue: "q"}, client.Touch{KeepFirst: true}))
+	}
+	c.awaitStorage(cl, 0, timers-1)
 }

@@ -212,9 +212,11 @@ func (f *FSM) applyImport(m *logv1.Import) Result {
 	switch o := &s.owns; {
 	case m.Copy == 0:
 		for _, key := range m.Gone {
+			borrowed := f.borrow()
 			if t := s.find(key.Key, key.Value); t.pending && !f.owns(&t.record) {
 				f.evict(key.Key, key.Value)
 			}
+			f.giveBack(borrowed)
 		}
 	case !o.Closed || m.Copy != o.copy || m.Sequence > o.sequence+1:
 		return overtaken(m.Copy)

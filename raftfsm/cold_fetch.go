@@ -4,16 +4,27 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
 // The code of commands knows the table alone: looking for a cold timer brings it there. That is a read of the disk under
 // the lock, during which no timer of the shard fires. So each call first fetches the timers that it names, without the
-// lock. What is left under the lock are names that only Apply can work out, as that of a run or of a notice.
+// lock. What is left under the lock are names that only Apply can work out, as that of a run or of a notice, and what
+// is beyond maxFetchBytes.
 //
-// All methods here are called with mu held.
+// A timer that is nearly due cannot be spilled again, so a look alone must not keep it. A call therefore borrows: at
+// its end, and at the end of each command, it gives back the timers that it has brought in and not changed. So however
+// many timers a call names, it holds maxFetchBytes and one command's timers beside those that it changes.
+//
+// All unexported methods here are called with mu held.
 
-// maxFetchTries bounds how often a fetch begins again because a spill has ended meanwhile.
-const maxFetchTries = 3
+const (
+	// maxFetchTries bounds how often a fetch begins again because a spill has ended meanwhile.
+	maxFetchTries = 3
+	// maxFetchBytes is where a fetch ends. An entry is made to read no more (ReadSizes), but an atomic batch cannot be
+	// divided, and a follower may have timers on disk that its leader has in memory.
+	maxFetchBytes = 1 << 20
+)
 
 // recentNames is a set that forgets: it has at least the last recentNamesKept names, and at most twice as many.
 type recentNames struct{ young, old map[string]struct{} }
@@ -106,57 +117,111 @@ func (s *state) wantFor(names []string, c *command) []string {
 	return s.want(names, c.namespace, c.id)
 }
 
-// fetch brings the timers of some names into the table. It lets go of the lock while it reads, so it comes first in a
-// call.
-func (f *FSM) fetch(names []string) {
-	if len(names) == 0 {
-		return
-	}
+// fetch brings the timers of some names into the table, up to maxFetchBytes, and returns the loan that has them. It lets
+// go of the lock while it reads, so it comes first in a call.
+func (f *FSM) fetch(names []string) loan {
 	slices.Sort(names) // neighbours share the store's blocks
-	s, found := f.s, make([]*coldRecord, len(names))
-	for try := 0; try < maxFetchTries && f.s == s && f.poison == nil && s.cold.store != nil; try++ {
+	s := f.s
+	for try := 0; len(names) > 0 && try < maxFetchTries && f.s == s && f.poison == nil && s.cold.store != nil; try++ {
 		store, generation := s.cold.store.View(), s.cold.generation
 		f.mu.Unlock()
-		var err error
-		for i := 0; i < len(names) && err == nil; i++ {
-			found[i], err = getCold(store, names[i])
-		}
+		found, err := readForFetch(store, names)
 		store.Close()
 		f.mu.Lock()
 		if err != nil {
 			_ = f.failCold(s, err) // as in faultIn
-			return
+			break
 		}
 		if f.s == s && s.cold.generation == generation {
-			for i, name := range names {
-				f.takeFetched(name, found[i])
+			borrowed := f.borrow()
+			for i, timer := range found {
+				f.takeFetched(names[i], timer)
 			}
 			f.push()
-			return
+			return borrowed
 		}
 	}
+	return f.borrow()
+}
+
+// readForFetch reads the timers of the first names; nil stands for one that the store does not have.
+func readForFetch(store cold.View, names []string) ([]*coldRecord, error) {
+	found, size := make([]*coldRecord, 0, len(names)), 0
+	for _, name := range names {
+		timer, err := getCold(store, name)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, timer)
+		if timer != nil {
+			size += timer.size()
+		}
+		if size >= maxFetchBytes {
+			break
+		}
+	}
+	return found, nil
+}
+
+// loan stands for the timers that are brought in from some point on, while the lock is held without a break. Each has
+// a tombstone, so it is the number of tombstones at that point.
+type loan int
+
+// borrow begins a loan.
+func (f *FSM) borrow() loan { return loan(len(f.s.cold.tombstones)) }
+
+// giveBack ends a loan. A timer that is as it was leaves the table and loses its tombstone, so nothing is written. No
+// target of such a timer is good afterwards.
+func (f *FSM) giveBack(since loan) {
+	c := &f.s.cold
+	if int(since) >= len(c.tombstones) || f.poison != nil {
+		return
+	}
+	kept := slices.DeleteFunc(c.tombstones[since:], f.giveBackTimer)
+	c.tombstones = c.tombstones[:int(since)+len(kept)]
+	f.push()
+}
+
+// giveBackTimer takes the timer of a tombstone out of the table if the store has it as it is, and says whether it did.
+func (f *FSM) giveBackTimer(hidden tombstone) bool {
+	s := f.s
+	t := s.findInTable(splitColdName(hidden.name))
+	if !t.pending || t.record.revision != hidden.revision || !s.cold.strays && !f.owns(&t.record) {
+		return false
+	}
+	timer := s.table.coldRecordOf(&t.record)
+	if f.lead.needsSlot(t.slot, &t.record, &timer.body) || timer.sum(&s.scratch) != hidden.sum {
+		return false
+	}
+	s.countFar(&t.record, -1)
+	f.takeOut(t.slot, &timer, hidden.sum)
+	s.cold.reveal(hidden.name)
+	for _, snapshot := range s.cold.watchers {
+		snapshot.forgetMove(hidden.name)
+	}
+	return true
 }
 
 // fetchTimer is fetch for one timer.
-func (f *FSM) fetchTimer(namespace, id string) { f.fetch(f.s.want(nil, namespace, id)) }
+func (f *FSM) fetchTimer(namespace, id string) loan { return f.fetch(f.s.want(nil, namespace, id)) }
 
 // fetchForApply is fetch for the commands of an entry.
-func (f *FSM) fetchForApply(cmds []command) {
+func (f *FSM) fetchForApply(cmds []command) loan {
 	if f.s.cold.timers == 0 {
-		return
+		return f.borrow()
 	}
 	var names []string
 	for i := range cmds {
 		names = f.s.wantFor(names, &cmds[i])
 	}
-	f.fetch(names)
+	return f.fetch(names)
 }
 
 // fetchForLeader is fetch for the commands whose timers the leader looks at before it proposes them. A plain schedule is
 // not one of them.
-func (f *FSM) fetchForLeader(cmds []*Command) {
+func (f *FSM) fetchForLeader(cmds []*Command) loan {
 	if f.s.cold.timers == 0 {
-		return
+		return f.borrow()
 	}
 	var names []string
 	for _, cmd := range cmds {
@@ -168,5 +233,50 @@ func (f *FSM) fetchForLeader(cmds []*Command) {
 			names = f.s.wantFor(names, &c)
 		}
 	}
-	f.fetch(names)
+	return f.fetch(names)
+}
+
+// freedShare is by how much a timer counts less in ReadSizes if its command frees it or gives it back.
+const freedShare = maxFetchBytes / MaxEntryBytes
+
+// ReadSizes says how much of an entry each command takes for the cold timers that it names, so that an entry is bounded
+// by what it reads. A timer that the command leaves in memory counts as if the entry carried it. ReadSizes reads
+// summaries, without the lock.
+func (f *FSM) ReadSizes(cmds []*Command) []int {
+	sizes, names := make([]int, len(cmds)), make([][]string, len(cmds))
+	var store cold.View
+	f.locked(func() {
+		for i, cmd := range cmds {
+			if cmd == nil || cmd.GetComplete() != nil || cmd.GetRetry() != nil || cmd.GetImport() != nil {
+				continue // answers are about timers in memory, and whoever makes an Import bounds it
+			}
+			var c command
+			c.of(cmd)
+			names[i] = f.s.wantFor(nil, &c)
+			if store == nil && len(names[i]) > 0 {
+				store = f.s.cold.store.View()
+			}
+		}
+	})
+	if store == nil {
+		return sizes
+	}
+	defer store.Close()
+	for i, cmd := range cmds {
+		for _, name := range names[i] {
+			// Apply reads the same key, and stops the replica if that fails.
+			if summary, _ := getColdSummary(store, name); summary != nil {
+				sizes[i] += summary.size()
+			}
+		}
+		if freesTimer(cmd) {
+			sizes[i] /= freedShare
+		}
+	}
+	return sizes
+}
+
+// freesTimer says that the content of a timer which exists is not in memory after a command, whatever its outcome.
+func freesTimer(cmd *Command) bool {
+	return cmd.GetJob() == "" && (cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
 }

@@ -105,6 +105,11 @@ func (v *view) coldRecordOf(r *record) coldRecord {
 	return c
 }
 
+// size is about the bytes of the whole timer, also if this is its summary.
+func (c *coldRecord) size() int {
+	return timerOverhead + len(c.name) + int(c.body.contentBytes()) + len(c.body.extra) + c.omitted
+}
+
 func (c *coldRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Repeats }
 
 func (c *coldRecord) queue() queueKey {
@@ -200,15 +205,24 @@ func (c *coldRecord) readCopy(key, value []byte) error {
 	return c.read(b[:len(key)], b[len(key):])
 }
 
-// getCold reads the timer of a name; nil if the store has none.
-func getCold(store cold.View, name string) (*coldRecord, error) {
+// getColdSummary reads the summary of a name; nil if the store has none.
+func getColdSummary(store cold.View, name string) (*coldRecord, error) {
 	key := append([]byte(summaryPrefix), name...)
 	value, err := store.Get(key)
 	if value == nil || err != nil {
 		return nil, err
 	}
-	var summary coldRecord
+	summary := new(coldRecord)
 	if err := summary.read(key, value); err != nil {
+		return nil, err
+	}
+	return summary, nil
+}
+
+// getCold reads the timer of a name; nil if the store has none.
+func getCold(store cold.View, name string) (*coldRecord, error) {
+	summary, err := getColdSummary(store, name)
+	if summary == nil {
 		return nil, err
 	}
 	return getColdAt(store, summary.at, name)

@@ -327,6 +327,10 @@ func (p *spill) finish() (moved int) {
 		}
 		if unchanged && f.mayLeave(t) {
 			f.takeOut(t.slot, &t.coldRecord, t.sum)
+			c.noteMove(t.name)
+			if t.recurs() {
+				c.recurringSpilled++
+			}
 			moved++
 			return
 		}
@@ -350,10 +354,12 @@ func (p *spill) isUnchanged(t *spilled) bool {
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
 	near := t.at.wake <= f.readerNow(t.profile.namespace)+f.s.cold.horizon/2
-	if near || !f.owns(&r) || f.lead.flags.at(t.slot) != 0 || f.lead.followers[t.slot] != nil {
-		return false
-	}
-	return !f.lead.hasUnwrittenTouch(t.slot, &r, &t.body)
+	return !near && f.owns(&r) && f.lead.flags.at(t.slot) == 0 && !f.lead.needsSlot(t.slot, &r, &t.body)
+}
+
+// needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
+func (l *leaderState) needsSlot(slot uint32, r *record, c *body) bool {
+	return l.flags.at(slot)&^slotLockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
 }
 
 // compact gives back the slabs that the spill has left nearly empty.

@@ -9,7 +9,7 @@ import (
 )
 
 // Most timers are due far in the future, and need not be in memory until then. Such a timer is spilled to the cold
-// store, and comes back when it is nearly due (load) or when a call names it (fault in). Where a timer lies is a
+// store, and comes back when it is nearly due (load) or when a call changes it (cold_fetch.go). Where a timer lies is a
 // replica's own business, like its slot: no result, count or hash depends on it, and moving it needs no log entry.
 //
 // The state is the table, over tombstones, over the store. A tombstone hides whatever the store has under a timer's
@@ -75,7 +75,8 @@ type coldTier struct {
 	// next is at or before the first of them.
 	next position
 
-	// tombstones are only appended to and cut at the front, so views share them. hidden counts them by name.
+	// tombstones are appended to and cut at the front, so views share them. giveBack drops only those that no view has
+	// seen. hidden counts them by name.
 	tombstones []tombstone
 	hidden     map[string]int32
 	// absent has names that the store is known not to have.
@@ -147,6 +148,8 @@ type tombstone struct {
 	recurs bool
 	// planned says that the keys are those which the spill under way is about to write.
 	planned bool
+	// revision and sum are those of the hidden timer, if it was brought in. They tell whether it has changed since.
+	revision, sum uint64
 }
 
 func newColdTier(o Options) coldTier {
@@ -167,15 +170,20 @@ func (c *coldTier) hide(t tombstone) {
 	c.hidden[t.name]++
 }
 
+// reveal counts a tombstone that is dropped out of hidden.
+func (c *coldTier) reveal(name string) {
+	if n := c.hidden[name]; n > 1 {
+		c.hidden[name] = n - 1
+	} else {
+		delete(c.hidden, name)
+	}
+}
+
 // dropFirstTombstone takes the oldest tombstone away.
 func (c *coldTier) dropFirstTombstone() tombstone {
 	t := c.tombstones[0]
 	c.tombstones = c.tombstones[1:]
-	if n := c.hidden[t.name]; n > 1 {
-		c.hidden[t.name] = n - 1
-	} else {
-		delete(c.hidden, t.name)
-	}
+	c.reveal(t.name)
 	if len(c.tombstones) == 0 { // give the memory of a large spill back
 		c.tombstones, c.hidden = nil, map[string]int32{}
 	}
@@ -187,8 +195,12 @@ func (c *coldTier) count(r *coldRecord, sum uint64, sign int64) {
 	c.add(r.queue(), r.counts(sign))
 	c.counters.count(r, sign)
 	c.sum += uint64(sign) * sum
+}
+
+// noteMove tells the watchers that a timer has moved between table and store.
+func (c *coldTier) noteMove(name string) {
 	for _, snapshot := range c.watchers {
-		snapshot.moved = append(snapshot.moved, strings.Clone(r.name))
+		snapshot.moved = append(snapshot.moved, strings.Clone(name))
 	}
 }
 
@@ -261,11 +273,22 @@ func (f *FSM) bringIn(c *coldRecord) record {
 	r.profile = s.table.intern(s.seed, &c.profile)
 	slot := s.table.alloc()
 	s.table.set(slot, &r, &c.body)
-	s.byKey.put(s.hash(c.profile.namespace, c.body.id), slot)
+	t := target{namespace: c.profile.namespace, id: c.body.id, slot: slot}
+	s.byKey.put(s.hash(t.namespace, t.id), slot)
 	s.order.put(slot)
 	s.count(&r, &c.body, 1)
-	s.cold.count(c, c.sum(&s.scratch), -1)
-	s.cold.hide(tombstone{name: strings.Clone(c.name), at: c.at, recurs: c.recurs(), tags: c.tags()})
+	sum := c.sum(&s.scratch)
+	s.cold.count(c, sum, -1)
+	s.cold.noteMove(c.name)
+	s.cold.hide(tombstone{
+		name:     strings.Clone(c.name),
+		at:       c.at,
+		tags:     c.tags(),
+		recurs:   c.recurs(),
+		revision: r.revision,
+		sum:      sum,
+	})
+	f.lead.occupy(&t)
 	f.arm(slot, &r)
 	return r
 }
@@ -284,10 +307,7 @@ func (f *FSM) takeOut(slot uint32, c *coldRecord, sum uint64) {
 	if c.at.before(s.cold.next) {
 		s.cold.next = c.at
 	}
-	if c.recurs() {
-		s.cold.recurringSpilled++
-	}
-	delete(f.lead.touches, slot)
+	f.lead.vacate(&target{namespace: c.profile.namespace, id: c.body.id, slot: slot})
 	f.ops = append(f.ops, Op{Kind: Disarm, Slot: slot})
 }
 

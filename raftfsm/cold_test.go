@@ -284,7 +284,7 @@ func TestBackupKeepsTheOrderOfAcceptance(t *testing.T) {
 	if moved := g.spill(nil); moved != len(want) {
 		t.Fatalf("%d timers were spilled", moved)
 	}
-	g.f.Get("", "in memory")
+	g.slot("in memory")
 	var got []string
 	for part := range g.snapshot().Records() {
 		for _, r := range part.Records {

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -27,6 +28,10 @@ const (
 	// Byproducts come of timers that were accepted: the children and the dead letters of a recurring timer, notices,
 	// and the copies that a job keeps for its undo.
 	Byproducts
+	// LoadedTimers are on disk, or may be on another replica, and a change keeps them in memory from then on.
+	LoadedTimers
+	// PassingTimers come from disk for a change, and go back with a later spill.
+	PassingTimers
 )
 
 // sameSizeSlack is by how many bytes a timer may grow without being a new one, as when it is touched for the first
@@ -35,17 +40,38 @@ const sameSizeSlack = 64
 
 // GrowthOf says how a command that is not prepared yet may make the state larger.
 func (f *FSM) GrowthOf(cmd *Command) Growth {
+	if cmd.GetAtomic() == nil {
+		return f.growthOfOne(cmd)
+	}
+	growth := NoGrowth
+	for _, part := range cmd.GetAtomic().Commands {
+		switch own := f.growthOfOne(part); {
+		case own == NewTimers:
+			return own
+		case own != NoGrowth && growth != LoadedTimers:
+			growth = own
+		}
+	}
+	return growth
+}
+
+func (f *FSM) growthOfOne(cmd *Command) Growth {
+	if cmd.GetCancel() != nil && cmd.Job == "" {
+		return NoGrowth // wherever its timer lies
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var c command
 	c.of(cmd)
-	if cmd.GetImport() == nil {
-		f.fetch(f.s.wantFor(nil, &c))
-	}
+	wasInTable := f.s.findInTable(c.namespace, c.id).pending
+	defer f.giveBack(f.fetchTimer(c.namespace, c.id))
+	t := f.s.find(c.namespace, c.id)
+	onDisk := t.pending && !wasInTable
+	isFar := t.pending && f.isFar(&t)
 	switch {
 	case f.remembers(&c):
 		return NoGrowth
-	case cmd.Job != "" && f.mayBeCold(&c):
+	case cmd.Job != "" && (onDisk || isFar && f.s.cold.timers > 0):
 		// Its copy takes memory that the timer has not taken. As a byproduct, the copies of a large job would fill the
 		// memory until the loader stops, and keep it full for hours.
 		return NewTimers
@@ -59,23 +85,104 @@ func (f *FSM) GrowthOf(cmd *Command) Growth {
 		return Byproducts
 	case cmd.GetAdvance() != nil && f.spawns(cmd.GetAdvance()):
 		return Byproducts
+	case !onDisk && !isFar:
+		return NoGrowth
 	}
-	for _, part := range cmd.GetAtomic().GetCommands() {
-		if m := part.GetSchedule(); m != nil && f.enlarges(m) {
-			return NewTimers
-		}
+	growth := f.growthOfFar(&c, &t)
+	if growth == PassingTimers && !onDisk {
+		return NoGrowth
 	}
-	return NoGrowth
+	return growth
 }
 
-// mayBeCold says that the timer of a command is far, in a shard that keeps such timers on disk. Called with mu held.
-func (f *FSM) mayBeCold(c *command) bool {
-	s := f.s
-	if s.cold.timers == 0 {
+// isFar says that a timer could be spilled, so any replica may have it on disk. Called with mu held.
+func (f *FSM) isFar(t *target) bool {
+	table := &f.s.table
+	return table.maySpill(&t.record) && f.isBeyondHorizon(t.namespace, table.positionOf(&t.record).wake)
+}
+
+// isBeyondHorizon is called with mu held.
+func (f *FSM) isBeyondHorizon(namespace string, wake int64) bool {
+	horizon := f.s.cold.horizon
+	return horizon > 0 && wake > f.readerNow(namespace)+horizon
+}
+
+// growthOfFar says what a command does to the memory of a replica that has its timer on disk. A command that is not
+// listed here counts as one that keeps the timer. Called with mu held.
+func (f *FSM) growthOfFar(c *command, t *target) Growth {
+	leeway := f.s.table.header(&t.record).leeway()
+	wakesFar := func(due int64) bool { return f.isBeyondHorizon(t.namespace, due-leeway) }
+	staysFar := false
+	switch m := c.message.(type) {
+	case *logv1.Complete, *logv1.Retry, *logv1.Expire:
+		return NoGrowth // their timer was due, so they are stale
+	case *logv1.Schedule:
+		if m.Touch == nil && m.Apply == nil && m.IfExists != ifExistsReplace {
+			return NoGrowth // it leaves the timer as it is
+		}
+		staysFar = f.schedulesFar(t, m)
+	case *logv1.Reschedule:
+		staysFar = !m.Now && wakesFar(f.askedDue(t.namespace, m))
+	case *logv1.Pause:
+		staysFar = !m.Freeze && f.isFar(t)
+	case *logv1.Resume:
+		staysFar = f.isFar(t)
+	case *logv1.Advance:
+		staysFar = m.Rearm != nil && wakesFar(m.Rearm.NextDueMs)
+	case *logv1.Undo:
+		kept := f.s.findInTable(JobNamespace(t.namespace, m.Job), t.id)
+		if !kept.pending {
+			return NoGrowth
+		}
+		was := f.s.edit(&kept).extra
+		staysFar = !was.Frozen && wakesFar(was.Before.GetNextDueMs())
+	}
+	if staysFar {
+		return PassingTimers
+	}
+	return LoadedTimers
+}
+
+// timed is a command with a due time or a delay.
+type timed interface {
+	GetDueMs() int64
+	GetDelayMs() int64
+	GetIsDelay() bool
+}
+
+// askedDue is the due time of a command that is not prepared yet. Called with mu held.
+func (f *FSM) askedDue(namespace string, m timed) int64 {
+	if m.GetIsDelay() {
+		return f.readerNow(namespace) + m.GetDelayMs()
+	}
+	return m.GetDueMs()
+}
+
+// schedulesFar says that a timer can be spilled after a schedule has replaced, touched or applied it. Called with mu held.
+func (f *FSM) schedulesFar(t *target, m *logv1.Schedule) bool {
+	x, now := m.Extra, f.readerNow(t.namespace)
+	if x.GetWindowMs() > 0 || x.GetReporting().GetSucceedWithinMs() > 0 || x.GetFrozen() || m.Imported != nil {
 		return false
 	}
-	t := s.findInTable(c.namespace, c.id)
-	return t.pending && t.record.nextDue-s.clock > s.cold.horizon && s.table.maySpill(&t.record)
+	wake := f.askedDue(t.namespace, m)
+	if m.First {
+		if x.GetRepeat() == nil || f.o.Repeats == nil || validRule(m.Id, x.Repeat) != nil {
+			return false
+		}
+		wake, _ = f.firstOf(proto.CloneOf(x.Repeat), now) // a rule without a run is refused, or ends the timer
+	}
+	if x.GetLocal() != nil {
+		wake -= zoneShiftMillis
+	}
+	if m.Touch != nil {
+		_, due, _ := touched(&logv1.Schedule{
+			DueMs: wake,
+			Touch: &logv1.Touch{AtMs: now, MaxWaitMs: m.Touch.MaxWaitMs},
+		}, f.s.edit(t).extra.Touched)
+		wake = due - correctAhead
+	}
+	// An apply may keep the due time that the timer has.
+	return f.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || f.isFar(t))
 }
 
 // enlarges says whether a schedule makes a timer, or a larger one. Called with mu held.

@@ -187,7 +187,7 @@ func TestReadsOfColdTimersAreExact(t *testing.T) {
 	compare()
 
 	w.cold.load(20*hourMillis, nil)
-	w.cold.f.Get("default", "t17")
+	w.cold.slot("t17")
 	w.do(fenceOf(&logv1.Gate{Step: FenceCut, Modulus: 2, Shards: 2}))
 	compare()
 

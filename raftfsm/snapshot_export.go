@@ -11,7 +11,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// ImportBytes is where an Import ends: it takes a millisecond or two to apply.
+// ImportBytes is where an Import ends: it takes a millisecond or two to apply. It also ends once the timers that it names
+// as gone have maxFetchBytes, since a replica that has them on disk must read them.
 const ImportBytes = 96 << 10
 
 // Epoch, Revision and Ownership are those of the state as it was, Timers how many it had that are not finished.
@@ -34,6 +35,7 @@ type exporter struct {
 	*logv1.Import
 	yield   func(*logv1.Import) bool
 	bytes   int
+	reads   int
 	stopped bool
 }
 
@@ -50,18 +52,27 @@ func (s *Snapshot) export(fill func(*exporter) error) iter.Seq[*logv1.Import] {
 
 func (e *exporter) flush() {
 	e.stopped = e.stopped || !e.yield(e.Import)
-	e.Import, e.bytes = &logv1.Import{Revision: e.Revision}, 0
+	e.Import, e.bytes, e.reads = &logv1.Import{Revision: e.Revision}, 0, 0
 }
 
 func put[M vtMessage](e *exporter, list *[]M, m M) {
 	*list = append(*list, m)
 	e.bytes += m.SizeVT()
-	if e.bytes >= ImportBytes {
+	if e.bytes >= ImportBytes || e.reads >= maxFetchBytes {
 		e.flush()
 	}
 }
 
-func (e *exporter) gone(namespace, id string) { put(e, &e.Gone, &Pair{Key: namespace, Value: id}) }
+// gone names a timer of a size as gone.
+func (e *exporter) gone(namespace, id string, size int) {
+	e.reads += size
+	put(e, &e.Gone, &Pair{Key: namespace, Value: id})
+}
+
+// recordGone is gone for a record of a view.
+func (e *exporter) recordGone(v *view, r *record) {
+	e.gone(v.namespace(r), string(v.id(r)), int(v.memoryOf(r)))
+}
 
 // coldGone names the cold timers of a part as gone.
 func (e *exporter) coldGone(v *coldView, p Part) error {
@@ -70,7 +81,8 @@ func (e *exporter) coldGone(v *coldView, p Part) error {
 	}
 	return v.each(summaryPrefix, func(c *coldRecord) bool {
 		if p.has(c) {
-			e.gone(splitColdName(strings.Clone(c.name)))
+			namespace, id := splitColdName(strings.Clone(c.name))
+			e.gone(namespace, id, c.size())
 		}
 		return !e.stopped
 	})
@@ -148,6 +160,16 @@ func (s *Snapshot) stopNoting() {
 	s.moved = nil
 }
 
+// forgetMove takes back the last move of a timer, which was noted since the lock was taken. Called with mu held.
+func (s *Snapshot) forgetMove(name string) {
+	for i, moved := range slices.Backward(s.moved) {
+		if moved == name {
+			s.moved = slices.Delete(s.moved, i, i+1)
+			return
+		}
+	}
+}
+
 // Changes gives what brings a copy of a part from an earlier SnapshotToCopy of this replica, or from nothing, to this
 // snapshot. Remembered writes do not name their timers, so all go along.
 func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
@@ -179,7 +201,7 @@ func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
 func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
 	since.view.each(func(r *record) {
 		if p.needs(&since.view, r) {
-			e.gone(since.view.namespace(r), string(since.view.id(r)))
+			e.recordGone(&since.view, r)
 		}
 	})
 	if err := e.coldGone(since.cold, p); err != nil {
@@ -207,13 +229,13 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	for _, name := range names {
 		if namespace, id := splitColdName(name); !moved[name] && p.Has(namespace, id) {
 			moved[name] = true
-			e.gone(namespace, id)
+			e.gone(namespace, id, 0) // its size is not at hand, and no timer waits for the shard that is being filled
 		}
 	}
 	for slot := range uint32(len(since.view.pages) * pageSize) {
 		r := since.view.at(slot)
 		if r.where != 0 && !s.view.isAt(slot, &since.view, &r) && p.needs(&since.view, &r) {
-			e.gone(since.view.namespace(&r), string(since.view.id(&r)))
+			e.recordGone(&since.view, &r)
 		}
 	}
 	s.view.each(func(r *record) {
@@ -255,7 +277,7 @@ func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 	return s.export(func(e *exporter) error {
 		s.view.each(func(r *record) {
 			if p.contains(&s.view, r) && !s.view.profiles[r.profile].isKeyUse() {
-				e.gone(s.view.namespace(r), string(s.view.id(r)))
+				e.recordGone(&s.view, r)
 			}
 		})
 		return e.coldGone(s.cold, p)

@@ -46,3 +46,14 @@ func (s *Shard) checkRead() error {
 	}
 	return nil
 }
+
+// ReadSizes implements group.Reader.
+func (m machine) ReadSizes(cmds []*raftfsm.Command) []int {
+	if m.s.member == nil || !m.s.member.HasTimersOnDisk() {
+		return nil // most shards have none, and their calls need not wait for the table's lock
+	}
+	return m.s.fsm.ReadSizes(cmds)
+}
+
+// SpillsAreBehind says that far timers come into this node's memory faster than they go to its disk.
+func (s *Shard) SpillsAreBehind() bool { return s.d.Tier != nil && s.d.Tier.IsBehind() }

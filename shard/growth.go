@@ -3,7 +3,9 @@ package shard
 import (
 	"errors"
 	"io"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/group"
@@ -38,10 +40,10 @@ func (s *Shard) refuseGrowth(e *group.Entry[*raftfsm.Command, raftfsm.Result]) {
 	if resources.CheckCapacity(raftfsm.NewTimers) == nil {
 		return
 	}
-	before := len(e.Commands)
+	before, spillsAreBehind := len(e.Commands), sync.OnceValue(s.SpillsAreBehind)
 	e.Refuse(func(i int) *raftfsm.Result {
 		growth := s.fsm.GrowthOf(e.Commands[i])
-		if growth == raftfsm.NoGrowth {
+		if growth == raftfsm.NoGrowth || growth == raftfsm.PassingTimers && !spillsAreBehind() {
 			return nil
 		}
 		limit, refused := errors.AsType[*OverloadedError](resources.CheckCapacity(growth))
@@ -66,6 +68,33 @@ func (s *Shard) refuseGrowth(e *group.Entry[*raftfsm.Command, raftfsm.Result]) {
 			ack.Note = strings.ToValidUTF8(ack.Note[:shortErrorBytes], "")
 		}
 	}
+}
+
+// answer is raftfsm.FSM.Answer. A touch that is answered without an entry keeps its timer in the leader's memory, so
+// while that is short, the touches of far timers are left to be written.
+func (s *Shard) answer(epoch uint64, cmds []*raftfsm.Command) (answers []*raftfsm.Result, ok bool) {
+	now := s.d.Now().UnixMilli()
+	if !slices.ContainsFunc(cmds, s.isFarTouch) || s.d.Resources.CheckCapacity(raftfsm.LoadedTimers) == nil {
+		return s.fsm.Answer(epoch, now, cmds)
+	}
+	// All but the plans are written then, so that no command overtakes one about its timer.
+	answers = make([]*raftfsm.Result, len(cmds))
+	for i, cmd := range cmds {
+		if !cmd.GetSchedule().GetApply().GetPlan() {
+			continue
+		}
+		planned, ok := s.fsm.Answer(epoch, now, cmds[i:i+1])
+		if !ok {
+			return nil, false
+		}
+		answers[i] = planned[0]
+	}
+	return answers, true
+}
+
+func (s *Shard) isFarTouch(cmd *raftfsm.Command) bool {
+	m := cmd.GetSchedule()
+	return m.GetTouch() != nil && s.d.Tier != nil && m.DelayMs > s.d.Tier.Horizon().Milliseconds()
 }
 
 // wantsEmptyEntry says whether an entry without commands would free what is short.

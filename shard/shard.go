@@ -148,7 +148,7 @@ func (s *Shard) Propose(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm
 		return s.proposeAnswers(ctx, cmds)
 	}
 	epoch := s.Epoch()
-	answers, ok := s.fsm.Answer(epoch, s.d.Now().UnixMilli(), cmds)
+	answers, ok := s.answer(epoch, cmds)
 	if !ok {
 		return nil, s.NotLeader()
 	}

@@ -97,3 +97,13 @@ func (s *Shard) applyAndAdopt(entry *raft.Log) (raftfsm.Applied, error) {
 	s.exec.Adopt(inFlight)
 	return applied, nil
 }
+
+// What a new replica takes of memory when it is empty, and for each remembered write, about.
+const emptyReplicaBytes, rememberedWriteBytes = 256 << 10, 64
+
+// SplitBytes is about the memory that a split of this replica takes. Half of its timers in memory are there twice until
+// the split is over. The new replica stays, with a copy of all remembered writes.
+func (s *Shard) SplitBytes() (passing, lasting int64) {
+	stats := s.fsm.Stats()
+	return stats.Cold.TableBytes / 2, emptyReplicaBytes + int64(stats.Requests)*rememberedWriteBytes
+}

@@ -21,6 +21,8 @@ type Entry[C, R any] struct {
 	places  []place[C, R]
 	refused []refusal[C, R]
 	sentAt  time.Time
+	// reads is what its commands count for beside Bytes, see Reader.
+	reads int
 	// formed says that its bytes have been made, landed that it is out of the window. Guarded by proposer.mu.
 	formed, ended bool
 }

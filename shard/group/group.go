@@ -30,6 +30,13 @@ type Machine[C, R any] interface {
 	Lost(cmds []C)
 }
 
+// Reader is a Machine whose commands may read far more than they take in an entry.
+type Reader[C any] interface {
+	// ReadSizes says how many bytes each command counts for that against Config.EntryBytes; nil means none. It is not
+	// asked about the state's own commands.
+	ReadSizes(cmds []C) []int
+}
+
 // State is the part of a Machine that is the same whatever the commands are. But for Snapshot and Restore it is called
 // under no lock.
 type State interface {

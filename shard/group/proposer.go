@@ -31,6 +31,8 @@ type submission[C, R any] struct {
 	cmds    []C
 	sizes   []int
 	results []R
+	// reads is what a Reader has said of the commands; may be nil.
+	reads []int
 	// queue is where it waits, and since is when it began to.
 	queue *callQueue[C, R]
 	since time.Time
@@ -193,6 +195,9 @@ func (p *proposer[C, R]) enqueue(c *submission[C, R]) error {
 	adds, only, err := p.m.Measure(c.cmds, c.sizes)
 	if err != nil {
 		return err
+	}
+	if reader, ok := p.m.(Reader[C]); ok && !c.own {
+		c.reads = reader.ReadSizes(c.cmds)
 	}
 	c.deferrable = c.deferrable && !p.r.leadership.transferring.Load()
 	if only && !c.deferrable {

@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -89,4 +90,24 @@ func TestRefusedEntry(t *testing.T) {
 			t.Errorf("lost: %s", got)
 		}
 	})
+}
+
+// reading is a machine whose commands each read a third of what an entry may.
+type reading struct{ *words }
+
+func (reading) ReadSizes(cmds []string) []int {
+	return slices.Repeat([]int{DefaultConfig().EntryBytes/3 - 10}, len(cmds))
+}
+
+// Commands of a few bytes can name large timers on disk, and one entry read a thousand of them.
+func TestAnEntryIsBoundedByWhatItReads(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		g := c.leader().group
+		before := g.proposer.stats().Entries
+		results, err := g.Propose(t.Context(), slices.Repeat([]string{"a"}, 900)) // they read more than a queue may hold
+		if entries := g.proposer.stats().Entries - before; err != nil || len(results) != 900 || entries != 300 {
+			t.Errorf("%d results in %d entries, want 900 in 300: %v", len(results), entries, err)
+		}
+	}, func(c *cluster) { c.machine = func(n *node) Machine[string, int] { return reading{n.words} } })
 }

@@ -118,7 +118,8 @@ func (p *proposer[C, R]) take() *Entry[C, R] {
 	return e
 }
 
-// fill moves commands into an entry until it has so many, or so many bytes. One that is larger travels alone.
+// fill moves commands into an entry until it has so many, or carries and reads so many bytes. One that is larger
+// travels alone.
 func (l *callQueue[C, R]) fill(e *Entry[C, R], cmds, bytes int) {
 	for len(l.calls) > 0 && len(e.places) < cmds {
 		c := l.calls[0]
@@ -127,12 +128,16 @@ func (l *callQueue[C, R]) fill(e *Entry[C, R], cmds, bytes int) {
 			l.calls = l.calls[1:]
 			continue
 		}
-		size := c.sizes[c.next]
-		if e.Bytes+size > bytes && len(e.places) > 0 {
+		size, reads := c.sizes[c.next], 0
+		if c.reads != nil {
+			reads = c.reads[c.next]
+		}
+		if e.Bytes+e.reads+size+reads > bytes && len(e.places) > 0 {
 			return
 		}
 		l.left(c)
 		e.Bytes += size
+		e.reads += reads
 		e.places = append(e.places, place[C, R]{c, c.next})
 		e.Commands = append(e.Commands, c.cmds[c.next])
 		c.open++

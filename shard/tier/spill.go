@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -72,6 +73,7 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 		total += c.bytes
 		far += stats.FarBytes
 		onDisk = onDisk || stats.Timers > 0
+		m.onDisk.Store(stats.Timers > 0)
 		m.requestOwedSnapshot(now)
 		isCalm := m.spills.isCalm(now, c.bytes)
 		if now.Before(m.spills.notBefore) {
@@ -106,12 +108,17 @@ func (t *Tier) spillOnce(ctx context.Context) (more bool) {
 	return true
 }
 
-// spillBudget is how much the node may have that a spill would free.
+// spillBudget is how much the node may have that a spill would free. While memory is nearly gone, that is just enough
+// for a spill to be worth its write.
 func (t *Tier) spillBudget() int64 {
-	if t.c.Budget == Off {
-		return DefaultConfig().Budget // for tombstones
+	budget := t.c.Budget
+	if budget == Off {
+		budget = DefaultConfig().Budget // for tombstones
 	}
-	return t.c.Budget
+	if !t.d.MayLoad() {
+		return min(budget, minSpillBytes)
+	}
+	return budget
 }
 
 // statsOf counts as far only what may be spilled.
@@ -123,14 +130,23 @@ func (t *Tier) statsOf(m *Member) raftfsm.ColdStats {
 	return stats
 }
 
-// spillsAreBehind says that far timers come faster than paced spills take them away, or that memory is nearly gone.
-func (t *Tier) spillsAreBehind() bool {
+// IsBehind says that the node has timers on disk, and that far timers come faster than spills take them away. With the
+// Budget Off nothing takes them away.
+func (t *Tier) IsBehind() bool {
+	onDisk := slices.ContainsFunc(t.all(), (*Member).HasTimersOnDisk)
+	return onDisk && (t.c.Budget == Off || t.isOverBudget())
+}
+
+// spillsAreBehind says that spills must not rest.
+func (t *Tier) spillsAreBehind() bool { return !t.d.MayLoad() || t.isOverBudget() }
+
+// isOverBudget says that the node has much more than its budget.
+func (t *Tier) isOverBudget() bool {
 	var total int64
 	for _, m := range t.all() {
 		total += t.statsOf(m).Reclaimable()
 	}
-	budget := t.spillBudget()
-	return total-budget > max(budget/behindShare, minSpillBytes) || !t.d.MayLoad()
+	return total-t.spillBudget() > max(t.c.Budget/behindShare, minSpillBytes)
 }
 
 // spill spills a replica, unless its estimate turns out to be more than twice the truth.

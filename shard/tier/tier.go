@@ -165,6 +165,8 @@ type Member struct {
 
 	// restored says that the replica has a store from a snapshot, which no scrub has read.
 	restored atomic.Bool
+	// onDisk says that it had timers on disk when it was last asked, or has a state that was not asked yet.
+	onDisk atomic.Bool
 	// damaged says that damage has been counted.
 	damaged atomic.Bool
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
@@ -194,8 +196,12 @@ func (t *Tier) all() []*Member {
 // Restored says that the replica's state was replaced by that of a snapshot.
 func (m *Member) Restored() {
 	m.restored.Store(true)
+	m.onDisk.Store(true)
 	m.damaged.Store(false)
 }
+
+// HasTimersOnDisk takes no lock. It may be wrong about the timers of the spill that is under way.
+func (m *Member) HasTimersOnDisk() bool { return m.onDisk.Load() }
 
 // CountDamage counts that the replica's store was found damaged, by whatever read. A start tries each snapshot, and
 // they share their files, so it counts once until a snapshot has been restored.

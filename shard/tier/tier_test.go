@@ -231,6 +231,25 @@ func TestSpillsAreBehindWellOverTheBudgetOrWithoutMemory(t *testing.T) {
 	}
 }
 
+// The budget of far timers must not come on top of a memory that is nearly gone.
+func TestWithoutMemoryFarTimersGoToDiskWithinTheBudget(t *testing.T) {
+	inBubble(t, withBudget(8<<20), func(n *node) {
+		r := n.add()
+		r.schedule(5000, 48*time.Hour)
+		wait(time.Second)
+		r.expectOnDisk("with memory", 0)
+		n.noMemory.Store(true)
+		wait(2 * calmTime)
+		r.expectOnDisk("without memory", 5000)
+		r.diskFull.Store(true)
+		early := n.IsBehind()
+		r.schedule(5000, 48*time.Hour)
+		if late := n.IsBehind(); early || !late {
+			t.Errorf("the tier is behind: %v after the spill and %v with a full disk, want only the second", early, late)
+		}
+	})
+}
+
 func TestTheLoaderIsBehindIfAnyReplicaIs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -33,6 +33,9 @@ type Meta struct {
 	DataGone bool `json:"dg,omitempty"`
 	// Memory says how short of memory the node is.
 	Memory memory.Level `json:"ml,omitempty"`
+	// OnDisk says that the node keeps far timers on disk, NoSplit that it has too little memory for a split.
+	OnDisk  bool `json:"od,omitempty"`
+	NoSplit bool `json:"ns,omitempty"`
 	// HeldBelow is set by a node that holds the feature level: it knows this level, but offers only Member.Level.
 	HeldBelow uint32 `json:"fk,omitempty"`
 	// Timeouts is the factor by which the node stretches its time-outs; 0 stands for 1.
@@ -88,6 +91,8 @@ func (m Meta) checkSize() error {
 	longest.DiskLow = true
 	longest.DataGone = true
 	longest.Memory = memory.Critical
+	longest.OnDisk = true
+	longest.NoSplit = true
 	if size := len(longest.encode()); size > memberlist.MetaMaxSize {
 		return fmt.Errorf("gossip: node ID, addresses, failure domain and version take %d bytes, at most %d fit: use shorter host names",
 			size, memberlist.MetaMaxSize)

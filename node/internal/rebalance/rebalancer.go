@@ -75,17 +75,26 @@ type Shard interface {
 	Snapshot() (*raftfsm.Snapshot, error)
 	Cut(ctx context.Context, cut *raftfsm.Command, half raftfsm.Part) (shard.Outstanding, error)
 	ReleaseHalf(half raftfsm.Part)
+	SpillsAreBehind() bool
+}
+
+// Resources know what memory and disk space the nodes can spare, a *resources.Guard.
+type Resources interface {
+	// CheckSplit refuses a split that would not fit, with a *shard.OverloadedError.
+	CheckSplit() error
+	ForShard(id int) shard.Resources
 }
 
 // Deps are what a Rebalancer needs from the rest of the node.
 type Deps struct {
-	Peers    *peerrpc.Peers
-	Metadata Metadata
-	Reports  Reports
-	Liveness Liveness
-	Gossip   Gossip
-	Router   Router
-	Replicas Replicas
+	Peers     *peerrpc.Peers
+	Metadata  Metadata
+	Reports   Reports
+	Liveness  Liveness
+	Gossip    Gossip
+	Router    Router
+	Replicas  Replicas
+	Resources Resources
 	// Shard returns this node's replica of a shard, if it is open.
 	Shard func(id int) (Shard, bool)
 	// CanLead reports whether a node is another one, is staying, and has a clock that is right.

@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/ring"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
@@ -105,6 +107,10 @@ func (r *Rebalancer) Split(ctx context.Context, request *carillonv1.SplitRequest
 		}
 		if err := next.CheckIdle(); err != nil {
 			return err
+		}
+		if full, ok := errors.AsType[*shard.OverloadedError](r.deps.Resources.CheckSplit()); ok {
+			// Update and the SDKs would repeat an overload until the call times out.
+			return apierr.InvalidBecause("cluster", apierr.Quote(next.ClusterID), full.Limit)
 		}
 		next.SplitTo = wanted
 		return nil

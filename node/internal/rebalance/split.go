@@ -2,6 +2,8 @@ package rebalance
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
@@ -17,9 +19,22 @@ import (
 // deletes the half from the parent, and counts the child in the metadata.
 //
 // The shards record each of these points in their logs, so a new leader of the parent can start over at any of them.
+//
+// The copy takes memory, so it waits while a node is short of that. A cut-off half must not stand still, and waits only
+// for spills.
 
-// maxCatchUps bounds how often changes are copied before the half is cut off.
-const maxCatchUps = 8
+const (
+	// maxCatchUps bounds how often changes are copied before the half is cut off.
+	maxCatchUps = 8
+	// A batch waits at most maxSpillWait for the spills of earlier ones, and looks again every capacityEvery.
+	maxSpillWait  = time.Second
+	capacityEvery = 20 * time.Millisecond
+	// maxShortage is how long a copy waits for memory or disk space before it gives up what it holds of them.
+	maxShortage = 30 * time.Second
+)
+
+// errShortage ends a copy that has waited for maxShortage.
+var errShortage = errors.New("the copy waited too long for capacity")
 
 // splitShards splits the shard whose turn it is, whenever this node leads it and the child has a leader.
 func (r *Rebalancer) splitShards(ctx context.Context) {
@@ -42,8 +57,12 @@ func (r *Rebalancer) splitShards(ctx context.Context) {
 			epoch:  parent.Epoch(),
 			half:   raftfsm.Part{Shard: uint32(child), Modulus: uint32(2 * doubled)},
 		}
-		if err := s.run(ctx); err != nil && ctx.Err() == nil {
+		err := s.run(ctx)
+		if err != nil && ctx.Err() == nil {
 			r.deps.Logger.Warn("failed to finish a split; the shard's leader will retry", "shard", child-doubled, "error", err)
+		}
+		if errors.Is(err, errShortage) {
+			s.awaitCapacity(ctx)
 		}
 		loop.Wait(ctx, idleEvery, changed)
 	}
@@ -136,7 +155,16 @@ func (s *split) copyChanges(ctx context.Context) error {
 		return err
 	}
 	defer s.setCopied(snapshot)
+	isCut := snapshot.Ownership().Modulus >= s.half.Modulus
 	for batch := range snapshot.Changes(s.copied, s.half) {
+		if !isCut || s.copied == nil { // the last changes are few
+			s.awaitSpills(ctx)
+		}
+		if !isCut {
+			if err := s.awaitEndOfShortage(ctx); err != nil {
+				return err
+			}
+		}
 		s.imports++
 		batch.Copy = s.attempt
 		batch.Sequence = s.imports
@@ -145,6 +173,41 @@ func (s *split) copyChanges(ctx context.Context) error {
 		}
 	}
 	return snapshot.Err()
+}
+
+// waitWhile waits as long as a condition holds and this node leads the parent, up to a limit.
+func (s *split) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) {
+	end := s.deps.Monotonic().Add(limit)
+	for ctx.Err() == nil && s.parent.Epoch() == s.epoch && s.deps.Monotonic().Before(end) && holds() {
+		loop.Wait(ctx, capacityEvery, nil)
+	}
+}
+
+// awaitSpills keeps the copy to the pace at which the child's far timers go to disk.
+func (s *split) awaitSpills(ctx context.Context) {
+	s.waitWhile(ctx, maxSpillWait, s.parent.SpillsAreBehind)
+}
+
+// awaitEndOfShortage waits while a node of the child would refuse the timers of a backup.
+func (s *split) awaitEndOfShortage(ctx context.Context) error {
+	child := s.deps.Resources.ForShard(int(s.half.Shard))
+	var shortage error
+	s.waitWhile(ctx, maxShortage, func() bool {
+		shortage = child.CheckCapacity(raftfsm.RestoredTimers)
+		return shortage != nil
+	})
+	if shortage != nil {
+		return fmt.Errorf("%w: %w", errShortage, shortage)
+	}
+	return nil
+}
+
+// awaitCapacity empties the child, whose copy may be what fills the memory, and waits until a split fits again.
+func (s *split) awaitCapacity(ctx context.Context) {
+	if _, err := s.applyToChild(ctx, s.fence(raftfsm.FenceAdopt)); err != nil {
+		return // the next attempt begins with the same step
+	}
+	s.waitWhile(ctx, time.Hour, func() bool { return s.deps.Resources.CheckSplit() != nil })
 }
 
 func (s *split) setCopied(snapshot *raftfsm.Snapshot) {

@@ -8,5 +8,6 @@
 //   - A shortage refuses growth only. It ends by itself once there is enough again.
 //   - Disk space is freed without waiting for writes, which a full disk refuses.
 //
-// Goroutines: Run watches the memory itself, and waits for two more: one watches the disk, one compacts the logs.
+// Goroutines: Run watches the memory itself, and waits for three more. They watch the disk, measure the replicas and
+// compact the logs.
 package resources

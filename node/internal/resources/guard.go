@@ -45,6 +45,8 @@ type Shard interface {
 	SnapshotBytes() int64
 	// ColdBytes is the size of the files of its timers on disk.
 	ColdBytes() int64
+	// SplitBytes is the memory that a split of it takes for a while, and what it takes for good.
+	SplitBytes() (passing, lasting int64)
 	Compact(group.Shortage)
 }
 
@@ -75,6 +77,10 @@ type Guard struct {
 	freeBytes, reserveBytes atomic.Int64 // of the disk
 	// rewriteBytes is the most space that one replica needs to write its state again.
 	rewriteBytes atomic.Int64
+	// splitBytes is the memory that a split takes, and onDisk says that a replica has far timers on disk. They are measured
+	// apart from the shortages, which must not wait for the lock of a replica.
+	splitBytes atomic.Int64
+	onDisk     atomic.Bool
 	// shortages has this node's first, then those of the others by node ID. It is nil if there are none.
 	shortages atomic.Pointer[[]shortage]
 	refused   atomic.Int64
@@ -108,6 +114,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		}
 	})
 	running.Go(func() { loop.Every(ctx, compactEvery, g.compactWhenShort) })
+	running.Go(func() { loop.Every(ctx, replicasEvery, g.measureReplicas) })
 	return g.memory.Run(ctx)
 }
 

@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"strings"
@@ -27,6 +28,7 @@ const (
 type machine struct {
 	*Guard
 	free, used, cached, snapshot, cold atomic.Int64
+	halfTable                          atomic.Int64
 	reclaimed                          atomic.Bool
 	compacted                          atomic.Pointer[group.Shortage]
 
@@ -56,6 +58,8 @@ func (m *machine) OnChange(loop.Signal)     {}
 func (m *machine) SnapshotBytes() int64     { return m.snapshot.Load() }
 func (m *machine) ColdBytes() int64         { return m.cold.Load() }
 func (m *machine) Compact(s group.Shortage) { m.compacted.Store(&s) }
+
+func (m *machine) SplitBytes() (passing, lasting int64) { return m.halfTable.Load(), 0 }
 
 func (m *machine) Peers() map[string]gossip.Peer {
 	m.mu.Lock()
@@ -135,5 +139,48 @@ func TestMemoryRefusesNewTimersFirst(t *testing.T) {
 		m.expect(t, 0, raftfsm.NewTimers, "")
 		m.cached.Store(memoryLimit / 100 * 72)
 		m.expect(t, 0, raftfsm.NewTimers, "the memory of node n1")
+	})
+}
+
+func TestTimersFromDiskAreRefusedOnlyForANodeThatHasSome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t)
+		m.free.Store(0)
+		m.used.Store(memoryLimit / 100 * 80)
+		m.expect(t, 0, raftfsm.LoadedTimers, "")
+		m.cold.Store(mib)
+		m.expect(t, 0, raftfsm.PassingTimers, "the memory of node n1")
+		m.used.Store(memoryLimit / 100 * 72)
+		m.expect(t, 0, raftfsm.PassingTimers, "")
+		m.expect(t, 0, raftfsm.LoadedTimers, "the memory of node n1")
+		m.used.Store(0)
+		m.announce("n2", func(meta *gossip.Meta) { meta.Memory, meta.OnDisk = memory.Low, true })
+		m.expect(t, 0, raftfsm.LoadedTimers, "the memory of node n2")
+		m.expect(t, 1, raftfsm.LoadedTimers, "")
+	})
+}
+
+func TestASplitMustFitOnEveryNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := start(t)
+		expect := func(want string) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			if got := fmt.Sprint(m.CheckSplit()); !strings.Contains(got, want) {
+				t.Errorf("got %s, want %q", got, want)
+			}
+		}
+		m.used.Store(memoryLimit / 100 * 60)
+		m.halfTable.Store(memoryLimit / 100 * 10)
+		expect("<nil>")
+		m.halfTable.Store(memoryLimit / 100 * 20)
+		expect("node n1 has too little free memory for a split (--memory-limit)")
+		m.used.Store(0)
+		m.announce("without replicas", func(meta *gossip.Meta) { meta.NoSplit = true })
+		expect("<nil>")
+		m.announce("n3", func(meta *gossip.Meta) { meta.NoSplit = true })
+		expect("node n3 has too little free memory")
+		m.free.Store(0)
+		expect("the disk of node n1")
 	})
 }

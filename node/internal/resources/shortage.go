@@ -25,16 +25,34 @@ type shortage struct {
 	node   string
 	disk   bool
 	memory memory.Level
+	// onDisk says that the node keeps far timers on disk, where they take no memory.
+	onDisk bool
 }
 
-// refusal is the error for a kind of growth; nil if the node can afford it. The backup of a full cluster must fit into a
-// cluster of the same size, so restored timers may use more memory than new ones.
+// refuses says whether the disk or the memory is too short for a kind of growth. The backup of a full cluster must fit
+// into a cluster of the same size, so restored timers may use more memory than new ones.
+func (s shortage) refuses(growth raftfsm.Growth) (forDisk, forMemory bool) {
+	switch growth {
+	case raftfsm.NewTimers:
+		return s.disk, s.memory >= memory.Low
+	case raftfsm.LoadedTimers:
+		return false, s.onDisk && s.memory >= memory.Low
+	case raftfsm.PassingTimers:
+		return false, s.onDisk && s.memory >= memory.Critical
+	case raftfsm.Byproducts:
+		return false, s.memory >= memory.Critical
+	default:
+		return s.disk, s.memory >= memory.Critical
+	}
+}
+
+// refusal is the error for a kind of growth; nil if the node can afford it.
 func (s shortage) refusal(growth raftfsm.Growth) error {
 	var limit string
-	switch {
-	case s.disk && growth != raftfsm.Byproducts:
+	switch forDisk, forMemory := s.refuses(growth); {
+	case forDisk:
 		limit = fmt.Sprintf("the disk of node %s is nearly full (--min-free)", s.node)
-	case s.memory >= memory.Critical, s.memory == memory.Low && growth == raftfsm.NewTimers:
+	case forMemory:
 		limit = fmt.Sprintf("the memory of node %s is nearly full (--memory-limit)", s.node)
 	default:
 		return nil
@@ -44,11 +62,12 @@ func (s shortage) refusal(growth raftfsm.Growth) error {
 
 // shareShortages takes note of what the other nodes lack, and tells them what this one does.
 func (g *Guard) shareShortages() {
-	own := shortage{node: g.config.Node, disk: g.Disk().Low(), memory: g.Memory().Level}
+	own := shortage{node: g.config.Node, disk: g.Disk().Low(), memory: g.Memory().Level, onDisk: g.onDisk.Load()}
 	all := []shortage{own}
 	peers := g.deps.Gossip.Peers()
 	for _, id := range stringset.Without(stringset.Keys(peers), own.node) {
-		all = append(all, shortage{node: id, disk: peers[id].DiskLow, memory: peers[id].Memory})
+		peer := peers[id]
+		all = append(all, shortage{node: id, disk: peer.DiskLow, memory: peer.Memory, onDisk: peer.OnDisk})
 	}
 	all = slices.DeleteFunc(all, func(s shortage) bool { return !s.disk && s.memory == memory.Normal })
 	if len(all) == 0 {
@@ -59,6 +78,8 @@ func (g *Guard) shareShortages() {
 	g.deps.Gossip.Update(time.Millisecond, func(m *gossip.Meta) {
 		m.DiskLow = own.disk
 		m.Memory = own.memory
+		m.OnDisk = own.onDisk
+		m.NoSplit = !g.hasMemoryFor(g.splitBytes.Load())
 	})
 }
 
