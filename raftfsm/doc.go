@@ -36,6 +36,7 @@
 //     recurring timer also make way for newer ones (cmd_runletters.go).
 //  8. The health of a timer changes, and its notices are created, in the entry that settles the delivery or passes the
 //     deadline. A timer has at most one notice of each kind (cmd_health.go).
+//  9. A run has one Event, and so one deduplication key, whatever changes its due time (event.go).
 //
 // Goroutines: the package starts none. Any goroutine may call any method, but Apply and Restore must not run beside
 // each other. One mutex guards all. Under it the package calls Feed.PushN and the callbacks of Options, none of which
