@@ -14,7 +14,7 @@ import (
 //
 // A recurring timer waits for those answers itself (Extra.sent). A timer that ends leaves a stand-in among the receipts,
 // with its health and its Reporting, so that its ID is free and it can still be missed or fail. The stand-in goes with
-// the answer, or when that is no longer expected. A timer of which no health is kept waits for nothing.
+// the answer, or when that is no longer expected. A timer without a health or a receipt waits for nothing.
 //
 // All methods here are called with mu held.
 
@@ -26,7 +26,8 @@ func sentNamespace(namespace string) string { return JobNamespace(namespace, "se
 
 // KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
 func (r *Record) KeepsHealth() bool {
-	return r.Extra.GetRepeat() != nil || r.Extra.GetReporting() != nil || r.Extra.GetRunOf() != nil
+	x := r.Extra
+	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil
 }
 
 // recordSent is called when an at-most-once run is completed.
@@ -34,12 +35,16 @@ func (f *FSM) recordSent(t *target, e *edit, m *logv1.Complete) {
 	run := e.attemptedRun(runSent, f.s.now(), f.s.now(), "")
 	run.Attempts++
 	run.SentRevision = m.Revision
+	wantsAnswer := e.extra.Retention != nil // its receipt is to say how it went
 	f.updateHealth(t, e, func(timer monitored) {
 		timer.addRun(run)
 		timer.await(run.DueMs)
+		wantsAnswer = true
+	})
+	if wantsAnswer {
 		answered := cmp.Or(e.extra.Sent.GetAnswered(), m.Revision-1)
 		e.extra.Sent = &logv1.Sent{Revision: m.Revision, DueMs: run.DueMs, Answered: answered}
-	})
+	}
 }
 
 // leaveStandIn is called before a timer ends with a run that is sent.
@@ -47,11 +52,10 @@ func (s *state) leaveStandIn(t *target, e *edit) {
 	if e.extra.Sent == nil {
 		return
 	}
-	x, until := e.extra, max(s.retention, e.profile.retry.Lease)
+	x := e.extra
 	standIn := &edit{
-		record:  record{nextDue: s.clock + until + x.Reporting.GetSucceedWithinMs()},
 		body:    body{due: e.body.due, created: e.body.created},
-		profile: profile{queue: e.profile.queue, retry: policyOf(nil)},
+		profile: profile{queue: e.profile.queue, retry: e.profile.retry},
 		extra: &logv1.Extra{
 			AwaitsAnswer: true,
 			Sent:         x.Sent,
@@ -64,8 +68,17 @@ func (s *state) leaveStandIn(t *target, e *edit) {
 	}
 	s.dropAside(sentNamespace(t.namespace), t.id)
 	place := s.find(sentNamespace(t.namespace), t.id)
+	standIn.record.nextDue = s.standInEnd(standIn)
 	s.refile(&place, standIn, s.revise())
 	s.insert(&place, &standIn.record, &standIn.body)
+}
+
+// standInEnd is when a stand-in goes if no answer comes. It outlasts any outage while it has still to be missed.
+func (s *state) standInEnd(e *edit) int64 {
+	if e.hasDeadline() && e.extra.RunOf == nil && e.extra.Health.GetMissed() == nil {
+		return maxDueMillis
+	}
+	return s.clock + max(s.retention, e.profile.retry.Lease)
 }
 
 // standInOf finds the stand-in of a timer.
@@ -152,6 +165,7 @@ func (f *FSM) countAnswer(m monitored, sent *logv1.Sent, a answer) {
 }
 
 func (s *state) putStandIn(standIn *target, e *edit) {
+	e.record.nextDue = s.standInEnd(e)
 	s.refile(standIn, e, s.revise())
 	s.replace(standIn, &e.record, &e.body)
 }
@@ -173,6 +187,7 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 		}
 	}
 	it.at, it.life = s.clock, l.append(nil, s.clock)
+	it.revision = s.revise() // a split finds by it that the receipt has changed
 	if seq, ok := s.findFinished(t); ok {
 		s.forget(seq)
 	}

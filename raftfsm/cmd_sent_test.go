@@ -50,7 +50,8 @@ func TestAtMostOnceRunsCountByTheirAnswers(t *testing.T) {
 			token := w.sendOnce(create(w))
 			w.expectRuns(start, "1: sent 1 ")
 			if story == "acked late" {
-				w.now += within
+				w.now += within + hour/2 // an outage that is longer than a stand-in waits for its answer
+				w.failOver()
 				w.watch("")
 				w.expectNotices(step, "missed")
 			}
@@ -89,4 +90,18 @@ func TestAnOvertakenAnswerChangesOnlyTheHistory(t *testing.T) {
 	w.do(first.Retry("timed out"))
 	w.expectRuns(start, "1: failed 1 timed out", "2: succeeded 1 ")
 	w.expectNotices("after the newer success")
+}
+
+func TestTheReceiptOfAnAtMostOnceTimerHasItsFailure(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(oneShot(w.now, atMostOnce, withRetention))
+	token := w.sendOnce("a")
+	sent := w.status("a").Record
+	w.do(token.Retry("HTTP 500"))
+	w.now += day
+	w.failOver()
+	if got := w.status("a").Record; !sent.Extra.GetAtMostOnce() || got.Attempt != 1 || got.Revision <= sent.Revision {
+		t.Errorf("it is %+v; before the answer it was %+v", got, sent)
+	}
 }

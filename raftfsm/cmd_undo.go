@@ -175,7 +175,7 @@ func (s *state) keepUndoable(was *target) {
 // taken back. The deadline counts from the undo.
 func (f *FSM) keepHealth(t *target, kept *edit) {
 	present := f.s.edit(t).extra
-	kept.extra.Health = present.Health
+	kept.extra.Health, kept.extra.Sent = present.Health, present.Sent
 	if present.Paused && !kept.extra.Paused {
 		f.recordResume(t, kept)
 	}
