@@ -24,12 +24,16 @@ func (m monitored) await(due int64) {
 }
 
 // recordAdvance is called before a recurring timer moves on from due times that it has not delivered. Those that were
-// skipped, or become timers, still wait for a success. One on a holiday does not.
+// skipped, or become timers, still wait for a success. One on a holiday does not, nor one that was skipped because
+// the timer was away when it was due.
 func (f *FSM) recordAdvance(t *target, e *edit, m *logv1.Advance) {
 	if !e.hasDeadline() || m.Next.Skipped == nil && len(m.SpawnMs) == 0 {
 		return
 	}
 	timer := e.monitored(t)
+	if f.s.level >= recoveryLevel && len(m.SpawnMs) == 0 && e.body.due < timer.health.ResumedMs {
+		return
+	}
 	timer.await(e.body.due)
 	if len(m.SpawnMs) == 0 && !e.lasts(m.Next) {
 		f.missAtEnd(timer, "its last run was skipped")

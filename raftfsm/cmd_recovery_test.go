@@ -160,3 +160,16 @@ func TestAnotherTimerKeepsNoDeadLetterOut(t *testing.T) {
 		t.Errorf("the merge answers %+v", got)
 	}
 }
+
+func TestARunThatPassedWhileItsTimerWasAwayIsNotMissed(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(declared(&logv1.Repeat{EveryMs: day, MaxLateMs: 1000}, reported(0, 5000)))
+	w.do(forJob("j", cancel("a")))
+	w.now += day + hour
+	w.do(undoOf("j", "a"))
+	w.spawnRun("a") // a worker asks, and the run is too late
+	w.now += hour
+	w.watch("")
+	w.expectNotices("after the undo")
+}

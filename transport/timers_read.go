@@ -78,8 +78,8 @@ func (t *timerService) separateRuns(ctx context.Context, parent raftfsm.Status) 
 	query := raftfsm.ListQuery{Namespace: parent.Record.Namespace, Prefix: prefix, Limit: raftfsm.MaxKeepRuns}
 	page, err := t.server.backend.List(ctx, query)
 	return slices.DeleteFunc(page.Timers, func(s raftfsm.Status) bool {
-		if of := s.Record.Extra.GetRunOf(); of != nil {
-			return of.Id != parent.Record.ID // the runs of a and {a} have one prefix
+		if of := cmp.Or(s.Record.Extra.GetRunOf().GetId(), s.Record.KeptEvent().GetId()); of != "" {
+			return of != parent.Record.ID // the runs of a and {a} have one prefix
 		}
 		return strings.Trim(strings.TrimPrefix(s.Record.ID, prefix), "0123456789") != "" // such as the notice of a run
 	}), err

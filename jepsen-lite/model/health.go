@@ -193,6 +193,9 @@ func (t *timer) await(due interval, surely bool) {
 	}
 }
 
+// awaitsSince says that a deadline counts from a due time: the timer was not away then.
+func (t *timer) awaitsSince(due millis) bool { return t.succeedWithin != 0 && t.notBefore.to < due }
+
 // restartDeadline is what a resume does: nothing that was due during the pause is missed.
 func (t *timer) restartDeadline(at interval) {
 	t.notBefore = at
@@ -202,8 +205,10 @@ func (t *timer) restartDeadline(at interval) {
 
 // mayRestartDeadline is restartDeadline for an undo, which may have left the timer alone.
 func (t *timer) mayRestartDeadline(at interval) {
-	t.notBefore.to = at.to
-	t.surelyAwaited = false
+	if t.succeedWithin != 0 {
+		t.notBefore.to = at.to
+		t.surelyAwaited = false
+	}
 }
 
 // deadline is when the timer becomes missed unless it succeeds; empty if it never does.

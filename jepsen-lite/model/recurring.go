@@ -73,7 +73,7 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 	if !allowed.contains(run) {
 		return false
 	}
-	if t.candidates.empty() && t.changed < t.run && t.run < run && !t.rule.skipHolidays {
+	if t.candidates.empty() && t.changed < t.run && t.run < run && !t.rule.skipHolidays && t.awaitsSince(t.run) {
 		t.await(t.due, true) // nothing but the misfire policy can have moved it
 	}
 	t.importedBackoff = false
