@@ -29,7 +29,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	if index <= f.s.index {
 		return Applied{}, f.fail("apply entry %d: entry %d has been applied: %w", index, f.s.index, ErrCorrupt)
 	}
-	f.fetchForApply(e.commands)
+	defer f.giveBack(f.fetchForApply(e.commands))
 	var a Applied
 	if f.poison == nil {
 		a = f.applyEntry(index, e)
@@ -84,6 +84,7 @@ func (f *FSM) applyEntry(index uint64, e *entry) Applied {
 
 // applyCommand applies one command; the result is zero before.
 func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
+	defer f.giveBack(f.borrow())
 	if r := f.refuseFenced(c); r != nil {
 		*result = *r
 		f.unlockOnly(epoch, c)
@@ -179,6 +180,7 @@ func (f *FSM) unlockOnly(epoch uint64, c *command) {
 	if c.lock == 0 {
 		return
 	}
+	defer f.giveBack(f.borrow())
 	t := f.s.findHash(c.namespace, c.id, c.hash)
 	if f.lead.unlockDelivery(epoch, c.lock, &t) {
 		f.armUnchanged(&t)

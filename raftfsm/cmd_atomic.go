@@ -84,6 +84,7 @@ func (f *FSM) refusedBefore(parts []command) *Result {
 
 // checkPart is why a part would not be OK, and its result if that is remembered.
 func (f *FSM) checkPart(c *command) (remembered, refused *Result) {
+	defer f.giveBack(f.borrow())
 	s := f.s
 	var decided func(t *target) *Result
 	switch m := c.message.(type) {

@@ -8,7 +8,7 @@ import "slices"
 func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Result, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fetchForLeader(cmds)
+	defer f.giveBack(f.fetchForLeader(cmds))
 	if !f.leads() || epoch != f.s.epoch {
 		return nil, false
 	}
@@ -18,6 +18,7 @@ func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Resul
 	for i, cmd := range cmds {
 		var c command
 		c.of(cmd)
+		borrowed := f.borrow()
 		t, m := f.s.find(c.namespace, c.id), cmd.GetSchedule()
 		if f.o.TestClock != nil {
 			now = f.o.TestClock(c.namespace)
@@ -38,6 +39,7 @@ func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Resul
 		if answers[i] == nil {
 			written[t.hash] = true
 		}
+		f.giveBack(borrowed)
 	}
 	f.push()
 	return answers, f.poison == nil
@@ -66,6 +68,7 @@ func (f *FSM) Yields(now int64, cmds []*Command) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.o.TestClock == nil && slices.ContainsFunc(cmds, func(c *Command) bool {
+		defer f.giveBack(f.borrow())
 		m := c.GetSchedule()
 		if m.GetTouch() == nil {
 			return m.GetApply() != nil && f.applyYields(m, now)

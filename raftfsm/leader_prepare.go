@@ -25,7 +25,7 @@ import (
 func (f *FSM) Prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fetchForLeader(cmds)
+	defer f.giveBack(f.fetchForLeader(cmds))
 	f.setClocks(nowMs)
 	if epoch > f.lead.epoch && epoch >= f.s.epoch {
 		f.enter(epoch)
@@ -45,6 +45,7 @@ func (f *FSM) Prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, 
 }
 
 func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
+	defer f.giveBack(f.borrow())
 	if f.o.TestClock != nil {
 		f.prepareTestClock(c)
 	}

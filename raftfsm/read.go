@@ -12,7 +12,7 @@ func (f *FSM) Get(namespace, id string) (Status, bool) {
 	namespace = space(namespace)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fetchTimer(namespace, id)
+	defer f.giveBack(f.fetchTimer(namespace, id))
 	t := f.s.find(namespace, id)
 	if t.pending {
 		st := f.pending(t.slot, &t.record)

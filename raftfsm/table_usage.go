@@ -167,7 +167,7 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 func (f *FSM) UsageOf(namespace, id string) Usage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fetchTimer(namespace, id)
+	defer f.giveBack(f.fetchTimer(namespace, id))
 	t := f.s.find(namespace, id)
 	if !t.pending {
 		return Usage{}
