@@ -131,13 +131,13 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	}
 	if s.level >= recoveryLevel {
 		x.FirstCreatedMs = e.firstCreated()
-		s.rememberGone(redrivenNamespace(namespace), id, e)
 	}
 	s.dropReceipt(&t)
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
 	r := f.addLike(&t, e, &b, x, s.now())
 	f.s.remove(letter)
+	s.rememberGone(redrivenNamespace(namespace), id, e)
 	return r
 }
 
@@ -154,12 +154,10 @@ func (e *edit) redrivenID() (string, *Result) {
 func (e *edit) firstCreated() int64 { return cmp.Or(e.extra.FirstCreatedMs, e.body.created) }
 
 func (f *FSM) purgeOne(letter *target, namespace string) Result {
-	if f.s.level >= recoveryLevel {
-		e := f.s.edit(letter)
-		f.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
-	}
+	e, revision := f.s.edit(letter), f.s.revise()
 	f.s.remove(letter)
-	return Result{Revision: f.s.revise()}
+	f.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
+	return Result{Revision: revision}
 }
 
 // deadRunsLevel is the feature level of Repeat.dead_runs.

@@ -156,15 +156,19 @@ func (s *state) goneLetters(namespace, id string) []int64 {
 	return s.edit(&t).extra.GoneLetters
 }
 
-// rememberGone keeps a dead letter from coming back for as long as the end of its timer would be remembered.
+// rememberGone keeps a dead letter from coming back for as long as the end of its timer would be remembered. The
+// record has the revision of the purge or the redrive.
 func (s *state) rememberGone(namespace, id string, letter *edit) {
+	if s.level < recoveryLevel {
+		return
+	}
 	retention := letter.extra.Retention
 	gone := append(s.goneLetters(namespace, id), letter.firstCreated())
 	s.keepAside(aside{
 		namespace: namespace,
 		id:        id,
 		extra:     &logv1.Extra{GoneLetters: gone[max(0, len(gone)-MaxRunLetters):]},
-		revision:  s.revise(),
+		revision:  s.revision,
 		since:     s.clock,
 		until:     s.clock + max(s.retention, retention.GetMs()),
 	})

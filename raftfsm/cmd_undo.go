@@ -88,7 +88,8 @@ func (s *state) copyAt(t *target, revision uint64) (found target) {
 		if !strings.HasPrefix(namespace, jobs) || found.pending && found.namespace < namespace {
 			continue
 		}
-		if kept := s.find(namespace, t.id); kept.pending && kept.record.revision == revision {
+		kept := s.find(namespace, t.id)
+		if kept.pending && kept.record.revision == revision && s.edit(&kept).extra.Before != nil {
 			found = kept
 		}
 	}
