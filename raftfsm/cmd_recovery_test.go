@@ -164,12 +164,12 @@ func TestAnotherTimerKeepsNoDeadLetterOut(t *testing.T) {
 func TestARunThatPassedWhileItsTimerWasAwayIsNotMissed(t *testing.T) {
 	t.Parallel()
 	w := newFlight(t, 0)
-	w.do(declared(&logv1.Repeat{EveryMs: day, MaxLateMs: 1000}, reported(0, 5000)))
+	w.do(declared(&logv1.Repeat{EveryMs: hour, MaxLateMs: 1000}, reported(0, 5000)))
 	w.do(forJob("j", cancel("a")))
-	w.now += day + hour
+	w.now += hour + 60_000
 	w.do(undoOf("j", "a"))
 	w.spawnRun("a") // a worker asks, and the run is too late
-	w.now += hour
+	w.now += 60_000
 	w.watch("")
 	w.expectNotices("after the undo")
 }

@@ -78,7 +78,7 @@ func (s *state) standInEnd(e *edit) int64 {
 	if e.hasDeadline() && e.extra.RunOf == nil && e.extra.Health.GetMissed() == nil {
 		return maxDueMillis
 	}
-	return s.clock + max(s.retention, e.profile.retry.Lease)
+	return s.clock + max(s.retention, e.profile.retry.Lease) + e.extra.Reporting.GetSucceedWithinMs()
 }
 
 // standInOf finds the stand-in of a timer.

@@ -27,18 +27,22 @@ func (w *flight) sendOnce(id string) Token {
 func TestAtMostOnceRunsCountByTheirAnswers(t *testing.T) {
 	t.Parallel()
 	const within = 2000
+	longLease := func(m *logv1.Schedule) { m.Retry = &logv1.RetryPolicy{LeaseMs: hour} }
 	kinds := map[string]func(w *flight) (id string){
-		"once": func(w *flight) string { w.do(oneShot(w.now+hour, atMostOnce, reported(5, within))); return "a" },
+		"once": func(w *flight) string {
+			w.do(oneShot(w.now+hour, atMostOnce, withRetention, reported(5, within)))
+			return "a"
+		},
 		"recurring": func(w *flight) string {
 			w.do(declared(&logv1.Repeat{EveryMs: hour}, atMostOnce, reported(5, within)))
 			return "a"
 		},
 		"last run": func(w *flight) string {
-			w.do(declared(&logv1.Repeat{EveryMs: hour, MaxCount: 1}, atMostOnce, reported(5, within)))
+			w.do(declared(&logv1.Repeat{EveryMs: hour, MaxCount: 1}, atMostOnce, withRetention, reported(5, within)))
 			return "a"
 		},
 		"overlap allow": func(w *flight) string {
-			due := w.do(declared(&logv1.Repeat{EveryMs: hour}, atMostOnce, reported(5, within), withOverlapAllow)).Due
+			due := w.do(declared(&logv1.Repeat{EveryMs: hour}, atMostOnce, reported(5, within), withOverlapAllow, longLease)).Due
 			w.spawnRun("a")
 			return fmt.Sprint("{a}@", due)
 		},
