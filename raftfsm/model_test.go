@@ -23,6 +23,10 @@ type model struct {
 	// letters are the dead letters in the order of their deaths; deaths counts those of this entry.
 	letters []modelLetter
 	deaths  int
+	// standIns wait for the answers to at-most-once timers that have ended.
+	standIns map[string]modelStandIn
+	// ruleRuns are the timers that the rule of a recurring timer has made.
+	ruleRuns map[modelRuleRun]bool
 	// level and revision are as in state.
 	level    uint32
 	revision uint64
@@ -47,6 +51,7 @@ type modelTimer struct {
 	created int64
 	// parent is the recurring timer for whose health this run counts.
 	parent modelParent
+	sent   modelSent
 }
 
 // modelParent names a recurring timer, and none that has replaced it.
@@ -65,9 +70,12 @@ func (t modelTimer) hasExpired(now int64) bool {
 type modelRepeat struct {
 	tick, fired, backlog, end, count int64
 	hasEnd, allow, merges            bool
+	// afterwards says that an extra run follows the present one.
+	afterwards bool
 }
 
 type modelEnd struct {
+	created  int64
 	state    State
 	at       int64
 	revision uint64
@@ -188,7 +196,9 @@ func (m *model) command(c *Command) Result {
 		return m.once("redrive", "", k.Redrive.RequestId, func() Result { return m.eachLetter(k.Redrive.Keys, k.Redrive.Limit, m.redrive) })
 	case *logv1.Command_Purge:
 		return m.once("purge", "", k.Purge.RequestId, func() Result {
-			return m.eachLetter(k.Purge.Keys, k.Purge.Limit, func(modelLetter) (Result, bool) { return Result{Revision: m.revise()}, true })
+			return m.eachLetter(k.Purge.Keys, k.Purge.Limit, func(modelLetter) (Result, bool) {
+				return Result{Revision: m.revise()}, true
+			})
 		})
 	case *logv1.Command_Atomic:
 		return m.atomic(k.Atomic.Commands)
@@ -343,6 +353,8 @@ func (m *model) reschedule(c *logv1.Reschedule) Result {
 		return refused
 	case c.Now && t.paused:
 		return Result{Code: IsPaused, Revision: t.revision}
+	case c.Now && t.next <= m.clock && t.repeats && m.level >= afterwardsLevel:
+		return m.fireAfterwards(c.Id, t, c.Firing && !t.once).with(Result{Answer: answer})
 	case c.Now && t.next <= m.clock:
 		return Result{Revision: t.revision, Due: t.next, Answer: answer}
 	case c.Now:
@@ -387,6 +399,17 @@ func (m *model) end(id string, how State, firing bool, dispatched int64) {
 	if how != Dead {
 		m.revise()
 	}
-	m.finished[id] = modelEnd{how, m.clock, m.revision, firing, m.finishings, m.pending[id].repeat.fired, dispatched, m.pending[id].failures}
+	t := m.pending[id]
+	m.finished[id] = modelEnd{
+		created:  t.created,
+		state:    how,
+		at:       m.clock,
+		revision: m.revision,
+		firing:   firing,
+		sequence: m.finishings,
+		fired:    t.repeat.fired,
+		handed:   dispatched,
+		failures: t.failures,
+	}
 	delete(m.pending, id)
 }

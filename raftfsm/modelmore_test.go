@@ -83,17 +83,22 @@ func (m *model) parentOfRuns(id string, t modelTimer) modelParent {
 }
 
 // tellParent counts the outcome of a run for the health of its recurring timer. That gets a new revision, and its
-// tokens stay good.
-func (m *model) tellParent(run modelTimer) {
+// tokens stay good. It returns false if there is none.
+func (m *model) tellParent(run modelTimer) bool {
 	parent, ok := m.pending[run.parent.id]
 	if !ok || parent.created != run.parent.created {
-		return
+		return false
 	}
-	if !parent.paused {
-		parent.token = parent.tokenRevision()
+	m.putUnderToken(run.parent.id, parent)
+	return true
+}
+
+func (m *model) putUnderToken(id string, t modelTimer) {
+	if !t.paused {
+		t.token = t.tokenRevision()
 	}
-	parent.revision = m.revise()
-	m.pending[run.parent.id] = parent
+	t.revision = m.revise()
+	m.pending[id] = t
 }
 
 func (m *model) expire(c *logv1.Expire) Result {
@@ -108,11 +113,16 @@ func (m *model) expire(c *logv1.Expire) Result {
 
 func (m *model) complete(c *logv1.Complete) Result {
 	t, ok := m.delivery(c.Id, c.Revision, c.Attempt, c.TokenEpoch)
+	if !ok && !c.Ahead {
+		return m.answerSent(c.Id, c.Revision, runSucceeded)
+	}
 	if !ok || c.Ahead && (!t.once || t.paused || c.TokenEpoch != m.epoch) {
 		return Result{Code: StaleToken, Revision: t.revision}
 	}
 	if !t.repeats {
-		m.tellParent(t)
+		if m.tellParent(t) && c.Ahead {
+			m.leaveStandIn(c.Id, m.send(t, c.Revision))
+		}
 		m.end(c.Id, Fired, false, c.HandedMs)
 		return Result{Revision: m.revision}
 	}
@@ -120,7 +130,14 @@ func (m *model) complete(c *logv1.Complete) Result {
 		return Result{Code: StaleEpoch}
 	}
 	t.repeat.fired++
-	return m.goOn(c.Id, t, c.Next, Fired, c.HandedMs)
+	next := m.withExtraRun(&t, c.Next)
+	if c.Ahead {
+		t = m.send(t, c.Revision)
+		if !t.lasts(next) {
+			m.leaveStandIn(c.Id, t)
+		}
+	}
+	return m.goOn(c.Id, t, next, Fired, c.HandedMs)
 }
 
 func (t *modelTimer) lasts(n *logv1.Next) bool {
@@ -143,6 +160,9 @@ func (m *model) goOn(id string, t modelTimer, n *logv1.Next, how State, dispatch
 
 func (m *model) retry(c *logv1.Retry) Result {
 	t, ok := m.delivery(c.Id, c.Revision, c.Attempt, c.TokenEpoch)
+	if !ok && !c.Returned {
+		return m.answerSent(c.Id, c.Revision, runFailed)
+	}
 	if !ok {
 		return Result{Code: StaleToken, Revision: t.revision}
 	}
@@ -184,12 +204,14 @@ func (m *model) die(c *logv1.Retry, t modelTimer) Result {
 	if c.Dead {
 		letter.reason = deadRefused
 	}
+	next := c.Next
 	if t.repeats {
 		if c.Next == nil {
 			return Result{Code: StaleEpoch}
 		}
 		t.repeat.fired++
-		letter.due, letter.child = t.repeat.tick, t.lasts(c.Next)
+		next = m.withExtraRun(&t, next)
+		letter.due, letter.child = t.repeat.tick, t.lasts(next)
 		if m.level > 0 {
 			letter.due = min(t.due, t.repeat.tick) // one that was fired by hand has its tick still to come
 		}
@@ -202,7 +224,7 @@ func (m *model) die(c *logv1.Retry, t modelTimer) Result {
 	letter.key = fmt.Sprintf("%016x%08x", m.revise(), m.deaths)
 	m.letters = append(m.letters, letter)
 	if t.repeats {
-		return m.goOn(c.Id, t, c.Next, Dead, c.HandedMs)
+		return m.goOn(c.Id, t, next, Dead, c.HandedMs)
 	}
 	m.end(c.Id, Dead, false, c.HandedMs)
 	return Result{Revision: m.revision}
@@ -216,6 +238,7 @@ func (m *model) advance(c *logv1.Advance) Result {
 	if c.Next == nil {
 		return Result{Code: StaleEpoch}
 	}
+	next := m.withExtraRun(&t, c.Next)
 	var dues []int64
 	for _, due := range c.SpawnMs {
 		if t.repeat.count > 0 && t.repeat.fired >= t.repeat.count {
@@ -225,19 +248,18 @@ func (m *model) advance(c *logv1.Advance) Result {
 		dues = append(dues, due)
 	}
 	for _, due := range dues {
-		child := fmt.Sprintf("{%s}@%d", c.Id, due)
-		if _, ok := m.pending[child]; !ok {
-			run := modelTimer{most: t.most, expiry: t.expiry, once: t.once}
+		run := modelTimer{most: t.most, expiry: t.expiry, once: t.once}
+		if child, free := m.placeForRun(c.Id, t, due); free {
 			if t.late > 0 && m.level >= recurringLevel && t.due >= t.repeat.tick {
 				run.late = t.late + t.due - t.repeat.tick
 			}
-			if t.lasts(c.Next) {
+			if t.lasts(next) {
 				run.parent = m.parentOfRuns(c.Id, t)
 			}
 			m.add(child, run, due)
 		}
 	}
-	return m.goOn(c.Id, t, c.Next, Fired, 0)
+	return m.goOn(c.Id, t, next, Fired, 0)
 }
 
 // eachLetter redrives or purges letters: those with the keys, or the first.
@@ -259,6 +281,9 @@ func (m *model) eachLetter(keys []string, limit uint32, one func(modelLetter) (R
 			if r, gone = one(m.letters[i]); gone {
 				m.letters = slices.Delete(slices.Clone(m.letters), i, i+1)
 				out.Count++
+				if m.level >= recoveryLevel {
+					m.accepted++ // of the record that remembers it
+				}
 			}
 		}
 		r.Key = key

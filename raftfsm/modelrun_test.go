@@ -328,6 +328,7 @@ func seen(rec *Record) modelTimer {
 		expiry: x.GetExpiryMs(), once: x.GetAtMostOnce(), repeats: x.GetRepeat() != nil, paused: x.GetPaused(), frozen: x.GetFrozen(),
 		left: x.GetLeftMs(), out: x.GetOutRevision(), failures: len(x.GetFailures()), late: x.GetLateLimitMs(),
 		token: x.GetTokenRevision(), created: rec.Created, parent: parentOf(rec),
+		sent: modelSent{revision: x.GetSent().GetRevision(), answered: x.GetSent().GetAnswered()},
 	}
 	if r := x.GetRepeat(); r != nil {
 		t.late = lateLimit(r)
@@ -340,6 +341,8 @@ func seen(rec *Record) modelTimer {
 			hasEnd:  r.HasEnd,
 			allow:   r.Overlap == overlapAllow,
 			merges:  r.Misfire == misfireOne && r.MaxLateMs == 0,
+
+			afterwards: r.FireAfterwards,
 		}
 	}
 	return t

@@ -25,6 +25,7 @@ func TestResultsKeepTheirWireForm(t *testing.T) {
 			Result{Code: NotPending, State: Dead, Detail: "dead"},
 			&logv1.Result{Code: 9, Answer: 6, Detail: "dead"},
 		},
+		"warning":     {cancel("a"), Result{Warning: WarnExcepted}, &logv1.Result{Warning: 3}},
 		"shards":      {purge, Result{Code: Moved, Shards: 4}, &logv1.Result{Code: 10, DueMs: 4}},
 		"retry after": {load, Result{Code: NoCapacity, RetryAfterMillis: 250}, &logv1.Result{Code: uint32(NoCapacity), DueMs: 250}},
 		"timers":      {load, Result{ShardTimers: 7}, &logv1.Result{DueMs: 7}},

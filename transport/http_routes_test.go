@@ -15,7 +15,7 @@ func TestWrongRequestsGetAnExample(t *testing.T) {
 		`PUT /v1/timers/x {"in":"-1s","queue":"q"}`:                   "in",
 		`PUT /v1/timers/x {"in":"1s","queu":"q"}`:                     "body",
 		`PUT /v1/timers/x in=3m`:                                      "body",
-		`PUT /v1/timers/x {"in":"1s","queue":"q","text":7}`:           "text",
+		`PUT /v1/timers/x {"in":"1s","queue":"q","text":7.5}`:         "text",
 		`PUT /v1/timers/x {"in":"1s","queue":"q","base64":"%"}`:       "base64",
 		`PUT /v1/timers/x {"in":"1s","queue":"q","id":"y"}`:           "id",
 		`PUT /v1/timers/x {"in":"1s","text":"a","json":1}`:            "json",

@@ -46,7 +46,7 @@ func TestTimersTravel(t *testing.T) {
 		{reflect.TypeFor[raftfsm.Status](), 10},
 		{reflect.TypeFor[raftfsm.RetryPolicy](), 5},
 		{reflect.TypeFor[raftfsm.EpochStart](), 3},
-		{reflect.TypeFor[raftfsm.Result](), 13},
+		{reflect.TypeFor[raftfsm.Result](), 14},
 		{reflect.TypeFor[raftfsm.ListQuery](), 15},
 		{reflect.TypeFor[raftfsm.ListPage](), 7},
 		{reflect.TypeFor[raftfsm.ForecastQuery](), 7},
