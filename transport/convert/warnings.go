@@ -33,8 +33,8 @@ func (w *Warnings) Add(text string) {
 var resultWarnings = map[raftfsm.Warning]string{
 	raftfsm.WarnFiresAfterwards: "the present run has not ended; one extra run follows it",
 	raftfsm.WarnDueAlready:      "a run is due already and waits for a consumer; it stands for the extra run",
-	raftfsm.WarnExcepted:        "the run is on a day that the schedule excepts, so it is dropped; the due time is that of the next run",
-	raftfsm.WarnExceptedLast:    "the run is on a day that the schedule excepts, so it will not fire, and no run follows it",
+	raftfsm.WarnExcepted:        "the run is on an excepted day and is dropped; the due time is that of the next run",
+	raftfsm.WarnExceptedLast:    "the run is on an excepted day and will not fire; no run follows it",
 }
 
 // ResultWarnings returns the warnings of a shard about a command that it has applied.
