@@ -34,22 +34,22 @@ func (g *fenced) watchTable() *int64 {
 	return most
 }
 
-// Timers on disk were rescheduled or frozen while memory was short, and nothing was refused. Each verdict is compared with
-// what happens: whether a spill can take the timer out of memory again.
-func TestAChangeThatKeepsAColdTimerIsGrowth(t *testing.T) {
-	t.Parallel()
+// coldChange is a command about a timer on disk, after some others.
+type coldChange struct {
+	before  []*Command
+	overdue bool
+	command *Command
+	want    Growth
+}
+
+func coldChanges() map[string]coldChange {
 	replace := func(due int64, x *logv1.Extra) *Command {
 		return scheduleOf(&logv1.Schedule{Id: "t0", Queue: "q", DueMs: due, IfExists: ifExistsReplace, Extra: x})
 	}
 	fire := &Command{Kind: &logv1.Command_Reschedule{Reschedule: &logv1.Reschedule{Id: "t0", Now: true}}}
 	deadline := &logv1.Extra{Reporting: &logv1.Reporting{SucceedWithinMs: day}}
 	daily := func() *Command { return applyOf("r", 1, &logv1.Repeat{EveryMs: day, StartMs: day}) }
-	for name, c := range map[string]struct {
-		before  []*Command
-		overdue bool
-		command *Command
-		want    Growth
-	}{
+	return map[string]coldChange{
 		"reschedule to near":     {command: reschedule("t0", 1500), want: LoadedTimers},
 		"reschedule to far":      {command: reschedule("t0", day), want: PassingTimers},
 		"postpone overdue":       {overdue: true, command: reschedule("t0", day), want: PassingTimers},
@@ -98,7 +98,14 @@ func TestAChangeThatKeepsAColdTimerIsGrowth(t *testing.T) {
 			command: undoOf("j", "t0"),
 			want:    PassingTimers,
 		},
-	} {
+	}
+}
+
+// Timers on disk were rescheduled or frozen while memory was short, and nothing was refused. Each verdict is compared with
+// what happens: whether a spill can take the timer out of memory again.
+func TestAChangeThatKeepsAColdTimerIsGrowth(t *testing.T) {
+	t.Parallel()
+	for name, c := range coldChanges() {
 		g, now := newColdLeader(t, 0, 1), int64(1000)
 		g.f.o.Now = func() int64 { return now }
 		g.spillLarge(2)
