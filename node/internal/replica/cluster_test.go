@@ -36,6 +36,9 @@ func must(t *testing.T, err error) {
 
 // cluster is Managers with real Raft groups and data directories, on an in-memory network. It runs in synctest.
 type cluster struct {
+	// clockUnjudgedFor is for how long a node may not lead after its start.
+	clockUnjudgedFor time.Duration
+
 	t     *testing.T
 	ids   []string
 	paths map[string]string
@@ -101,7 +104,7 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 	var running sync.WaitGroup
 	timerLoop := executor.NewLoop(executor.LoopOptions{Sleeper: executor.NewTimerSleeper(), Logger: quiet})
 	peers := c.calls.Node(id)
-	n := &testNode{}
+	n, clockJudged := &testNode{}, time.Now().Add(c.clockUnjudgedFor)
 	n.Manager = New(Config{Group: group.DefaultConfig(), MetadataVoters: 5, TransferTimeout: time.Second}, Deps{
 		DataDir:   dir,
 		Directory: directorytest.NewStore(peers),
@@ -118,7 +121,7 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 			return ShardSetup{Config: config, Deps: deps, Closed: func() {}}, nil
 		},
 		ReleaseShard:  func(id int) { n.held.Delete(id) },
-		MayLead:       func() bool { return true },
+		MayLead:       func() bool { return !time.Now().Before(clockJudged) },
 		BeforePlacing: func(*directory.State) error { return nil },
 		AfterPlacing:  func(*directory.State) {},
 		Go:            running.Go,

@@ -15,8 +15,8 @@ import (
 // replica starts the election at once. Raft's rules still decide who wins.
 
 const (
-	// askFoundersEvery is how often the first voter of a new group asks whether the other replicas are open.
-	askFoundersEvery = 10 * time.Millisecond
+	// askAgainEvery is how often a replica asks whether its node may lead, or whether the others of a new group are open.
+	askAgainEvery = 10 * time.Millisecond
 	// bootstrapIndex is the length of a log that has only its first configuration. The first leader appends to it.
 	bootstrapIndex = 1
 )
@@ -31,7 +31,7 @@ func (s *supervisor) startEarlyElection(ctx context.Context, replica raftGroup, 
 		case <-ctx.Done():
 			return
 		}
-		if s.needsNoTimeout(ctx, replica.Voters(), bootstrapped) && s.m.deps.MayLead() {
+		if s.awaitMayLead(ctx) && s.needsNoTimeout(ctx, replica.Voters(), bootstrapped) && s.m.deps.MayLead() {
 			replica.Campaign(ctx)
 		}
 	})
@@ -39,6 +39,17 @@ func (s *supervisor) startEarlyElection(ctx context.Context, replica raftGroup, 
 		cancel()
 		attempt.Wait()
 	}
+}
+
+// awaitMayLead waits for a node that has just started, and has not judged its clock yet. It returns false if that takes
+// as long as the timeout.
+func (s *supervisor) awaitMayLead(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, s.m.config.Group.HeartbeatTimeout)
+	defer cancel()
+	for ctx.Err() == nil && !s.m.deps.MayLead() {
+		loop.Sleep(ctx, askAgainEvery)
+	}
+	return ctx.Err() == nil
 }
 
 // needsNoTimeout reports whether this replica should campaign now. For a new group it first waits for the other voters.
@@ -74,7 +85,7 @@ func (s *supervisor) awaitUnledMajority(ctx context.Context, voters []string) bo
 		if len(positions)+1 > len(voters)/2 {
 			return ctx.Err() == nil
 		}
-		loop.Sleep(ctx, askFoundersEvery)
+		loop.Sleep(ctx, askAgainEvery)
 	}
 	return false
 }

@@ -37,12 +37,15 @@ func TestOnlyNodeLeadsAtOnceAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, "n1")
 		c.awaitReady()
-		c.stop("n1")
-		began := time.Now()
-		c.start("n1")
-		c.awaitReady()
-		if took := time.Since(began); took >= heartbeatTimeout {
-			t.Errorf("took %v", took)
+		// A replica may open before the node has judged its clock, and then waited for the timeout.
+		for _, c.clockUnjudgedFor = range []time.Duration{0, 20 * time.Millisecond} {
+			c.stop("n1")
+			began := time.Now()
+			c.start("n1")
+			c.awaitReady()
+			if took := time.Since(began); took >= heartbeatTimeout {
+				t.Errorf("with a clock that is judged after %v, it took %v", c.clockUnjudgedFor, took)
+			}
 		}
 	})
 }
