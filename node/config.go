@@ -34,8 +34,13 @@ const (
 	MinMemoryLimit = 64 << 20
 	// MinHeldLevel is the least Config.HoldFeatureLevel: the level of the oldest version that a cluster can roll back to.
 	MinHeldLevel = 3
-	// MaxHeldLevel is the greatest Config.HoldFeatureLevel: the newest level that this version knows.
-	MaxHeldLevel = int(raftfsm.NewestLevel)
+	// NewestLevel is the newest feature level that this version knows, and the greatest Config.HoldFeatureLevel. It rises
+	// with releases.
+	NewestLevel = int(raftfsm.NewestLevel)
+	// MaxHeldLevel is the feature level of commit e275664, and keeps the value that was released with it.
+	//
+	// Deprecated: Use NewestLevel.
+	MaxHeldLevel int = 4
 )
 
 // Config says who a node is, where it listens and what it joins. New copies it.

@@ -61,7 +61,7 @@ func clusterFlags(f *pflag.FlagSet, c *node.Config) {
 		"the `number` of replicas in a new cluster: 1, 3 or 5; change it later with carillon cluster copies (default 3)")
 	cliflag.DurationOrNeverVar(f, &c.ReplaceDeadAfter, "replace-dead-after",
 		"replace a node that has been down for this `duration`, if there is a spare; use the same value on all nodes (default never)")
-	cliflag.IntVar(f, &c.HoldFeatureLevel, "hold-feature-level", node.MinHeldLevel, node.MaxHeldLevel,
+	cliflag.IntVar(f, &c.HoldFeatureLevel, "hold-feature-level", node.MinHeldLevel, node.NewestLevel,
 		"keep the feature level at this `number` until carillon cluster finalize, so that an upgrade can be rolled back "+
 			"(default the level rises by itself)")
 	zoneInfoFlag(f, &c.ZoneInfo)

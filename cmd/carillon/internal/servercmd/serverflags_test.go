@@ -66,7 +66,7 @@ func TestClusterFlags(t *testing.T) {
 		"--replace-dead-after=0":     "<nil>",
 		"--replace-dead-after=30m":   "<nil>",
 		"--replace-dead-after=30":    "with a unit",
-		"--hold-feature-level=2":     fmt.Sprint("3 to ", node.MaxHeldLevel),
+		"--hold-feature-level=2":     fmt.Sprint("3 to ", node.NewestLevel),
 		"--failure-domain=-":         "no domain",
 	} {
 		c := node.DefaultConfig()
