@@ -14,6 +14,7 @@ var unflushedCalls = []string{"Mkdir", "MkdirAll", "Rename", "Link", "Symlink", 
 // mayNotFlush lists the files outside of tests that may use unflushedCalls. All others use package fsync.
 var mayNotFlush = map[string]string{
 	"shard/fsync/":                      "it adds the flushes",
+	"shard/disk/":                       "it is the file system",
 	"shard/segment/fs.go":               "the log orders its own flushes, and its tests cut the power at each step",
 	"cmd/carillon/internal/help/man.go": "manual pages can be written again",
 	"jepsen-lite/":                      "test tools",
