@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -124,7 +125,7 @@ func (o *operator) elsewhere(d drill) {
 	o.do(other.cluster.Start)
 	o.do(func() error { return other.cluster.WaitReady(o.ctx) })
 	o.aside(other.cluster, func(cl *client.Client) error {
-		other.nemesis = &Nemesis{Cluster: other.cluster, Client: cl, History: &History{}, Random: o.nemesis.Random, Log: o.log}
+		other.nemesis = &Nemesis{Cluster: other.cluster, Client: cl, History: &judge.History{}, Random: o.nemesis.Random, Log: o.log}
 		there := &operator{run: other, ctx: o.ctx, round: o.round}
 		d(there)
 		return there.err

@@ -66,18 +66,3 @@ func (r *run) clocked() (binary string, err error) {
 	}
 	return binary, nil
 }
-
-// clockBound is how far the clock of a leader may be off: the default clock guard of a node.
-const clockBound = 500
-
-// judgeDelay checks when a timer is due that was scheduled with a delay.
-func (s *story) judgeDelay(fail failFunc) {
-	e := &s.schedule
-	if e.Delay == 0 || e.Outcome != OK {
-		return
-	}
-	first, last := e.Start/int64(time.Millisecond)+e.Delay, e.End/int64(time.Millisecond)+e.Delay
-	if e.Due < first-clockBound || e.Due > last+clockBound {
-		fail("delays count from now", "in %d ms is due at %s, not at %s", e.Delay, clock(e.Due), clock(first))
-	}
-}

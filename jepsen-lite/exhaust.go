@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -28,9 +29,9 @@ const (
 
 // exhaust runs one of the exhaustions.
 func (r *run) exhaust(ctx context.Context) (green bool) {
-	var report Report
+	var report judge.Report
 	if err := exhaustions[r.Scenario](r, ctx); err != nil {
-		report.Violations = append(report.Violations, Violation{Promise: "P12 refuse before dying", Text: err.Error()})
+		report.Violations = append(report.Violations, judge.Violation{Promise: "P12 refuse before dying", Text: err.Error()})
 		r.log("%v", err)
 	}
 	r.writePage(report)

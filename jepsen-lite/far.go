@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -59,13 +60,13 @@ func awaitTierUse(ctx context.Context, binary string, nodes []*local.Node) error
 }
 
 // judgeReplicas fails a run in which a replica had to be healed although the scenario has not damaged it.
-func (r *run) judgeReplicas(report *Report) {
+func (r *run) judgeReplicas(report *judge.Report) {
 	unexpected := []*regexp.Regexp{local.Diverged}
 	if r.Scenario != "rot" && r.Scenario != "far-damage" && r.Scenario != "far-transfers" {
 		unexpected = append(unexpected, local.Damaged)
 	}
 	if err := r.cluster.FindLogged(unexpected...); err != nil {
-		report.Violations = append(report.Violations, Violation{Promise: "replicas are equal", Text: err.Error()})
+		report.Violations = append(report.Violations, judge.Violation{Promise: "replicas are equal", Text: err.Error()})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 const (
@@ -105,7 +106,7 @@ func judgeOrder(deliveries []client.Delivery) error {
 		if i > 0 && firsts[i-1].Epoch == d.Epoch && firsts[i-1].Due.After(d.Due) {
 			before := firsts[i-1]
 			return fmt.Errorf("%s is due %v before %s, but was dispatched %v after it, at %s",
-				d.ID, before.Due.Sub(d.Due), before.ID, d.HandedOut.Sub(before.HandedOut), clock(d.HandedOut.UnixMilli()))
+				d.ID, before.Due.Sub(d.Due), before.ID, d.HandedOut.Sub(before.HandedOut), judge.Clock(d.HandedOut.UnixMilli()))
 		}
 	}
 	return nil

@@ -2,9 +2,8 @@
 // it. It exits with 1 if a promise was broken, and prints the story of each timer that shows it.
 // docs/internals/fault-testing.md describes the scenarios and the checks.
 //
-// The load is in workload.go, special.go and mix.go. The faults are in nemesis.go, the drills in life.go and the traps in
-// traps.go. The files far*.go aim at timers on disk.
-// history.go records what the clients saw, and checker.go and sorts.go judge it. Package local runs the servers.
+// The faults are in nemesis.go, the drills in life.go and the traps in traps.go. The files far*.go aim at timers on disk.
+// Package workload has the load, package judge checks what the clients saw, and package local runs the servers.
 //
 // Each call of the load has a goroutine, at most 4,096 at once.
 package main

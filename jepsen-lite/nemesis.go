@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -16,7 +17,7 @@ import (
 type Nemesis struct {
 	Cluster *local.Cluster
 	Client  *client.Client
-	History *History
+	History *judge.History
 	Random  *rand.Rand
 	Wall    *local.Wall
 	Log     func(format string, args ...any)
@@ -84,7 +85,8 @@ func (n *Nemesis) HitLeaders(ctx context.Context, faults []fault, times int) err
 			return err
 		}
 		b := faults[i%len(faults)]
-		n.note(Event{Kind: Strike, Worker: leader.Name}, "%s %s, the leader of shard %d (%d of %d)", b.name, leader.Name, shard, i+1, times)
+		strike := judge.Event{Kind: judge.Strike, Worker: leader.Name}
+		n.note(strike, "%s %s, the leader of shard %d (%d of %d)", b.name, leader.Name, shard, i+1, times)
 		if err := b.strike(n, ctx, leader); err != nil {
 			return err
 		}
@@ -189,10 +191,12 @@ func (n *Nemesis) restart(ctx context.Context, p *local.Node) error {
 	return p.WaitReady(ctx)
 }
 
-func (n *Nemesis) fault(format string, args ...any) { n.note(Event{Kind: Fault}, format, args...) }
+func (n *Nemesis) fault(format string, args ...any) {
+	n.note(judge.Event{Kind: judge.Fault}, format, args...)
+}
 
 // note adds an event that happens now to the history, and tells of it.
-func (n *Nemesis) note(e Event, format string, args ...any) {
+func (n *Nemesis) note(e judge.Event, format string, args ...any) {
 	e.Start, e.Answer = time.Now().UnixNano(), fmt.Sprintf(format, args...)
 	e.End = e.Start
 	n.History.Add(e)

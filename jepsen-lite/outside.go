@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -125,14 +126,14 @@ func command(words ...string) error {
 }
 
 // judgeLateness fails a run of these faults in which timers that were accepted have waited for the end of one.
-func (r *run) judgeLateness(report *Report) {
+func (r *run) judgeLateness(report *judge.Report) {
 	if r.Scenario != "walls" && r.Scenario != "besieged" && r.Scenario != "full" && r.Scenario != "hangs" {
 		return
 	}
 	for _, a := range report.Arrivals {
 		if late := a.Late - time.Duration(max(0, a.Accepted-a.Due)); late > outsideLate {
-			story := slices.DeleteFunc(r.history.Events(), func(e Event) bool { return e.ID != a.ID })
-			violation := Violation{
+			story := slices.DeleteFunc(r.history.Events(), func(e judge.Event) bool { return e.ID != a.ID })
+			violation := judge.Violation{
 				Promise: "on time beside a fault",
 				ID:      a.ID,
 				Text:    fmt.Sprintf("came %v late, %v is allowed", late, outsideLate),

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 //go:embed page.html
@@ -34,7 +36,7 @@ var checks = []string{
 // page is a run as page.html shows it.
 type page struct {
 	Options
-	Report
+	judge.Report
 	// Checks counts the violations of each promise.
 	Checks map[string]int
 	// Dots is a path with one for each arrival.
@@ -49,7 +51,7 @@ type mark struct {
 }
 
 // newPage draws what happened between two instants.
-func newPage(o Options, report Report, events []Event, from, to time.Time) page {
+func newPage(o Options, report judge.Report, events []judge.Event, from, to time.Time) page {
 	p := page{Options: o, Report: report, Checks: map[string]int{}}
 	for _, name := range checks {
 		p.Checks[name] = 0
@@ -79,13 +81,13 @@ func newPage(o Options, report Report, events []Event, from, to time.Time) page 
 	}
 	struck := -1 // a strike lasts until the next thing that the nemesis does
 	for _, e := range events {
-		if e.Kind != Strike && e.Kind != Fault {
+		if e.Kind != judge.Strike && e.Kind != judge.Fault {
 			continue
 		}
 		if struck >= 0 {
 			p.Faults[struck].Length = max(1, x(e.Start)-p.Faults[struck].At)
 		}
-		if struck = -1; e.Kind == Strike {
+		if struck = -1; e.Kind == judge.Strike {
 			struck = len(p.Faults)
 		}
 		p.Faults = append(p.Faults, mark{x(e.Start), 1, fmt.Sprintf("%6.1fs  %s", time.Unix(0, e.Start).Sub(from).Seconds(), e.Answer)})
@@ -94,7 +96,7 @@ func newPage(o Options, report Report, events []Event, from, to time.Time) page 
 }
 
 // writePage ends the run in a file that needs nothing else. The verdict does not depend on it.
-func (r *run) writePage(report Report) {
+func (r *run) writePage(report judge.Report) {
 	var b bytes.Buffer
 	path := filepath.Join(r.Pages, r.Scenario+".html")
 	err := pageTemplate.Execute(&b, newPage(r.Options, report, r.history.Events(), r.started, time.Now()))

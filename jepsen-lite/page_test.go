@@ -4,21 +4,23 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 // A fault is a bar until it is healed, a late timer a dot, a lost one a story; what a timer is called stays text.
 func TestPage(t *testing.T) {
 	t.Parallel()
 	const second = int64(time.Second)
-	events := []Event{
-		{Kind: Schedule, ID: "<lost>", Outcome: OK, Due: 2000},
-		{Kind: Schedule, ID: "late", Outcome: OK, Due: 2000},
-		{Kind: Strike, Start: second, Answer: "kill n1"},
-		{Kind: Deliver, ID: "late", Start: 3 * second, Due: 2000, HandedOut: 3000},
-		{Kind: Fault, Start: 4 * second, Answer: "start n1"},
+	events := []judge.Event{
+		{Kind: judge.Schedule, ID: "<lost>", Outcome: judge.OK, Due: 2000},
+		{Kind: judge.Schedule, ID: "late", Outcome: judge.OK, Due: 2000},
+		{Kind: judge.Strike, Start: second, Answer: "kill n1"},
+		{Kind: judge.Deliver, ID: "late", Start: 3 * second, Due: 2000, HandedOut: 3000},
+		{Kind: judge.Fault, Start: 4 * second, Answer: "start n1"},
 	}
 	var b strings.Builder
-	if err := pageTemplate.Execute(&b, newPage(Options{}, Judge(events), events, time.Unix(0, 0), time.Unix(9, 0))); err != nil {
+	if err := pageTemplate.Execute(&b, newPage(Options{}, judge.Judge(events), events, time.Unix(0, 0), time.Unix(9, 0))); err != nil {
 		t.Fatal(err)
 	}
 	wants := []string{

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -19,7 +20,7 @@ const (
 )
 
 // pulse notes, until ctx ends, when the machine or the disk under dir stood still.
-func pulse(ctx context.Context, dir string, h *History) error {
+func pulse(ctx context.Context, dir string, h *judge.History) error {
 	f, err := os.Create(filepath.Join(dir, "pulse"))
 	if err != nil {
 		return fmt.Errorf("pulse: %w", err)
@@ -35,7 +36,7 @@ func pulse(ctx context.Context, dir string, h *History) error {
 			return fmt.Errorf("pulse: %w", err)
 		}
 		if took := time.Since(start); took > pulseEvery+pulseLate {
-			h.Add(Event{Kind: Stall, Start: start.UnixNano(), End: start.Add(took).UnixNano()})
+			h.Add(judge.Event{Kind: judge.Stall, Start: start.UnixNano(), End: start.Add(took).UnixNano()})
 		}
 	}
 }

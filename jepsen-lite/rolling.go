@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/workload"
 )
-
-// Held timers have one attempt, and handlers that take their time: at each moment some are in flight.
-const Held Sort = "held"
 
 const (
 	heldQueue = "held"
@@ -40,7 +39,7 @@ func (r *run) roll(ctx context.Context) error {
 	load.Wait()
 	r.log("%d timers with one attempt were scheduled to be worked on for %v", held, heldFor)
 	if err == nil {
-		settled(ctx, r.workload.Clients[0], string(Held), r.log)
+		workload.Settled(ctx, r.workload.Clients[0], string(judge.Held), r.log)
 	}
 	stopWorking()
 	work.Wait()
@@ -82,12 +81,13 @@ func (r *run) hold(ctx context.Context) int {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 			defer cancel()
 			due := time.Now().Add(time.Second).Truncate(time.Millisecond)
-			e := Event{Kind: Schedule, ID: fmt.Sprintf("%s%05d", Held, i), Sort: Held, Start: time.Now().UnixNano(), Due: due.UnixMilli()}
+			id := fmt.Sprintf("%s%05d", judge.Held, i)
+			e := judge.Event{Kind: judge.Schedule, ID: id, Sort: judge.Held, Start: time.Now().UnixNano(), Due: due.UnixMilli()}
 			_, err := r.workload.Clients[0].Schedule(ctx, client.Timer{
 				ID: e.ID, Due: due, Queue: heldQueue, Retry: client.RetryPolicy{Lease: 30 * time.Second, MaxAttempts: 1},
 			})
 			e.End = time.Now().UnixNano()
-			e.Outcome, e.Error = outcomeOf(err)
+			e.Outcome, e.Error = workload.OutcomeOf(err)
 			r.history.Add(e)
 		})
 	}
@@ -97,10 +97,7 @@ func (r *run) hold(ctx context.Context) int {
 func (r *run) workInTurn(ctx context.Context, i int) error {
 	name := fmt.Sprintf("h%d", i+1)
 	handler := func(ctx context.Context, d client.Delivery) error {
-		e := Event{
-			Kind: Deliver, ID: d.ID, Start: d.Received.UnixNano(), Outcome: OK, Due: d.Due.UnixMilli(), HandedOut: d.HandedOut.UnixMilli(),
-			Epoch: uint64(d.Epoch), Revision: uint64(d.Revision), Attempt: d.Attempt, Worker: name,
-		}
+		e := workload.Delivered(name, d)
 		err := local.Pause(ctx, heldFor)
 		e.End, e.Nacked = time.Now().UnixNano(), err != nil
 		r.history.Add(e)
@@ -117,14 +114,4 @@ func (r *run) workInTurn(ctx context.Context, i int) error {
 		wait = heldWorkers * workerTurn
 	}
 	return nil
-}
-
-// judgeHeld: no planned stop costs a timer its attempt, or has it run twice.
-func (s *story) judgeHeld(fail failFunc) {
-	for _, l := range s.letters {
-		fail("stops cost nothing", "is a dead letter though its handler did not fail: %s", l.Error)
-	}
-	if s.schedule.Outcome == OK && len(s.deliveries) != 1 {
-		fail("stops cost nothing", "was worked on %d times, not once", len(s.deliveries))
-	}
 }

@@ -15,7 +15,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/workload"
 )
 
 // Options of a run.
@@ -54,12 +56,12 @@ var leaderFaults = map[string][]fault{
 type run struct {
 	Options
 	cluster  *local.Cluster
-	workload *Workload
+	workload *workload.Workload
 	nemesis  *Nemesis
-	history  *History
+	history  *judge.History
 	started  time.Time
 	wall     local.Wall // between the clients and the nodes
-	mixed    []Violation
+	mixed    []judge.Violation
 	losses   []loss // of all disks
 	stock    stock  // of the drills far-*
 }
@@ -70,7 +72,7 @@ func (r *run) log(format string, args ...any) {
 
 // Run does one run: load, heal, wait, read, judge. It returns whether all promises held.
 func Run(ctx context.Context, o Options) (green bool, err error) {
-	r := &run{Options: o, history: &History{}, started: time.Now()}
+	r := &run{Options: o, history: &judge.History{}, started: time.Now()}
 	kept := o.Out != ""
 	if !kept {
 		if r.Out, err = os.MkdirTemp("", "jepsen-lite-"); err != nil {
@@ -106,12 +108,8 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 	if err := r.load(ctx); err != nil {
 		return false, errors.Join(err, r.history.Save(filepath.Join(r.Out, "history.jsonl")))
 	}
-	leads, err := epochs(r.cluster.All())
-	if err != nil {
+	if err := r.noteLeads(); err != nil {
 		return false, err
-	}
-	for _, e := range leads {
-		r.history.Add(e)
 	}
 	return r.judge(), r.history.Save(filepath.Join(r.Out, "history.jsonl"))
 }
@@ -198,13 +196,21 @@ func (r *run) setUp(ctx context.Context) error {
 
 // setUpWorkload chooses the load that suits the scenario.
 func (r *run) setUpWorkload(clients []*client.Client) {
-	r.workload = &Workload{Clients: clients, History: r.history, Random: r.Random, Calls: 4096, Over: make(chan struct{})}
+	r.workload = &workload.Workload{
+		Clients:     clients,
+		History:     r.history,
+		Random:      r.Random,
+		Horizon:     horizon,
+		Calls:       4096,
+		Concurrency: 2048,
+		Over:        make(chan struct{}),
+	}
 	if _, again := leaderFaults[r.Scenario]; again || drills[r.Scenario] != nil || traps[r.Scenario] != nil {
 		r.workload.Rate, r.workload.Spread, r.workload.Delays = r.Rate, 4*time.Second, r.Scenario == "clock"
 		r.workload.Cancels, r.workload.Moves, r.workload.Nacks, r.workload.Silent = 10, 10, 5, 2
 		r.workload.Far = 30
-		r.workload.Special = &Special{
-			Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 3)), Rate: max(1, r.Rate/25),
+		r.workload.Special = &workload.Special{
+			Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 3)), Rate: max(1, r.Rate/25), Aimed: 200,
 		}
 	} else { // all timers are accepted first and fall due over twenty seconds, in the middle of which the nemesis strikes
 		r.workload.Rate, r.workload.Most = 5_000, r.Timers
@@ -219,8 +225,8 @@ func (r *run) load(ctx context.Context) error {
 	go func() { worked <- r.workload.Work(working) }() // received below
 	loading, stopLoading := context.WithCancel(ctx)
 	loaded, special := make(chan int, 1), make(chan int, 1)
-	go func() { loaded <- r.workload.Load(loading) }()             // received below
-	go func() { special <- r.workload.Special.loadAny(loading) }() // received below
+	go func() { loaded <- r.workload.Load(loading) }()          // received below
+	go func() { special <- r.workload.Special.Load(loading) }() // received below
 	watched := make(chan error, 1)
 	go func() { watched <- pulse(working, r.Out, r.history) }() // received below
 	tiered, binary, nodes := make(chan error, 1), r.Binary, r.cluster.All()
@@ -291,24 +297,38 @@ func (r *run) drain(ctx context.Context) error {
 	if err := r.cluster.WaitReady(ctx); err != nil {
 		return err
 	}
-	settled(ctx, r.workload.Clients[0], "", r.log)
-	if r.workload.Special == nil {
-		return nil
+	return r.workload.Drain(ctx, r.log)
+}
+
+// noteLeads adds to the history who led which shard from when on.
+func (r *run) noteLeads() error {
+	var logs []string
+	for _, p := range r.cluster.All() {
+		text, err := os.ReadFile(p.Log)
+		if err != nil {
+			return fmt.Errorf("read who led: %w", err)
+		}
+		logs = append(logs, string(text))
 	}
-	if err := r.workload.Special.ReadLetters(ctx, true); err != nil {
-		return err
+	leads, err := judge.Leads(logs...)
+	for _, e := range leads {
+		r.history.Add(e)
 	}
-	settled(ctx, r.workload.Clients[0], "", r.log)
-	return r.workload.Special.ReadLetters(ctx, false) // none may be left, a second letter is a violation
+	return err
 }
 
 func (r *run) judge() bool {
-	report := Judge(r.history.Events())
+	report := judge.Judge(r.history.Events())
 	report.Violations = withoutExcused(report.Violations, r.losses)
 	r.judgeLateness(&report)
 	r.judgeReplicas(&report)
 	report.Violations = append(report.Violations, r.mixed...)
 	fmt.Println(report.Table())
+	return r.conclude(report)
+}
+
+// conclude writes the page, prints the first violations, and returns whether there is none.
+func (r *run) conclude(report judge.Report) (green bool) {
 	r.writePage(report)
 	for i, v := range report.Violations {
 		if i == 10 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 // loss is a total loss: when the last backup was taken, and when all nodes were dead. Both are Unix nanoseconds.
@@ -74,7 +75,7 @@ func (o *operator) lastBackupOf(cluster string) (file string, taken time.Time) {
 func (o *operator) cancelPaused() {
 	o.do(func() error {
 		cl := o.nemesis.Client
-		for t, err := range cl.List(o.ctx, client.ListQuery{Prefix: string(Once)}) {
+		for t, err := range cl.List(o.ctx, client.ListQuery{Prefix: string(judge.Once)}) {
 			if err == nil && t.State == client.Paused {
 				_, err = cl.Cancel(o.ctx, t.ID)
 			}
@@ -91,34 +92,34 @@ func (o *operator) cancelPaused() {
 // A timer that was scheduled after the loss has no excuse. One that was accepted after the backup and before the loss is
 // gone. One that is in the backup goes back in time, so that a later change or cancel is undone and runs are repeated. But it
 // must still fire, never early, under growing tokens, and at most once if it was to.
-func (l loss) excused(v Violation) bool {
-	i := slices.IndexFunc(v.Story, func(e Event) bool { return e.Kind == Schedule })
+func (l loss) excused(v judge.Violation) bool {
+	i := slices.IndexFunc(v.Story, func(e judge.Event) bool { return e.Kind == judge.Schedule })
 	if i < 0 || v.Story[i].Start > l.dead {
 		return false
 	}
 	schedule := v.Story[i]
-	if schedule.Outcome == OK && schedule.End > l.dead+int64(lateAnswer) {
+	if schedule.Outcome == judge.OK && schedule.End > l.dead+int64(lateAnswer) {
 		return !isMissing(v) // the new cluster has accepted a retry, but the old one may have fired the timer as well
 	}
-	if schedule.Outcome != OK || schedule.End >= l.backup {
+	if schedule.Outcome != judge.OK || schedule.End >= l.backup {
 		return true
 	}
 	if l.undidRun(schedule.Sort, v) {
 		return true
 	}
-	early := strings.HasPrefix(v.Promise, "P2") && schedule.Sort == Plain
+	early := strings.HasPrefix(v.Promise, "P2") && schedule.Sort == judge.Plain
 	return !isMissing(v) && !early && !strings.HasPrefix(v.Promise, "P6") && !strings.HasPrefix(v.Promise, "P10")
 }
 
 // undidRun says that a violation is about a run that was due after the backup, and that only the lost cluster has delivered.
 // The restored timer does not come to that due time again if its runs follow its acks, or if it skips what it has missed.
-func (l loss) undidRun(sort Sort, v Violation) bool {
-	if sort != Delayed && sort != Counted {
+func (l loss) undidRun(sort judge.Sort, v judge.Violation) bool {
+	if sort != judge.Delayed && sort != judge.Counted {
 		return false
 	}
 	undone := false
 	for _, e := range v.Story {
-		if e.Kind != Deliver || !strings.HasPrefix(v.Text, clock(e.Due)+" was not delivered again") {
+		if e.Kind != judge.Deliver || !strings.HasPrefix(v.Text, judge.Clock(e.Due)+" was not delivered again") {
 			continue
 		}
 		if e.Due*int64(time.Millisecond) < l.backup || e.HandedOut*int64(time.Millisecond) > l.dead {
@@ -132,13 +133,13 @@ func (l loss) undidRun(sort Sort, v Violation) bool {
 // lateAnswer is how long after its death an answer of the old cluster may be noted. No new cluster forms that fast.
 const lateAnswer = 400 * time.Millisecond
 
-func isMissing(v Violation) bool {
+func isMissing(v judge.Violation) bool {
 	return strings.Contains(v.Text, "never") || strings.Contains(v.Text, "not delivered again")
 }
 
 // withoutExcused drops the violations that a total loss excuses.
-func withoutExcused(violations []Violation, losses []loss) []Violation {
-	return slices.DeleteFunc(violations, func(v Violation) bool {
+func withoutExcused(violations []judge.Violation, losses []loss) []judge.Violation {
+	return slices.DeleteFunc(violations, func(v judge.Violation) bool {
 		return slices.ContainsFunc(losses, func(l loss) bool { return l.excused(v) })
 	})
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 // A total loss excuses only the timers that were accepted between the backup and the loss.
@@ -19,7 +21,9 @@ func TestOnlyTimersAfterTheBackupMayBeLost(t *testing.T) {
 		"retried across the loss":  {start: 19, end: 25},
 		"in the new cluster alone": {start: 21, end: 25},
 	} {
-		report := Judge([]Event{{Kind: Schedule, ID: "t1", Outcome: OK, Start: c.start * second, End: c.end * second}})
+		report := judge.Judge([]judge.Event{
+			{Kind: judge.Schedule, ID: "t1", Outcome: judge.OK, Start: c.start * second, End: c.end * second},
+		})
 		if left := withoutExcused(report.Violations, losses); (len(left) == 0) != c.mayBeLost {
 			t.Errorf("a timer %s that never fires: %v", name, left)
 		}
@@ -28,20 +32,21 @@ func TestOnlyTimersAfterTheBackupMayBeLost(t *testing.T) {
 
 func TestOnlyRunsAfterTheBackupMayStayWithoutAnAck(t *testing.T) {
 	t.Parallel()
+	const ms = int64(time.Millisecond)
 	lost := loss{backup: 1000 * ms, dead: 2000 * ms}
 	for name, c := range map[string]struct {
-		sort    Sort
+		sort    judge.Sort
 		due     int64
 		excused bool
 	}{
-		"before the backup":        {sort: Delayed, due: 900},
-		"after the backup":         {sort: Delayed, due: 1500, excused: true},
-		"in the new cluster":       {sort: Delayed, due: 2500},
-		"of a timer that has each": {sort: Each, due: 1500},
+		"before the backup":        {sort: judge.Delayed, due: 900},
+		"after the backup":         {sort: judge.Delayed, due: 1500, excused: true},
+		"in the new cluster":       {sort: judge.Delayed, due: 2500},
+		"of a timer that has each": {sort: judge.Each, due: 1500},
 	} {
-		report := Judge([]Event{
-			at(Schedule, 0, 5, func(e *Event) { e.Sort, e.Due, e.Every = c.sort, c.due, 400 }),
-			delivered(c.due, c.due, 1, func(e *Event) { e.Silent = true }),
+		report := judge.Judge([]judge.Event{
+			{Kind: judge.Schedule, ID: "t", End: 5 * ms, Outcome: judge.OK, Sort: c.sort, Due: c.due, Every: 400},
+			{Kind: judge.Deliver, ID: "t", Start: c.due * ms, End: c.due * ms, Due: c.due, HandedOut: c.due, Silent: true},
 		})
 		if len(report.Violations) != 1 || lost.excused(report.Violations[0]) != c.excused {
 			t.Errorf("a run %s: want one violation, excused: %v; got %v", name, c.excused, report.Violations)

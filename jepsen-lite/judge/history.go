@@ -1,4 +1,4 @@
-package main
+package judge
 
 import (
 	"bufio"
@@ -46,6 +46,8 @@ const (
 	Doomed Sort = "doomed"
 	// Once is at most once.
 	Once Sort = "once"
+	// Held has one attempt, and a handler that takes its time: at each moment some are in flight.
+	Held Sort = "held"
 )
 
 // Outcome is what the client knows of a call.
@@ -110,7 +112,7 @@ func (e Event) String() string {
 			answer = "not answered"
 		}
 		return fmt.Sprintf("%s deliver to %s due %s dispatched %s (epoch %d, revision %d, attempt %d) %s", at, e.Worker,
-			clock(e.Due), clock(e.HandedOut), e.Epoch, e.Revision, e.Attempt, answer)
+			Clock(e.Due), Clock(e.HandedOut), e.Epoch, e.Revision, e.Attempt, answer)
 	case Fault, Strike:
 		return fmt.Sprintf("%s fault %s", at, e.Answer)
 	case Lead:
@@ -118,7 +120,7 @@ func (e Event) String() string {
 	default:
 		s := fmt.Sprintf("%s %s %s (took %v)", at, e.Kind, e.Outcome, took)
 		if e.Due != 0 {
-			s += " due " + clock(e.Due)
+			s += " due " + Clock(e.Due)
 		}
 		if e.Answer != "" {
 			s += ": " + e.Answer
@@ -133,7 +135,8 @@ func (e Event) String() string {
 // acked says, of a delivery, that the worker dealt with it.
 func (e Event) acked() bool { return !e.Nacked && !e.Silent }
 
-func clock(millis int64) string { return time.UnixMilli(millis).Format("15:04:05.000") }
+// Clock is the time of day of Unix milliseconds, as stories show it.
+func Clock(millis int64) string { return time.UnixMilli(millis).Format("15:04:05.000") }
 
 // History collects the events of a run; any goroutine may add.
 type History struct {

@@ -1,4 +1,4 @@
-package main
+package workload
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
 const queue = "jepsen"
@@ -18,8 +18,10 @@ const queue = "jepsen"
 // Workload schedules timers at a steady rate, moves some, cancels some close to their due time, and works them off.
 type Workload struct {
 	Clients []*client.Client
-	History *History
+	History *judge.History
 	Random  *rand.Rand
+	// Prefix begins the ID of each timer.
+	Prefix string
 	// Rate is timers a second; each falls due within Spread after From, or after its schedule if From is zero.
 	Rate   int
 	Spread time.Duration
@@ -29,6 +31,8 @@ type Workload struct {
 	// Far is how many of a hundred timers are due well beyond the horizon. They are read, cancelled and moved while they
 	// are on disk.
 	Far int
+	// Horizon is that of the nodes. Far needs it.
+	Horizon time.Duration
 	// Delays has every other timer scheduled by a delay.
 	Delays bool
 	// Most is how many timers are scheduled in all; 0 means until the context ends.
@@ -37,6 +41,8 @@ type Workload struct {
 	Over chan struct{}
 	// Calls is how many calls may be under way at once.
 	Calls int
+	// Concurrency is how many deliveries each worker takes at once. One that is not answered keeps its place until Over.
+	Concurrency int
 	// Special is the load of timers that are not plain; nil for none.
 	Special *Special
 }
@@ -88,7 +94,7 @@ func (w *Workload) plan(i int) plan {
 		from = time.Now()
 	}
 	p := plan{
-		id:           fmt.Sprintf("t%06d", i),
+		id:           fmt.Sprintf("%st%06d", w.Prefix, i),
 		client:       w.Clients[i%len(w.Clients)],
 		due:          from.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))).Truncate(time.Millisecond),
 		callDeadline: 30 * time.Second,
@@ -109,15 +115,15 @@ func (w *Workload) planFar(p *plan, from time.Time) {
 	between := func(first, last time.Time) time.Time {
 		return first.Add(time.Duration(w.Random.Int64N(int64(last.Sub(first))))).Truncate(time.Millisecond)
 	}
-	p.due = between(from.Add(2*horizon), from.Add(4*horizon))
-	callAt := between(from, p.due.Add(-horizon/4))
+	p.due = between(from.Add(2*w.Horizon), from.Add(4*w.Horizon))
+	callAt := between(from, p.due.Add(-w.Horizon/4))
 	p.getAt = between(callAt, p.due)
 	switch w.Random.IntN(4) {
 	case 0:
 		p.cancelAt = callAt
 	case 1:
 		p.moveAt = callAt
-		p.movedDue = between(callAt, callAt.Add(2*horizon))
+		p.movedDue = between(callAt, callAt.Add(2*w.Horizon))
 	}
 }
 
@@ -135,26 +141,26 @@ func (w *Workload) planNear(p *plan) {
 func (w *Workload) drive(p plan) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.callDeadline+time.Until(p.due)+w.Spread)
 	defer cancel()
-	if w.schedule(ctx, p) == Failed {
+	if w.schedule(ctx, p) == judge.Failed {
 		return
 	}
 	switch {
 	case !p.cancelAt.IsZero():
-		if local.Pause(ctx, time.Until(p.cancelAt)) == nil {
+		if pause(ctx, time.Until(p.cancelAt)) == nil {
 			w.cancel(ctx, p)
 		}
 	case !p.moveAt.IsZero():
-		if local.Pause(ctx, time.Until(p.moveAt)) == nil {
+		if pause(ctx, time.Until(p.moveAt)) == nil {
 			w.move(ctx, p)
 		}
 	}
-	if !p.getAt.IsZero() && local.Pause(ctx, time.Until(p.getAt)) == nil {
+	if !p.getAt.IsZero() && pause(ctx, time.Until(p.getAt)) == nil {
 		w.get(ctx, p)
 	}
 }
 
-func (w *Workload) schedule(ctx context.Context, p plan) Outcome {
-	e := Event{Kind: Schedule, ID: p.id, Start: time.Now().UnixNano()}
+func (w *Workload) schedule(ctx context.Context, p plan) judge.Outcome {
+	e := judge.Event{Kind: judge.Schedule, ID: p.id, Start: time.Now().UnixNano()}
 	due := p.due
 	if p.delay > 0 {
 		due = time.Time{}
@@ -164,63 +170,63 @@ func (w *Workload) schedule(ctx context.Context, p plan) Outcome {
 		Retry: client.RetryPolicy{Lease: 2 * time.Second, InitialBackoff: 100 * time.Millisecond, MaxBackoff: time.Second},
 	})
 	e.End, e.Due = time.Now().UnixNano(), p.due.UnixMilli()
-	e.Outcome, e.Error = outcomeOf(err)
+	e.Outcome, e.Error = OutcomeOf(err)
 	if e.Delay = p.delay.Milliseconds(); e.Delay > 0 {
 		if err == nil {
 			e.Due = s.Due.UnixMilli()
 		}
 	} else if err == nil && s.Due.UnixMilli() != e.Due {
-		e.Error = fmt.Sprintf("asked for %s, accepted for %s", clock(e.Due), clock(s.Due.UnixMilli()))
+		e.Error = fmt.Sprintf("asked for %s, accepted for %s", judge.Clock(e.Due), judge.Clock(s.Due.UnixMilli()))
 	}
 	w.History.Add(e)
 	return e.Outcome
 }
 
 func (w *Workload) cancel(ctx context.Context, p plan) {
-	e := Event{Kind: Cancel, ID: p.id, Start: time.Now().UnixNano()}
+	e := judge.Event{Kind: judge.Cancel, ID: p.id, Start: time.Now().UnixNano()}
 	r, err := p.client.CancelDetail(ctx, client.Cancellation{ID: p.id})
 	e.End = time.Now().UnixNano()
-	e.Outcome, e.Error = outcomeOf(err)
+	e.Outcome, e.Error = OutcomeOf(err)
 	switch {
 	case err == nil:
 		e.Answer = r.Outcome.String()
 	case errors.Is(err, client.ErrNotFound):
-		e.Outcome, e.Answer, e.Error = OK, "not found", ""
+		e.Outcome, e.Answer, e.Error = judge.OK, "not found", ""
 	}
 	w.History.Add(e)
 }
 
 func (w *Workload) move(ctx context.Context, p plan) {
-	e := Event{Kind: Reschedule, ID: p.id, Start: time.Now().UnixNano(), Due: p.movedDue.UnixMilli()}
+	e := judge.Event{Kind: judge.Reschedule, ID: p.id, Start: time.Now().UnixNano(), Due: p.movedDue.UnixMilli()}
 	_, err := p.client.Reschedule(ctx, p.id, client.Move{Due: p.movedDue})
 	e.End = time.Now().UnixNano()
-	e.Outcome, e.Error = outcomeOf(err)
+	e.Outcome, e.Error = OutcomeOf(err)
 	w.History.Add(e)
 }
 
 func (w *Workload) get(ctx context.Context, p plan) {
-	e := Event{Kind: Get, ID: p.id, Start: time.Now().UnixNano()}
+	e := judge.Event{Kind: judge.Get, ID: p.id, Start: time.Now().UnixNano()}
 	status, err := p.client.Get(ctx, p.id)
 	e.End = time.Now().UnixNano()
-	e.Outcome, e.Error = outcomeOf(err)
+	e.Outcome, e.Error = OutcomeOf(err)
 	switch {
 	case err == nil:
 		e.Answer = status.State.String()
 	case errors.Is(err, client.ErrNotFound):
-		e.Outcome, e.Answer, e.Error = OK, "not found", ""
+		e.Outcome, e.Answer, e.Error = judge.OK, "not found", ""
 	}
 	w.History.Add(e)
 }
 
-// outcomeOf tells what a caller knows after err.
-func outcomeOf(err error) (Outcome, string) {
+// OutcomeOf tells what a caller knows after err.
+func OutcomeOf(err error) (judge.Outcome, string) {
 	switch {
 	case err == nil:
-		return OK, ""
+		return judge.OK, ""
 	case errors.Is(err, client.ErrUnknown):
-		return Unknown, err.Error()
+		return judge.Unknown, err.Error()
 	default:
-		return Failed, err.Error()
+		return judge.Failed, err.Error()
 	}
 }
 
@@ -232,7 +238,8 @@ func (w *Workload) Work(ctx context.Context) error {
 		name := fmt.Sprintf("w%d", i+1)
 		workers.Go(func() {
 			handler := func(_ context.Context, d client.Delivery) error { return w.take(name, d) }
-			failures[i] = c.Work(ctx, queue, handler, client.WorkOptions{Concurrency: 2048, Name: name, DrainTimeout: 5 * time.Second})
+			options := client.WorkOptions{Concurrency: w.Concurrency, Name: name, DrainTimeout: 5 * time.Second}
+			failures[i] = c.Work(ctx, queue, handler, options)
 		})
 	}
 	workers.Wait()
@@ -241,12 +248,26 @@ func (w *Workload) Work(ctx context.Context) error {
 
 var errRefused = errors.New("refused on purpose")
 
-func (w *Workload) take(name string, d client.Delivery) error {
-	e := Event{
-		Kind: Deliver, ID: d.ID, Start: d.Received.UnixNano(), End: time.Now().UnixNano(), Outcome: OK, Due: d.Due.UnixMilli(),
-		HandedOut: d.HandedOut.UnixMilli(), Epoch: uint64(d.Epoch), Revision: uint64(d.Revision), Attempt: d.Attempt, Worker: name,
+// Delivered is the event of a delivery that a worker has in hand now.
+func Delivered(worker string, d client.Delivery) judge.Event {
+	return judge.Event{
+		Kind:      judge.Deliver,
+		ID:        d.ID,
+		Start:     d.Received.UnixNano(),
+		End:       time.Now().UnixNano(),
+		Outcome:   judge.OK,
+		Due:       d.Due.UnixMilli(),
+		HandedOut: d.HandedOut.UnixMilli(),
+		Epoch:     uint64(d.Epoch),
+		Revision:  uint64(d.Revision),
+		Attempt:   d.Attempt,
+		Worker:    worker,
 	}
-	if string(d.Payload) != parent(d.ID) {
+}
+
+func (w *Workload) take(name string, d client.Delivery) error {
+	e := Delivered(name, d)
+	if string(d.Payload) != judge.Parent(d.ID) {
 		e.Error = fmt.Sprintf("payload is %q", d.Payload)
 	}
 	// The timer and its due time decide, so that a run is the same for the same seed.
@@ -254,7 +275,7 @@ func (w *Workload) take(name string, d client.Delivery) error {
 	first := d.Attempt == 1 && !d.AtMostOnce
 	doomed := w.Special.doomed(d.ID)
 	// An attempt of a doomed timer now and then lapses; it counts, too.
-	e.Silent = doomed && roll < 10*w.Silent && d.Attempt == 1+roll%maxAttempts ||
+	e.Silent = doomed && roll < 10*w.Silent && d.Attempt == 1+roll%judge.MaxAttempts ||
 		!doomed && first && roll >= w.Nacks && roll < w.Nacks+w.Silent
 	e.Nacked = !e.Silent && (doomed || first && roll < w.Nacks)
 	w.History.Add(e)
@@ -273,4 +294,13 @@ func rollOf(id string, due time.Time) int {
 	h := fnv.New32a()
 	_, _ = fmt.Fprintf(h, "%s %d", id, due.UnixMilli())
 	return int(h.Sum32() % 100)
+}
+
+// pause waits, or returns the context's error.
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }

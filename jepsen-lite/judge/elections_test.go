@@ -1,15 +1,11 @@
-package main
+package judge
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 func led(start int64, shard int, planned bool) Event {
@@ -49,7 +45,7 @@ func TestJudgeElections(t *testing.T) {
 	}
 }
 
-func TestEpochs(t *testing.T) {
+func TestLeads(t *testing.T) {
 	t.Parallel()
 	logs := []string{`time=2026-01-02T03:04:05.006Z level=INFO msg="group: leads" self=n1 shard=3 epoch=2
 time=2026-01-02T03:04:06.000Z level=INFO msg="group: leads no more" self=n1 shard=3 epoch=2
@@ -61,16 +57,7 @@ time=2026-01-02T03:04:10.000Z level=INFO msg="leadership ended" self=n2 shard=4 
 time=2026-01-02T03:04:10.001Z level=INFO msg="leadership transferred" self=n2 shard=4 epoch=2 to=n1
 `, `time=2026-01-02T03:04:10.004Z level=INFO msg="leadership acquired" self=n1 shard=4 epoch=3
 `}
-	var nodes []*local.Node
-	for _, text := range logs {
-		n := &local.Node{}
-		n.Log = filepath.Join(t.TempDir(), "log")
-		if err := os.WriteFile(n.Log, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, n)
-	}
-	leads, err := epochs(nodes)
+	leads, err := Leads(logs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +79,7 @@ time=2026-01-02T03:04:10.001Z level=INFO msg="leadership transferred" self=n2 sh
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if _, err := epochs(nil); err == nil {
+	if _, err := Leads(); err == nil {
 		t.Error("logs that tell nothing are no error")
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package workload
 
 import (
 	"context"
@@ -8,13 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
-// The scenario notices has three kinds of schedules, each with a queue of its name. A leader is killed while their
+// Notices has three kinds of schedules, each with a queue of its name. A leader is killed while their
 // health changes.
 const (
 	// flaky schedules fail five times and then succeed.
@@ -26,10 +27,8 @@ const (
 )
 
 const (
-	noticeQueue = "ops"
-	// schedulesOfAKind is how many a round has, so that some are on the leader that is killed and some are not.
-	schedulesOfAKind = 12
-	flakyFailures    = 5
+	noticeQueue   = "ops"
+	flakyFailures = 5
 	// noticePatience is how long a round waits for a notice that must come.
 	noticePatience = time.Minute
 )
@@ -74,7 +73,7 @@ func (in *inbox) await(ctx context.Context, ids []string, kind client.NoticeKind
 	defer cancel()
 	for _, id := range ids {
 		for !slices.ContainsFunc(in.about(id), func(n client.Notice) bool { return n.Kind == kind }) {
-			if local.Pause(ctx, 50*time.Millisecond) != nil {
+			if pause(ctx, 50*time.Millisecond) != nil {
 				return fmt.Errorf("%s has had no notice %s, only %+v", id, kind, in.about(id))
 			}
 		}
@@ -82,30 +81,39 @@ func (in *inbox) await(ctx context.Context, ids []string, kind client.NoticeKind
 	return nil
 }
 
-// noticeRound is one round of the scenario.
+// Notices has schedules fail, recover and be missed, and checks that each change of their health raises one notice. The
+// schedules stay pending, so a Workload that is to be drained needs another namespace.
+type Notices struct {
+	Client *client.Client
+	// Rounds is how often that is done, Schedules how many of each kind a round has. With several, some are on the leader
+	// that is killed and some are not.
+	Rounds, Schedules int
+	// Kill kills the node that leads the shard of a timer, and returns what starts it again.
+	Kill func(node, timer string) (restart func(context.Context) error)
+	Log  func(format string, args ...any)
+}
+
+// noticeRound is one round of Notices.
 type noticeRound struct {
-	*run
+	*Notices
 	number int
-	client *client.Client
 	inbox  *inbox
 }
 
-// notices is the run of the scenario notices. It judges itself: an error is a broken promise.
-func (r *run) notices(ctx context.Context) (green bool) {
-	c, in := r.workload.Clients[0], &inbox{byID: map[string]client.Notice{}}
-	stop := startWorker(ctx, c, noticeQueue, in.take)
+// Run plays the rounds until one fails. Any error is a broken promise.
+func (n *Notices) Run(ctx context.Context) []judge.Violation {
+	in := &inbox{byID: map[string]client.Notice{}}
+	stop := startWorker(ctx, n.Client, noticeQueue, in.take)
 	var err error
-	for number := 1; number <= r.Rounds && err == nil; number++ {
-		err = (&noticeRound{run: r, number: number, client: c, inbox: in}).play(ctx)
+	for number := 1; number <= n.Rounds && err == nil; number++ {
+		err = (&noticeRound{Notices: n, number: number, inbox: in}).play(ctx)
 	}
-	var report Report
-	if err = errors.Join(err, stop()); err != nil {
-		report.Violations = append(report.Violations, Violation{Promise: "P9 nothing silent", Text: err.Error()})
-		r.log("%v", err)
+	err = errors.Join(err, stop())
+	n.Log("%d notices", len(in.byID))
+	if err != nil {
+		return []judge.Violation{{Promise: "P9 nothing silent", Text: err.Error()}}
 	}
-	r.log("%d notices, %d violations", len(in.byID), len(report.Violations))
-	r.writePage(report)
-	return err == nil
+	return nil
 }
 
 // startWorker works a queue until stop is called.
@@ -122,7 +130,7 @@ func startWorker(ctx context.Context, c *client.Client, queue string, handler cl
 }
 
 func (n *noticeRound) ids(kind string) (ids []string) {
-	for i := range schedulesOfAKind {
+	for i := range n.Schedules {
 		ids = append(ids, fmt.Sprintf("%s-%d-%d", kind, n.number, i))
 	}
 	return ids
@@ -132,17 +140,17 @@ func (n *noticeRound) play(ctx context.Context) error {
 	if err := n.schedule(ctx); err != nil {
 		return err
 	}
-	killed, err := n.failAcrossAKill(ctx)
+	restart, err := n.failAcrossAKill(ctx)
 	if err != nil {
 		return err
 	}
 	if err := n.inbox.await(ctx, n.ids(abandoned), client.NoticeMissed); err != nil {
 		return err
 	}
-	if err := n.nemesis.restart(ctx, killed); err != nil {
+	if err := restart(ctx); err != nil {
 		return err
 	}
-	stop := startWorker(ctx, n.client, abandoned, func(context.Context, client.Delivery) error { return nil })
+	stop := startWorker(ctx, n.Client, abandoned, func(context.Context, client.Delivery) error { return nil })
 	if err := errors.Join(n.inbox.await(ctx, n.ids(abandoned), client.NoticeRecovered), stop()); err != nil {
 		return err
 	}
@@ -152,7 +160,7 @@ func (n *noticeRound) play(ctx context.Context) error {
 func (n *noticeRound) schedule(ctx context.Context) error {
 	today := time.Now().UTC()
 	days := []string{today.Format(time.DateOnly), today.AddDate(0, 0, 1).Format(time.DateOnly)}
-	if _, err := n.client.PutCalendar(ctx, client.Calendar{Name: "holidays", Days: days}); err != nil {
+	if _, err := n.Client.PutCalendar(ctx, client.Calendar{Name: "holidays", Days: days}); err != nil {
 		return err
 	}
 	for kind := range wantedNotices {
@@ -171,7 +179,7 @@ func (n *noticeRound) schedule(ctx context.Context) error {
 			if kind != onHoliday {
 				t.Due = t.Repeat.Start
 			}
-			if _, err := n.client.Schedule(ctx, t); err != nil {
+			if _, err := n.Client.Schedule(ctx, t); err != nil {
 				return fmt.Errorf("schedule %s: %w", id, err)
 			}
 		}
@@ -180,14 +188,18 @@ func (n *noticeRound) schedule(ctx context.Context) error {
 }
 
 // failAcrossAKill works the flaky schedules until all have recovered. It kills the leader of the first while one of its
-// failing attempts is in flight, in each round another, and returns that node.
-func (n *noticeRound) failAcrossAKill(ctx context.Context) (killed *local.Node, err error) {
+// failing attempts is in flight, in each round another, and returns what starts that node again.
+func (n *noticeRound) failAcrossAKill(ctx context.Context) (restart func(context.Context) error, err error) {
 	first, fatalAttempt := n.ids(flaky)[0], 1+(2*n.number-2)%flakyFailures
-	var once sync.Once
-	var killErr error
-	stop := startWorker(ctx, n.client, flaky, func(_ context.Context, d client.Delivery) error {
-		if d.ID == first && d.Attempt == fatalAttempt {
-			once.Do(func() { killed, killErr = n.killLeaderOf(ctx, first) })
+	var reached atomic.Bool
+	killed := make(chan error, 1)
+	stop := startWorker(ctx, n.Client, flaky, func(_ context.Context, d client.Delivery) error {
+		if d.ID == first && d.Attempt == fatalAttempt && !reached.Swap(true) {
+			leader, err := n.leaderOf(ctx, first)
+			if err == nil {
+				restart = n.Kill(leader, first)
+			}
+			killed <- err
 		}
 		if d.Attempt <= flakyFailures {
 			return fmt.Errorf("failure %d", d.Attempt)
@@ -196,37 +208,36 @@ func (n *noticeRound) failAcrossAKill(ctx context.Context) (killed *local.Node, 
 		return nil
 	})
 	err = errors.Join(n.inbox.await(ctx, n.ids(flaky), client.NoticeRecovered), stop())
-	once.Do(func() { killErr = fmt.Errorf("%s has had no attempt %d", first, fatalAttempt) })
-	return killed, errors.Join(err, killErr)
+	if !reached.Swap(true) {
+		killed <- fmt.Errorf("%s has had no attempt %d", first, fatalAttempt)
+	}
+	err = errors.Join(err, <-killed)
+	return restart, err
 }
 
-func (n *noticeRound) killLeaderOf(ctx context.Context, id string) (*local.Node, error) {
-	timer, err := n.client.Get(ctx, id)
+// leaderOf waits until the shard of a timer has a leader, and returns that node.
+func (n *noticeRound) leaderOf(ctx context.Context, id string) (string, error) {
+	timer, err := n.Client.Get(ctx, id)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	for {
-		shards, err := n.client.Shards(ctx)
-		if err == nil {
-			if leader := n.nemesis.node(shards[timer.Shard].Leader); leader != nil {
-				n.nemesis.note(Event{Kind: Strike, Worker: leader.Name}, "kill -9 %s, which leads the shard of %s", leader.Name, id)
-				leader.Kill()
-				return leader, nil
-			}
+		if shards, err := n.Client.Shards(ctx); err == nil && shards[timer.Shard].Leader != "" {
+			return shards[timer.Shard].Leader, nil
 		}
-		if err := local.Pause(ctx, 50*time.Millisecond); err != nil {
-			return nil, fmt.Errorf("find the leader of %s: %w", id, err)
+		if err := pause(ctx, 50*time.Millisecond); err != nil {
+			return "", fmt.Errorf("find the leader of %s: %w", id, err)
 		}
 	}
 }
 
 // judge checks the notices and the history of each schedule, once no notice is on its way.
 func (n *noticeRound) judge(ctx context.Context) error {
-	settled(ctx, n.client, "{", n.log) // the IDs of notices begin with a hash tag
+	Settled(ctx, n.Client, "{", n.Log) // the IDs of notices begin with a hash tag
 	var violations []error
 	for kind := range wantedNotices {
 		for _, id := range n.ids(kind) {
-			history, err := n.client.Runs(ctx, id)
+			history, err := n.Client.Runs(ctx, id)
 			if err == nil {
 				err = judgeSchedule(kind, n.inbox.about(id), history.Runs)
 			}

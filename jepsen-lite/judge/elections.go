@@ -1,4 +1,4 @@
-package main
+package judge
 
 import (
 	"cmp"
@@ -6,13 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // electionsMax is how often a fault may make one shard elect another leader: a wrong guess may cost one election, as a death does.
@@ -23,25 +20,21 @@ const electionsMax = 1
 var leadLine = regexp.MustCompile(`(?m)^time=(\S+) .*msg="(leadership (?:acquired|ended|transferred)|` +
 	`group: (?:leads|leads no more|leadership handed over))" self=(\S+) shard=(\d+) epoch=(\d+)`)
 
-// epochs reads from the nodes' logs who led which shard from when on.
-func epochs(nodes []*local.Node) ([]Event, error) {
+// Leads reads from the nodes' logs who led which shard from when on.
+func Leads(logs ...string) ([]Event, error) {
 	type term struct {
 		shard int
 		epoch uint64
 	}
 	var leads []Event
 	transferred, ended := map[term]bool{}, map[term]int64{}
-	for _, n := range nodes {
-		text, err := os.ReadFile(n.Log)
-		if err != nil {
-			return nil, fmt.Errorf("read who led: %w", err)
-		}
-		for _, m := range leadLine.FindAllStringSubmatch(string(text), -1) {
+	for _, text := range logs {
+		for _, m := range leadLine.FindAllStringSubmatch(text, -1) {
 			at, err := time.Parse(time.RFC3339, m[1])
 			shard, err2 := strconv.Atoi(m[4])
 			epoch, err3 := strconv.ParseUint(m[5], 10, 64)
 			if err := errors.Join(err, err2, err3); err != nil {
-				return nil, fmt.Errorf("read who led from %s: %w", n.Log, err)
+				return nil, fmt.Errorf("read who led from %q: %w", m[0], err)
 			}
 			switch m[2] {
 			case "leadership acquired", "group: leads":

@@ -1,4 +1,4 @@
-package main
+package judge
 
 import (
 	"cmp"
@@ -71,7 +71,7 @@ func Judge(events []Event) Report {
 		if e.ID == "" { // of no timer
 			continue
 		}
-		id := parent(e.ID)
+		id := Parent(e.ID)
 		if stories[id] == nil {
 			ids = append(ids, id)
 		}
@@ -211,11 +211,11 @@ func (s *story) judgeTimes(fail failFunc) {
 			fail("P2 never early", "received %d ms before it was due", d.Due-received)
 		}
 		if !s.wasAsked(d.Due) {
-			fail("P5 one timer, one state", "fired for %s, which nobody asked for", clock(d.Due))
+			fail("P5 one timer, one state", "fired for %s, which nobody asked for", Clock(d.Due))
 		}
 		for _, m := range s.moves {
 			if m.Outcome == OK && d.HandedOut > m.End/int64(time.Millisecond)+1 && d.Due != m.Due && !s.movedAfter(m) {
-				fail("P5 one timer, one state", "fired for %s after it was moved to %s", clock(d.Due), clock(m.Due))
+				fail("P5 one timer, one state", "fired for %s after it was moved to %s", Clock(d.Due), Clock(m.Due))
 			}
 		}
 	}
@@ -308,4 +308,19 @@ func (s *story) lateness() (time.Duration, bool) {
 		due = max(due, min(m.End, first.Start))
 	}
 	return time.Duration(first.Start - due), true
+}
+
+// clockBound is how far the clock of a leader may be off: the default clock guard of a node.
+const clockBound = 500
+
+// judgeDelay checks when a timer is due that was scheduled with a delay.
+func (s *story) judgeDelay(fail failFunc) {
+	e := &s.schedule
+	if e.Delay == 0 || e.Outcome != OK {
+		return
+	}
+	first, last := e.Start/int64(time.Millisecond)+e.Delay, e.End/int64(time.Millisecond)+e.Delay
+	if e.Due < first-clockBound || e.Due > last+clockBound {
+		fail("delays count from now", "in %d ms is due at %s, not at %s", e.Delay, Clock(e.Due), Clock(first))
+	}
 }

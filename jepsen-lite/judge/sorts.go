@@ -1,4 +1,4 @@
-package main
+package judge
 
 import (
 	"fmt"
@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// maxAttempts is how often a Doomed timer is tried.
-const maxAttempts = 3
+// MaxAttempts is how often a Doomed timer is tried.
+const MaxAttempts = 3
 
-// parent is the ID of the recurring timer that a due time with a timer of its own came from ("{ID}@MILLIS"), or the ID itself.
-func parent(id string) string {
+// Parent is the ID of the recurring timer that a due time with a timer of its own came from ("{ID}@MILLIS"), or the ID itself.
+func Parent(id string) string {
 	name, _, ok := strings.Cut(id, "}@")
 	if ok && strings.HasPrefix(name, "{") {
 		return name[1:]
@@ -38,7 +38,7 @@ func (s *story) judgeSort(r *Report) {
 	}
 	for _, d := range s.deliveries {
 		if received := d.Start / int64(time.Millisecond); d.HandedOut < d.Due || received < d.Due {
-			fail("P2 never early", "due %s, dispatched %s, received %s", clock(d.Due), clock(d.HandedOut), clock(received))
+			fail("P2 never early", "due %s, dispatched %s, received %s", Clock(d.Due), Clock(d.HandedOut), Clock(received))
 		}
 	}
 	s.judgeFences(fail)
@@ -110,13 +110,13 @@ func (s *story) judgeTicks(acked map[int64]Event, fail failFunc) {
 	first, every, replaced := s.schedule.Due, s.schedule.Every, s.replaced()
 	for _, d := range s.deliveries {
 		if _, ok := acked[d.Due]; !ok && !replaced[d.Due] {
-			fail("P3 at least once", "%s was not delivered again until it was acked", clock(d.Due))
+			fail("P3 at least once", "%s was not delivered again until it was acked", Clock(d.Due))
 		}
 		if off := d.Due - first; s.schedule.Sort != Delayed && (off < 0 || off%every != 0 || s.schedule.Last > 0 && d.Due > s.schedule.Last) {
-			fail("P5 one timer, one state", "fired for %s, which is not on its grid", clock(d.Due))
+			fail("P5 one timer, one state", "fired for %s, which is not on its grid", Clock(d.Due))
 		}
 		if child, at, ok := strings.Cut(d.ID, "}@"); ok && at != strconv.FormatInt(d.Due, 10) {
-			fail("P5 one timer, one state", "%s}@%s fired for %s", child, at, clock(d.Due))
+			fail("P5 one timer, one state", "%s}@%s fired for %s", child, at, Clock(d.Due))
 		}
 	}
 	if s.schedule.Outcome != OK {
@@ -126,7 +126,7 @@ func (s *story) judgeTicks(acked map[int64]Event, fail failFunc) {
 	case Each:
 		for at := first; at <= s.schedule.Last; at += every {
 			if _, ok := acked[at]; !ok {
-				fail("P3 at least once", "never fired for %s", clock(at))
+				fail("P3 at least once", "never fired for %s", Clock(at))
 			}
 		}
 	case Counted:
@@ -143,7 +143,7 @@ func (s *story) judgeTicks(acked map[int64]Event, fail failFunc) {
 		ticks := slices.Sorted(maps.Keys(acked))
 		for i := 1; i < len(ticks); i++ {
 			if before := acked[ticks[i-1]].Start / int64(time.Millisecond); ticks[i] < before+every {
-				fail("P2 never early", "fired for %s, less than %d ms after %s was answered", clock(ticks[i]), every, clock(before))
+				fail("P2 never early", "fired for %s, less than %d ms after %s was answered", Clock(ticks[i]), every, Clock(before))
 			}
 		}
 	}
@@ -155,8 +155,8 @@ func (s *story) judgeDoomed(fail failFunc) {
 	for _, d := range s.deliveries {
 		tried[d.Attempt] = true
 		acked = acked || d.acked()
-		if d.Attempt > maxAttempts {
-			fail("dead letters", "attempt %d, %d are allowed", d.Attempt, maxAttempts)
+		if d.Attempt > MaxAttempts {
+			fail("dead letters", "attempt %d, %d are allowed", d.Attempt, MaxAttempts)
 		}
 	}
 	if s.schedule.Outcome != OK && len(s.deliveries) == 0 {
@@ -166,13 +166,23 @@ func (s *story) judgeDoomed(fail failFunc) {
 		fail("dead letters", "is %d dead letters, not 1", len(s.letters))
 		return
 	}
-	if l := s.letters[0]; l.Attempt != maxAttempts || l.Due != s.schedule.Due {
-		fail("dead letters", "the dead letter tells of %d attempts and of %s", l.Attempt, clock(l.Due))
+	if l := s.letters[0]; l.Attempt != MaxAttempts || l.Due != s.schedule.Due {
+		fail("dead letters", "the dead letter tells of %d attempts and of %s", l.Attempt, Clock(l.Due))
 	}
 	if !tried[1] {
 		fail("dead letters", "died without a first attempt")
 	}
 	if s.redriven && !acked {
 		fail("P3 at least once", "was redriven and never delivered")
+	}
+}
+
+// judgeHeld: no planned stop costs a timer its attempt, or has it run twice.
+func (s *story) judgeHeld(fail failFunc) {
+	for _, l := range s.letters {
+		fail("stops cost nothing", "is a dead letter though its handler did not fail: %s", l.Error)
+	}
+	if s.schedule.Outcome == OK && len(s.deliveries) != 1 {
+		fail("stops cost nothing", "was worked on %d times, not once", len(s.deliveries))
 	}
 }

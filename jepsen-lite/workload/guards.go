@@ -1,25 +1,21 @@
-package main
+package workload
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
-// change is a change of a timer that was accepted, or whose outcome is unknown.
-type change struct {
+// Change is a change of a timer that was accepted, or whose outcome is unknown.
+type Change struct {
 	ID     string `json:"id"`
 	Number int    `json:"number"` // of the change in the run
 	// Kind is replace, move or cancel.
@@ -31,54 +27,43 @@ type change struct {
 	Expected int64 `json:"expected,omitempty"`
 }
 
-// guards has several callers change the same timers, guarded by the revision that they saw last, while leaders are killed.
-type guards struct {
-	clients []*client.Client
+// Guards has several callers change the same timers, each guarded by the revision that it saw last. The timers stay
+// pending, so a Workload that is to be drained needs another namespace.
+type Guards struct {
+	Clients []*client.Client
+	Seed    uint64
+	// Timers is how many timers are changed, Callers by how many callers each.
+	Timers, Callers int
+	// Rest is how long a caller waits at most between two turns.
+	Rest time.Duration
 
 	mu      sync.Mutex
-	changes []change          // guarded by mu
-	seen    map[string]change // guarded by mu: the last change of each timer that a caller saw
+	changes []Change          // guarded by mu
+	seen    map[string]Change // guarded by mu: the last change of each timer that a caller saw
 }
 
-const (
-	guardTimers  = 24
-	guardCallers = 4 // of each timer
-)
-
-// guards is the run of the scenario guards: load, judge.
-func (r *run) guards(ctx context.Context) (green bool, err error) {
-	g := &guards{clients: r.workload.Clients, seen: map[string]change{}}
-	loading, stop := context.WithCancel(ctx)
+// Run changes timers until ctx ends, and waits for the calls under way. It returns all changes and their violations.
+func (g *Guards) Run(ctx context.Context) (changes []Change, violations []judge.Violation) {
+	g.changes, g.seen = nil, map[string]Change{}
 	var callers sync.WaitGroup
-	for i := range guardTimers * guardCallers {
-		random := rand.New(rand.NewPCG(r.Seed, uint64(10+i)))
+	for i := range g.Timers * g.Callers {
+		random := rand.New(rand.NewPCG(g.Seed, uint64(10+i)))
 		callers.Go(func() {
-			for loading.Err() == nil {
-				g.turn(random, fmt.Sprintf("guarded-%02d", i%guardTimers), g.clients[i%len(g.clients)])
-				_ = local.Pause(loading, time.Duration(random.Int64N(int64(20*time.Millisecond)))) // else the loop ends
+			for ctx.Err() == nil {
+				g.turn(random, fmt.Sprintf("guarded-%02d", i%g.Timers), g.Clients[i%len(g.Clients)])
+				_ = pause(ctx, time.Duration(random.Int64N(int64(g.Rest)))) // else the loop ends
 			}
 		})
 	}
-	err = r.nemesis.HitLeaders(ctx, []fault{kill}, r.Kills)
-	stop()
 	callers.Wait()
-	violations := judgeChanges(g.changes)
-	r.log("%d changes of %d timers, %d violations", len(g.changes), guardTimers, len(violations))
-	for _, v := range violations[:min(10, len(violations))] {
-		fmt.Println(v)
+	for _, text := range judgeChanges(g.changes) {
+		violations = append(violations, judge.Violation{Promise: "P5 one timer, one state", Text: text})
 	}
-	report := Report{Scheduled: len(g.changes)}
-	for _, v := range violations {
-		report.Violations = append(report.Violations, Violation{Promise: "P5 one timer, one state", Text: v})
-	}
-	r.writePage(report)
-	text, failed := json.Marshal(g.changes)
-	err = errors.Join(err, failed, os.WriteFile(filepath.Join(r.Out, "changes.json"), text, 0o644))
-	return err == nil && len(violations) == 0, err
+	return g.changes, violations
 }
 
 // turn makes a change that is guarded by what was seen last, or replaces the timer twice in one batch.
-func (g *guards) turn(random *rand.Rand, id string, c *client.Client) {
+func (g *Guards) turn(random *rand.Rand, id string, c *client.Client) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	last := g.last(id)
@@ -87,7 +72,7 @@ func (g *guards) turn(random *rand.Rand, id string, c *client.Client) {
 			return
 		} // else as one who has read the first answer alone
 	}
-	one, err := change{ID: id, Names: last.Number, Expected: last.Revision}, error(nil)
+	one, err := Change{ID: id, Names: last.Number, Expected: last.Revision}, error(nil)
 	switch random.IntN(3) {
 	case 0:
 		var s client.Scheduled
@@ -112,8 +97,8 @@ func guardTimer(id string) client.Timer {
 }
 
 // twice replaces a timer twice in one batch, and returns the first of the two changes.
-func (g *guards) twice(ctx context.Context, id string, c *client.Client) change {
-	one := change{ID: id, Kind: "replace"}
+func (g *Guards) twice(ctx context.Context, id string, c *client.Client) Change {
+	one := Change{ID: id, Kind: "replace"}
 	results, err := c.ScheduleBatch(ctx, []client.Timer{guardTimer(id), guardTimer(id)})
 	if len(results) < 2 {
 		return g.note(one, err)
@@ -125,23 +110,23 @@ func (g *guards) twice(ctx context.Context, id string, c *client.Client) change 
 	return first
 }
 
-func (g *guards) last(id string) change {
+func (g *Guards) last(id string) Change {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.seen[id]
 }
 
 // note keeps a change, unless it is certain that it was not made, and returns it with its number.
-func (g *guards) note(c change, err error) change {
+func (g *Guards) note(c Change, err error) Change {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch outcome, _ := outcomeOf(err); outcome {
-	case Failed:
+	switch outcome, _ := OutcomeOf(err); outcome {
+	case judge.Failed:
 		if g.seen[c.ID].Revision == c.Expected {
 			delete(g.seen, c.ID) // it is out of date
 		}
-		return change{}
-	case Unknown:
+		return Change{}
+	case judge.Unknown:
 		c.Revision = 0
 	}
 	c.Number = len(g.changes) + 1
@@ -154,17 +139,17 @@ func (g *guards) note(c change, err error) change {
 
 // judgeChanges returns what must not be: two changes of a timer with one revision, and a guarded change of a timer that had been changed
 // since the revision which it named. Cancels of a timer that is cancelled have the revision of the first.
-func judgeChanges(changes []change) (violations []string) {
-	timers := map[string][]change{}
+func judgeChanges(changes []Change) (violations []string) {
+	timers := map[string][]Change{}
 	for _, c := range changes {
 		timers[c.ID] = append(timers[c.ID], c)
 	}
 	for _, id := range slices.Sorted(maps.Keys(timers)) {
 		of := timers[id]
-		unknown := slices.ContainsFunc(of, func(c change) bool { return c.Revision == 0 && c.Kind == "cancel" })
-		of = slices.DeleteFunc(of, func(c change) bool { return c.Revision == 0 })
-		slices.SortStableFunc(of, func(a, b change) int { return cmp.Compare(a.Revision, b.Revision) })
-		var before change // the last with a lower revision
+		unknown := slices.ContainsFunc(of, func(c Change) bool { return c.Revision == 0 && c.Kind == "cancel" })
+		of = slices.DeleteFunc(of, func(c Change) bool { return c.Revision == 0 })
+		slices.SortStableFunc(of, func(a, b Change) int { return cmp.Compare(a.Revision, b.Revision) })
+		var before Change // the last with a lower revision
 		for from := 0; from < len(of); {
 			to := from + 1
 			for to < len(of) && of[to].Revision == of[from].Revision {
@@ -178,9 +163,9 @@ func judgeChanges(changes []change) (violations []string) {
 }
 
 // judgeRevision judges the changes of a timer that have one revision; unknown says that cancels of it have an unknown outcome.
-func judgeRevision(same []change, before change, unknown bool) (violations []string) {
+func judgeRevision(same []Change, before Change, unknown bool) (violations []string) {
 	cancels := 0
-	fits := func(c change) bool { return c.Names == 0 || c.Expected == before.Revision && c.Names == before.Number }
+	fits := func(c Change) bool { return c.Names == 0 || c.Expected == before.Revision && c.Names == before.Number }
 	for _, c := range same {
 		if c.Kind == "cancel" {
 			cancels++
@@ -191,7 +176,7 @@ func judgeRevision(same []change, before change, unknown bool) (violations []str
 	if len(same) > 1 && cancels < len(same) {
 		violations = append(violations, fmt.Sprintf("%s: changes share a revision: %+v", same[0].ID, same))
 	}
-	if cancels > 0 && !unknown && !slices.ContainsFunc(same, func(c change) bool { return c.Kind == "cancel" && fits(c) }) {
+	if cancels > 0 && !unknown && !slices.ContainsFunc(same, func(c Change) bool { return c.Kind == "cancel" && fits(c) }) {
 		violations = append(violations, fmt.Sprintf("%s: %+v hit what it did not name, %+v", same[0].ID, same, before))
 	}
 	return violations
