@@ -198,6 +198,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/alerts":       {},
 	"jepsen-lite/outbox":       {},
 	"jepsen-lite/memnet":       {},
+	"jepsen-lite/simdisk":      {"shard/disk"},
 	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
 	"jepsen-lite/clocked":      {"node", "proto/input"},
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
