@@ -4,6 +4,8 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
+	"syscall"
 	"time"
 )
 
@@ -18,8 +20,9 @@ type segment struct {
 
 // stream is one direction of a connection. All fields are guarded by n.mu.
 type stream struct {
+	link
 	n        *Network
-	from, to string
+	changed  *sync.Cond
 	segments []segment
 	bytes    int
 	closed   bool  // by the writer; what is in it can still be read
@@ -27,9 +30,17 @@ type stream struct {
 	err      error // reset
 }
 
-// held reports whether nothing gets through.
-func (s *stream) held() bool {
-	return s.n.cut[pair(s.from, s.to)] || s.n.frozen[s.from] || s.n.frozen[s.to]
+func (n *Network) newStream(l link) *stream {
+	return &stream{link: l, n: n, changed: sync.NewCond(&n.mu)}
+}
+
+// wakeAt wakes those who wait for the stream.
+func (s *stream) wakeAt(at time.Time) *time.Timer {
+	return time.AfterFunc(time.Until(at), func() {
+		s.n.mu.Lock()
+		defer s.n.mu.Unlock()
+		s.changed.Broadcast()
+	})
 }
 
 // Conn is one end of a connection in memory.
@@ -37,8 +48,20 @@ type Conn struct {
 	n             *Network
 	in, out       *stream
 	local, remote string
-	closed        bool     // guarded by n.mu
-	read, write   deadline // guarded by n.mu
+	// What follows is guarded by n.mu.
+	closed      bool
+	orphaned    bool // its host has lost power
+	read, write deadline
+}
+
+var _ net.Conn = (*Conn)(nil)
+
+// reset fails both ends. Called with n.mu held.
+func (c *Conn) reset() {
+	for _, s := range []*stream{c.in, c.out} {
+		s.err = syscall.ECONNRESET
+		s.changed.Broadcast()
+	}
 }
 
 type deadline struct {
@@ -48,29 +71,22 @@ type deadline struct {
 
 func (d *deadline) passed() bool { return !d.at.IsZero() && !now().Before(d.at) }
 
-// set wakes everyone when the deadline comes.
-func (d *deadline) set(n *Network, at time.Time) {
+// set wakes those who wait for a stream when the deadline comes.
+func (d *deadline) set(s *stream, at time.Time) {
+	s.n.mu.Lock()
+	defer s.n.mu.Unlock()
 	d.at = at
 	if d.timer != nil {
 		d.timer.Stop()
 		d.timer = nil
 	}
 	if !at.IsZero() {
-		d.timer = n.wakeAt(at)
+		d.timer = s.wakeAt(at)
 	}
-	n.cond.Broadcast()
-}
-
-func (n *Network) wakeAt(at time.Time) *time.Timer {
-	return time.AfterFunc(time.Until(at), func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.cond.Broadcast()
-	})
 }
 
 func (c *Conn) fail(op string, err error) error {
-	return &net.OpError{Op: op, Net: "mem", Source: address(c.local), Addr: address(c.remote), Err: err}
+	return &net.OpError{Op: op, Net: "mem", Source: netAddr(c.local), Addr: netAddr(c.remote), Err: err}
 }
 
 // Read implements net.Conn.
@@ -83,12 +99,14 @@ func (c *Conn) Read(p []byte) (int, error) {
 		switch {
 		case c.closed:
 			return 0, c.fail("read", net.ErrClosed)
+		case c.orphaned:
+			return 0, c.fail("read", syscall.ENETDOWN)
 		case s.err != nil:
 			return 0, c.fail("read", s.err)
 		case c.read.passed():
 			return 0, c.fail("read", os.ErrDeadlineExceeded)
 		}
-		if !s.held() {
+		if !c.n.held(s.link) {
 			present := now()
 			if len(s.segments) > 0 && !s.segments[0].at.After(present) {
 				return s.take(p, present), nil
@@ -97,10 +115,10 @@ func (c *Conn) Read(p []byte) (int, error) {
 				return 0, io.EOF
 			}
 			if len(s.segments) > 0 && timer == nil {
-				timer = c.n.wakeAt(s.segments[0].at)
+				timer = s.wakeAt(s.segments[0].at)
 			}
 		}
-		c.n.cond.Wait()
+		s.changed.Wait()
 		if timer != nil {
 			timer.Stop()
 			timer = nil
@@ -120,7 +138,7 @@ func (s *stream) take(p []byte, present time.Time) int {
 		}
 	}
 	s.bytes -= n
-	s.n.cond.Broadcast()
+	s.changed.Broadcast()
 	return n
 }
 
@@ -131,24 +149,15 @@ func (c *Conn) Write(p []byte) (int, error) {
 	s := c.out
 	written := 0
 	for {
-		switch {
-		case c.closed:
-			return written, c.fail("write", net.ErrClosed)
-		case s.err != nil:
-			return written, c.fail("write", s.err)
-		case s.gone && !s.held():
-			return written, c.fail("write", io.ErrClosedPipe)
-		case c.write.passed():
-			return written, c.fail("write", os.ErrDeadlineExceeded)
-		case len(p) == 0:
-			return written, nil
+		if err := c.writeError(); err != nil || len(p) == 0 {
+			return written, err
 		}
 		if n := s.put(p); n > 0 {
 			written += n
 			p = p[n:]
 			continue
 		}
-		c.n.cond.Wait()
+		s.changed.Wait()
 	}
 }
 
@@ -156,18 +165,27 @@ func (c *Conn) Write(p []byte) (int, error) {
 func (c *Conn) TryWrite(p []byte) (int, error) {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
-	s := c.out
-	switch {
-	case c.closed:
-		return 0, c.fail("write", net.ErrClosed)
-	case s.err != nil:
-		return 0, c.fail("write", s.err)
-	case s.gone && !s.held():
-		return 0, c.fail("write", io.ErrClosedPipe)
-	case c.write.passed():
-		return 0, c.fail("write", os.ErrDeadlineExceeded)
+	if err := c.writeError(); err != nil {
+		return 0, err
 	}
-	return s.put(p), nil
+	return c.out.put(p), nil
+}
+
+// writeError says why nothing can be written. Called with n.mu held.
+func (c *Conn) writeError() error {
+	switch s := c.out; {
+	case c.closed:
+		return c.fail("write", net.ErrClosed)
+	case c.orphaned:
+		return c.fail("write", syscall.ENETDOWN)
+	case s.err != nil:
+		return c.fail("write", s.err)
+	case s.gone && !c.n.held(s.link):
+		return c.fail("write", io.ErrClosedPipe)
+	case c.write.passed():
+		return c.fail("write", os.ErrDeadlineExceeded)
+	}
+	return nil
 }
 
 // put appends what there is room for.
@@ -176,52 +194,45 @@ func (s *stream) put(p []byte) int {
 	if room <= 0 {
 		return 0
 	}
-	at := now().Add(s.n.delay[pair(s.from, s.to)])
+	at := now().Add(s.n.delay[s.link])
 	s.segments = append(s.segments, segment{at: at, data: append([]byte(nil), p[:room]...)})
 	s.bytes += room
-	s.n.cond.Broadcast()
+	s.changed.Broadcast()
 	return room
 }
 
 // Close implements net.Conn: the other end reads what was written, then the end.
 func (c *Conn) Close() error {
-	c.n.change(func() {
-		if c.closed {
-			return
-		}
-		c.closed = true
-		c.out.closed = true
-		c.in.gone = true
-		c.read.set(c.n, time.Time{})
-		c.write.set(c.n, time.Time{})
-		delete(c.n.conns, c)
-	})
-	return nil
+	c.n.mu.Lock()
+	c.closed, c.out.closed, c.in.gone = true, true, true
+	delete(c.n.conns, c)
+	c.in.changed.Broadcast()
+	c.out.changed.Broadcast()
+	c.n.mu.Unlock()
+	return c.SetDeadline(time.Time{})
 }
 
 // LocalAddr implements net.Conn.
-func (c *Conn) LocalAddr() net.Addr { return address(c.local) }
+func (c *Conn) LocalAddr() net.Addr { return netAddr(c.local) }
 
 // RemoteAddr implements net.Conn.
-func (c *Conn) RemoteAddr() net.Addr { return address(c.remote) }
+func (c *Conn) RemoteAddr() net.Addr { return netAddr(c.remote) }
 
 // SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
-	c.n.change(func() {
-		c.read.set(c.n, t)
-		c.write.set(c.n, t)
-	})
+	c.read.set(c.in, t)
+	c.write.set(c.out, t)
 	return nil
 }
 
 // SetReadDeadline implements net.Conn.
 func (c *Conn) SetReadDeadline(t time.Time) error {
-	c.n.change(func() { c.read.set(c.n, t) })
+	c.read.set(c.in, t)
 	return nil
 }
 
 // SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
-	c.n.change(func() { c.write.set(c.n, t) })
+	c.write.set(c.out, t)
 	return nil
 }

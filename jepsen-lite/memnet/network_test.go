@@ -131,3 +131,67 @@ func TestEnds(t *testing.T) {
 		}
 	})
 }
+
+// A killed program goes on beside its successor, and must not be heard.
+func TestOnlyTheNewestProcessOfAHostIsOnTheNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		server, err := n.Start("192.0.2.1").Listen("tcp", "192.0.2.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		old := n.Start("192.0.2.2")
+		n.Kill("192.0.2.2")
+		successor := n.Start("192.0.2.2")
+		if _, err := old.Dial(t.Context(), server.Addr().String()); !errors.Is(err, syscall.ENETDOWN) {
+			t.Errorf("the killed process dials: %v", err)
+		}
+		if _, err := old.Listen("tcp", "192.0.2.2:80"); !errors.Is(err, syscall.ENETDOWN) {
+			t.Errorf("the killed process listens: %v", err)
+		}
+		if _, err := successor.Dial(t.Context(), server.Addr().String()); err != nil {
+			t.Errorf("the successor cannot dial: %v", err)
+		}
+	})
+}
+
+func TestAHostWithoutPowerResetsItsConnectionsOnlyWhenItStarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		if _, err := n.Start("192.0.2.1").Listen("tcp", "192.0.2.1:80"); err != nil {
+			t.Fatal(err)
+		}
+		conn, err := n.Dial(t.Context(), "192.0.2.1:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.PowerOff("192.0.2.1")
+		began := time.Now()
+		time.AfterFunc(time.Minute, func() { n.Start("192.0.2.1") })
+		_, err = conn.Read(make([]byte, 1))
+		if !errors.Is(err, syscall.ECONNRESET) || time.Since(began) != time.Minute {
+			t.Errorf("got %v after %v, want a reset after a minute", err, time.Since(began))
+		}
+	})
+}
+
+func TestAOneWayCutDropsDatagramsInOneDirection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		a, errA := n.Start("192.0.2.1").Gossip("192.0.2.1:7402")
+		b, errB := n.Start("192.0.2.2").Gossip("192.0.2.2:7402")
+		if err := errors.Join(errA, errB); err != nil {
+			t.Fatal(err)
+		}
+		n.CutOneWay("192.0.2.1", "192.0.2.2")
+		_, errA = a.WriteTo([]byte("lost"), "192.0.2.2:7402")
+		_, errB = b.WriteTo([]byte("heard"), "192.0.2.1:7402")
+		synctest.Wait()
+		if len(a.PacketCh()) != 1 || len(b.PacketCh()) != 0 {
+			t.Errorf("a has %d datagrams and b %d, want 1 and 0", len(a.PacketCh()), len(b.PacketCh()))
+		}
+		if err := errors.Join(errA, errB, a.Shutdown(), b.Shutdown()); err != nil {
+			t.Error(err)
+		}
+	})
+}
