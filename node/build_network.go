@@ -103,6 +103,10 @@ func (n *Node) openGossip() error {
 	if len(stored.Replicas) > 0 {
 		self.Cluster = stored.ClusterID // its placement has been applied here, so the cluster exists
 	}
+	deps := gossip.Deps{Seeds: n.seeds, Monotonic: n.mono, Logger: n.log}
+	if simulated := n.deps.Simulation; simulated != nil {
+		deps.Transport = simulated.Gossip
+	}
 	var err error
 	n.gossip, err = gossip.Open(gossip.Config{
 		Self:        self,
@@ -110,11 +114,7 @@ func (n *Node) openGossip() error {
 		RejoinEvery: n.config.RejoinEvery,
 		HTTPAnswer:  n.ports.WrongPortAnswer("gossip"),
 		Secure:      n.ports.SecureGossip,
-	}, gossip.Deps{
-		Seeds:     n.seeds,
-		Monotonic: n.mono,
-		Logger:    n.log,
-	})
+	}, deps)
 	if err != nil {
 		return err
 	}
@@ -150,6 +150,9 @@ func (n *Node) buildLiveness() {
 }
 
 func (n *Node) paceCollector(ctx context.Context) error {
+	if n.deps.Simulation != nil {
+		return nil
+	}
 	return gcpacer.Run(ctx, n.mono, n.farTimers.CacheInHeap)
 }
 

@@ -73,6 +73,9 @@ func (n *Node) buildReplicas() {
 	if n.config.AppendEntries != 0 {
 		groups.MaxAppendEntries = n.config.AppendEntries
 	}
+	if simulated := n.deps.Simulation; simulated != nil {
+		groups.TrailingBytes = cmp.Or(simulated.TrailingBytes, groups.TrailingBytes)
+	}
 	config := replica.Config{
 		Group:           groups,
 		MetadataVoters:  MaxDirectoryVoters,

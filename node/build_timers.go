@@ -17,8 +17,12 @@ import (
 // This file builds the components that a timer passes through.
 
 func (n *Node) buildTimerLoops() {
+	options := executor.LoopOptions{Now: n.now, Monotonic: n.mono, Logger: n.log}
+	if n.deps.Simulation != nil {
+		options.Sleeper = executor.NewTimerSleeper()
+	}
 	for range n.config.Loops {
-		n.loops = append(n.loops, executor.NewLoop(executor.LoopOptions{Now: n.now, Monotonic: n.mono, Logger: n.log}))
+		n.loops = append(n.loops, executor.NewLoop(options))
 	}
 }
 
@@ -94,6 +98,9 @@ func (n *Node) buildWebhooks() error {
 	poster.Logger = n.log
 	poster.Tracer = n.tracer
 	poster.UserAgent = "Carillon/" + n.config.Version
+	if simulated := n.deps.Simulation; simulated != nil {
+		poster.Resolve, poster.Dial = simulated.ResolveWebhook, simulated.DialWebhook
+	}
 	poster.Dial = n.ports.GuardDial(poster.Dial)
 	poster.AutoTotal = min(poster.AutoTotal, n.ports.WebhookDescriptors())
 	// Posts may take all the time of a stop: other nodes lead by then, so they hold up nobody.

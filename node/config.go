@@ -192,6 +192,8 @@ type Deps struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// MemoryInUse is how many bytes count against Config.MemoryLimit. Default: what the Go runtime says of the process.
 	MemoryInUse func() int64
+	// Simulation is nil but in Carillon's own tests.
+	Simulation *Simulation
 }
 
 // DefaultConfig returns the defaults; ID and Dir must be set.

@@ -36,7 +36,9 @@ type Config struct {
 // Deps are what gossip needs from the rest of the node.
 type Deps struct {
 	// Seeds lists the gossip addresses at which other nodes may be.
-	Seeds     func() []string
+	Seeds func() []string
+	// Transport opens the gossip port of a simulated network. It is nil for the real one.
+	Transport func(addr string) (memberlist.Transport, error)
 	Monotonic func() time.Time
 	Logger    *slog.Logger
 }
@@ -75,7 +77,7 @@ func Open(config Config, deps Deps) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.list, err = createMemberlist(c, config.HTTPAnswer)
+	g.list, err = g.createMemberlist(c)
 	if err != nil {
 		return nil, fmt.Errorf("gossip on %s: %w", config.BindAddr, err)
 	}
@@ -118,18 +120,21 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	return c, nil
 }
 
-func createMemberlist(c *memberlist.Config, httpAnswer []byte) (*memberlist.Memberlist, error) {
-	if c.BindPort == 0 { // only memberlist's own transport looks for a port that is free for both TCP and UDP
+func (g *Gossip) createMemberlist(c *memberlist.Config) (list *memberlist.Memberlist, err error) {
+	switch {
+	case g.deps.Transport != nil:
+		c.Transport, err = g.deps.Transport(g.config.BindAddr)
+	case c.BindPort == 0: // only memberlist's own transport looks for a port that is free for both TCP and UDP
 		return memberlist.Create(c)
+	default:
+		c.Transport, err = openPort(c, g.config.HTTPAnswer)
 	}
-	port, err := openPort(c, httpAnswer)
 	if err != nil {
 		return nil, err
 	}
-	c.Transport = port
-	list, err := memberlist.Create(c)
+	list, err = memberlist.Create(c)
 	if err != nil {
-		return nil, errors.Join(err, port.Shutdown())
+		return nil, errors.Join(err, c.Transport.Shutdown())
 	}
 	return list, nil
 }
