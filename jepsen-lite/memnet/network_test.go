@@ -135,7 +135,7 @@ func TestEnds(t *testing.T) {
 // A killed program goes on beside its successor, and must not be heard.
 func TestOnlyTheNewestProcessOfAHostIsOnTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := New()
+		n := memnet.New()
 		server, err := n.Start("192.0.2.1").Listen("tcp", "192.0.2.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -157,7 +157,7 @@ func TestOnlyTheNewestProcessOfAHostIsOnTheNetwork(t *testing.T) {
 
 func TestAHostWithoutPowerResetsItsConnectionsOnlyWhenItStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := New()
+		n := memnet.New()
 		if _, err := n.Start("192.0.2.1").Listen("tcp", "192.0.2.1:80"); err != nil {
 			t.Fatal(err)
 		}
@@ -177,7 +177,7 @@ func TestAHostWithoutPowerResetsItsConnectionsOnlyWhenItStarts(t *testing.T) {
 
 func TestAOneWayCutDropsDatagramsInOneDirection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := New()
+		n := memnet.New()
 		a, errA := n.Start("192.0.2.1").Gossip("192.0.2.1:7402")
 		b, errB := n.Start("192.0.2.2").Gossip("192.0.2.2:7402")
 		if err := errors.Join(errA, errB); err != nil {
