@@ -15,6 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/node/internal/resources"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // harmlessSettings are the text fields of Config that a support bundle shows. Of any other it says only whether it is
@@ -97,10 +98,12 @@ func (n *Node) checkResources(c *carillonv1.NodeCheckup) {
 	c.MemoryLimitSource = string(usage.Limit.Source)
 	c.MemoryLow = usage.Level >= memory.Low
 
-	disk := n.resources.Disk()
-	c.DiskFreeBytes = disk.FreeBytes
-	c.DiskReserveBytes = disk.ReserveBytes
-	c.VolatileFileSystem = resources.VolatileFileSystem(n.config.Dir)
+	space := n.resources.Disk()
+	c.DiskFreeBytes = space.FreeBytes
+	c.DiskReserveBytes = space.ReserveBytes
+	if n.dataDir.FS() == disk.OS {
+		c.VolatileFileSystem = resources.VolatileFileSystem(n.config.Dir)
+	}
 
 	flushes := n.replicas.Totals().LogAppends
 	c.Flushes = int64(flushes.Count)

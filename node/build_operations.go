@@ -28,6 +28,7 @@ func (n *Node) buildResources() {
 				log.Reclaim()
 			}
 		},
+		Disk:                 n.dataDir.FS(),
 		DiskSpace:            n.deps.DiskSpace,
 		MemoryInUse:          n.deps.MemoryInUse,
 		MemoryOutsideRuntime: func() int64 { return n.farTimers.CacheOutsideHeap() }, // that is built later

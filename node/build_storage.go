@@ -13,13 +13,14 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
 // openDataDir locks the data directory, checks it against the config, and opens the store of the Raft logs.
 func (n *Node) openDataDir() error {
 	var err error
-	n.dataDir, err = datadir.Open(n.config.Dir, n.config.ID)
+	n.dataDir, err = datadir.Open(cmp.Or(n.deps.Disk, disk.OS), n.config.Dir, n.config.ID)
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (n *Node) openDataDir() error {
 	if err != nil {
 		return err
 	}
-	if err := n.dataDir.OpenLog(n.config.LogStore, n.log); err != nil {
+	if err := n.dataDir.OpenLog(datadir.LogConfig{Store: n.config.LogStore}, n.log); err != nil {
 		return err
 	}
 	if stored := n.dataDir.Record(); stored.ClusterID != "" {
@@ -54,6 +55,7 @@ func (n *Node) buildFarTimers() {
 		Shards: n.shardStatuses,
 		// Timers that stay on disk are late, so only the last stage before the kernel kills the process slows the loader.
 		MayLoad:   func() bool { return n.resources.Memory().Level < memory.Critical },
+		Disk:      n.dataDir.FS(),
 		Now:       n.now,
 		Monotonic: n.mono,
 		Logger:    n.log,

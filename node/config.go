@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Limits of a node's configuration and of a cluster.
@@ -186,7 +187,10 @@ type Deps struct {
 	Listen func(network, addr string) (net.Listener, error)
 	// FirstToken is told the secret of the cluster's first token, if this node has made it.
 	FirstToken func(secret string)
-	// DiskSpace measures the file system of a directory, in bytes. Default: what the system says.
+	// Disk is the file system that has Config.Dir. Default disk.OS. Any other needs the segment log, which then keeps the
+	// metadata group's log too. On such a file system the directory is not locked, and a copy of it is not recognized.
+	Disk disk.FS
+	// DiskSpace measures the file system of a directory, in bytes. Default: what Disk says.
 	DiskSpace func(dir string) (free, size int64, err error)
 	// Dial connects to the peer port of another node. Default: TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)

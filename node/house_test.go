@@ -22,9 +22,9 @@ import (
 
 const module = "github.com/carillon-timers/carillon"
 
-// shared are the module's one back-off and its one way to make files durable. They import nothing of ours, and every
+// shared are the module's one back-off and its one way to the file system. They import nothing of ours, and every
 // package may import them.
-var shared = []string{"wheel/backoff", "shard/fsync"}
+var shared = []string{"wheel/backoff", "shard/disk"}
 
 // cli is the parent of the command's packages.
 const cli = "cmd/carillon/internal/"
@@ -176,7 +176,7 @@ var mayImport = map[string][]string{
 	"shard/group":              {"shard/executor"}, // the executor for its histograms
 	"shard/coldstore":          {"raftfsm/cold", "shard/pace"},
 	"shard/segment":            {},
-	"shard/fsync":              {},
+	"shard/disk":               {},
 	"shard/recur":              {"proto/input"}, // "@every 1d"
 	"shard/ring":               {"proto/carillon/v1"},
 	"shard/executor":           {"raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // storage is a flat set of named files.
@@ -72,7 +72,7 @@ type Backup struct {
 const nameTime = "20060102T150405.000Z"
 
 var backupNames = regexp.MustCompile(
-	`^carillon-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})(-partial)?\.backup(\.age)?(` + regexp.QuoteMeta(fsync.PartSuffix) + `\d+)?$`)
+	`^carillon-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})(-partial)?\.backup(\.age)?(` + regexp.QuoteMeta(disk.PartSuffix) + `\d+)?$`)
 
 // Name is the name under which the backup is saved. Names sort by time.
 func (b Backup) Name() string {

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // directory is the storage at a path.
@@ -23,7 +23,7 @@ func (d directory) split() (parent directory, name string) {
 
 // put writes a file that only its owner can read. The file gets its name once it has been flushed and checked.
 func (d directory) put(_ context.Context, name string, write func(io.Writer) error, check func(io.Reader) error) error {
-	return fsync.Replace(d.locationOf(name), func(file *os.File) error {
+	return disk.Replace(d.locationOf(name), func(file *os.File) error {
 		if err := write(file); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (d directory) remove(_ context.Context, name string) error {
 // MakeDirectory creates the archive if it is a directory that does not exist. A bucket is never created.
 func (a *Archive) MakeDirectory() error {
 	if path, ok := a.storage.(directory); ok {
-		return fsync.MkdirAll(string(path), 0o700)
+		return disk.MkdirAll(disk.OS, string(path), 0o700)
 	}
 	return nil
 }

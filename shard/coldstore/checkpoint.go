@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
@@ -49,21 +49,20 @@ func (s *store) Checkpoint(dir string) error {
 	s.checkpointMu.Lock()
 	defer s.checkpointMu.Unlock()
 
-	disk := s.files.disk
-	if _, err := disk.Stat(dir); err == nil {
+	if _, err := s.files.disk.Stat(dir); err == nil {
 		return fmt.Errorf("make checkpoint %s: %w", dir, fs.ErrExist)
 	}
 	err := s.health.classify(s.writeCheckpoint(dir))
 	if err != nil {
-		_ = disk.RemoveAll(dir)
+		_ = s.files.disk.RemoveAll(dir)
 		return fmt.Errorf("make checkpoint %s: %w", dir, err)
 	}
 	return nil
 }
 
 func (s *store) writeCheckpoint(dir string) error {
-	disk, memory := s.files.disk, s.files.FS
-	if err := fsync.MkdirAll(dir, dirMode); err != nil {
+	memory := s.files.FS
+	if err := disk.MkdirAll(s.owner.fsys, dir, dirMode); err != nil {
 		return err
 	}
 	s.files.checkpoint = &checkpoint{dir: dir, tables: map[string]int64{}}
@@ -91,10 +90,10 @@ func (s *store) writeCheckpoint(dir string) error {
 		return err
 	}
 	file := append(checksumLine(body), body...)
-	if err := writeFile(disk, filepath.Join(dir, catalogName), bytes.NewReader(file)); err != nil {
+	if err := writeFile(s.files.disk, filepath.Join(dir, catalogName), bytes.NewReader(file)); err != nil {
 		return err
 	}
-	return fsync.Dir(dir)
+	return s.owner.fsys.SyncDir(dir)
 }
 
 // readCheckpointed returns the content of a small file in Pebble's checkpoint.

@@ -27,7 +27,7 @@ const tableSuffix = ".sst"
 type files struct {
 	vfs.FS // the memory
 
-	disk   vfs.FS
+	disk   fileSystem
 	dir    string // of the tables, on disk
 	health *health
 	// discarded fails further writes, so that a closing store need not wait for the end of a compaction.
@@ -44,7 +44,7 @@ type files struct {
 	total int64
 }
 
-func newFiles(disk vfs.FS, dir string, health *health) *files {
+func newFiles(disk fileSystem, dir string, health *health) *files {
 	return &files{FS: vfs.NewMem(), disk: disk, dir: dir, health: health, sizes: map[string]int64{}}
 }
 
@@ -188,7 +188,7 @@ func (f *files) linkOrCopy(from, to string, size int64) error {
 }
 
 // writeFile writes and syncs a new file, or leaves none.
-func writeFile(fs vfs.FS, name string, content io.Reader) error {
+func writeFile(fs fileSystem, name string, content io.Reader) error {
 	file, err := fs.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func writeFile(fs vfs.FS, name string, content io.Reader) error {
 	return err
 }
 
-func readFile(fs vfs.FS, name string) ([]byte, error) {
+func readFile(fs fileSystem, name string) ([]byte, error) {
 	file, err := fs.Open(name)
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // faults stands before the real disk. Its hook sees each operation first, and fails it by returning an error.
@@ -43,11 +44,11 @@ func newStores(t testing.TB) (*Stores, *faults) {
 }
 
 func newStoresWith(t testing.TB, cache *Cache) (*Stores, *faults) {
-	stores := New(filepath.Join(t.TempDir(), "cold"), cache, nil)
-	disk := &faults{}
-	stores.disk = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(disk.inject))
+	stores := New(disk.OS, filepath.Join(t.TempDir(), "cold"), cache, nil)
+	hooks := &faults{}
+	stores.disk = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(hooks.inject))
 	t.Cleanup(stores.Close)
-	return stores, disk
+	return stores, hooks
 }
 
 func noRest() {}

@@ -11,9 +11,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const dirMode = 0o700
@@ -23,7 +22,9 @@ type Stores struct {
 	dir    string
 	cache  *Cache
 	logger *slog.Logger
-	disk   vfs.FS
+	// fsys makes names durable. All else goes through disk, which is the same file system in the form that Pebble needs.
+	fsys disk.FS
+	disk fileSystem
 	// busy counts the stores that are not gone yet, and the goroutines that clean up.
 	busy sync.WaitGroup
 
@@ -34,11 +35,11 @@ type Stores struct {
 }
 
 // New returns the stores in dir, which belongs to them alone. It does not touch the disk. The logger may be nil.
-func New(dir string, cache *Cache, logger *slog.Logger) *Stores {
+func New(fsys disk.FS, dir string, cache *Cache, logger *slog.Logger) *Stores {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	return &Stores{dir: dir, cache: cache, logger: logger, disk: vfs.Default, stores: map[string]*store{}}
+	return &Stores{dir: dir, cache: cache, logger: logger, fsys: fsys, disk: forPebble(fsys), stores: map[string]*store{}}
 }
 
 // Create implements cold.Stores.

@@ -1,7 +1,16 @@
-// Package disk is the file system under a node's data directory.
+// Package disk is the file system under a node's data directory, and makes directories and replaces files on it so that
+// they survive a power cut.
 //
 // Everything that a node stores goes through FS, so that a simulation can put a disk in its place that loses what was
 // not flushed.
+//
+// A flush of a file covers its content, but not its name. A name that was made, changed or removed is durable only
+// after its directory has been flushed. Common file systems often hide a missing flush, so no test of theirs would find
+// one. Therefore the product creates directories and renames files only with the functions of this package, which
+// node/house_files_test.go enforces.
+//
+// A process that is killed between a change and its flush leaves a name that the next process sees, and that a power
+// cut can still take away. So whoever opens a directory calls MkdirAll, even if the directory exists.
 package disk
 
 import (

@@ -8,11 +8,10 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // A state that is too large to be written again for each snapshot keeps most of itself in files that never change, and
@@ -45,7 +44,7 @@ type Attached interface {
 // checked their names and sizes; "" if the snapshot has none.
 func AttachedDirOf(statePath string) (string, error) {
 	snapshotDir := filepath.Dir(statePath)
-	files, err := checkAttached(snapshotDir)
+	files, err := checkAttached(disk.OS, snapshotDir)
 	if err != nil || len(files) == 0 {
 		return "", err
 	}
@@ -114,19 +113,19 @@ func isPlainName(name string) bool {
 }
 
 // attach has a snapshot attach its files in a snapshot's directory, and records them.
-func attach(a Attacher, snapshotDir string) (fileList, error) {
+func attach(fsys disk.FS, a Attacher, snapshotDir string) (fileList, error) {
 	dir := filepath.Join(snapshotDir, attachedDir)
 	if err := a.Attach(dir); err != nil {
 		return nil, err
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := fsys.ReadDir(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err != nil:
 		return nil, err
 	case len(entries) == 0:
-		return nil, os.Remove(dir)
+		return nil, fsys.Remove(dir)
 	}
 	list := make(fileList, len(entries))
 	for i, entry := range entries {
@@ -142,27 +141,27 @@ func attach(a Attacher, snapshotDir string) (fileList, error) {
 	if err := list.validate(); err != nil {
 		return nil, err
 	}
-	return list, writeList(snapshotDir, list)
+	return list, writeList(fsys, snapshotDir, list)
 }
 
 // writeList makes the list durable, and the names of the files, which are all there.
-func writeList(snapshotDir string, list fileList) error {
+func writeList(fsys disk.FS, snapshotDir string, list fileList) error {
 	raw := list.encode()
 	if len(raw) > maxListBytes {
 		return fmt.Errorf("the list of %d attached files has %d bytes: expected at most %d",
 			len(list), len(raw), maxListBytes)
 	}
-	if err := fsync.Dir(filepath.Join(snapshotDir, attachedDir)); err != nil {
+	if err := fsys.SyncDir(filepath.Join(snapshotDir, attachedDir)); err != nil {
 		return err
 	}
-	return fsync.WriteFile(filepath.Join(snapshotDir, listFile), raw, 0o666)
+	return disk.WriteFile(fsys, filepath.Join(snapshotDir, listFile), raw, 0o666)
 }
 
 // readList returns the files that a snapshot should have; nil if it has none.
-func readList(snapshotDir string) (fileList, error) {
-	raw, err := os.ReadFile(filepath.Join(snapshotDir, listFile))
+func readList(fsys disk.FS, snapshotDir string) (fileList, error) {
+	raw, err := disk.ReadFile(fsys, filepath.Join(snapshotDir, listFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(filepath.Join(snapshotDir, attachedDir)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := fsys.Stat(filepath.Join(snapshotDir, attachedDir)); errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
 		}
 	}
@@ -173,13 +172,13 @@ func readList(snapshotDir string) (fileList, error) {
 }
 
 // checkAttached is readList, but fails if a file is missing or has another size.
-func checkAttached(snapshotDir string) (fileList, error) {
-	list, err := readList(snapshotDir)
+func checkAttached(fsys disk.FS, snapshotDir string) (fileList, error) {
+	list, err := readList(fsys, snapshotDir)
 	if err != nil {
 		return nil, err
 	}
 	for _, file := range list {
-		info, err := os.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
+		info, err := fsys.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
 		if err != nil {
 			return nil, err
 		}

@@ -33,14 +33,14 @@ var errStopping = errors.New("the replica stops")
 // deleteChunk is how many entries are cut from the head of the log in one transaction; appends pass between them.
 const deleteChunk = 512
 
-// disk stands between Raft and its log: the first write that fails, or does not end in time, is the last, and all are
-// timed. Reads pass through, and their errors are left as they are: Raft compares them as text.
+// guardedLog stands between Raft and its log: the first write that fails, or does not end in time, is the last, and all
+// are timed. Reads pass through, and their errors are left as they are: Raft compares them as text.
 //
 // What a leader appends is early, if the log can begin a write: Raft is told that it is stored, sends it while it is
 // flushed here, and counts it for a majority too early. Nobody may act on that: an entry is applied, and called
 // committed to others, once it is flushed here, too. All other writes wait for the early ones, so this replica answers
 // and asks nobody in another term before they are flushed.
-type disk struct {
+type guardedLog struct {
 	raft.LogStore
 	raft.StableStore
 	// These are set before sharing.
@@ -91,8 +91,8 @@ type DiskStats struct {
 	Broken error
 }
 
-func newDisk(s *Stores, now func() time.Time, failed func(error)) *disk {
-	d := &disk{
+func newDisk(s *Stores, now func() time.Time, failed func(error)) *guardedLog {
+	d := &guardedLog{
 		LogStore:    s.Log,
 		StableStore: s.Stable,
 		now:         now,
@@ -104,7 +104,7 @@ func newDisk(s *Stores, now func() time.Time, failed func(error)) *disk {
 	return d
 }
 
-func (d *disk) begin(w *write) error {
+func (d *guardedLog) begin(w *write) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w.start, w.ended = d.now(), make(chan struct{})
@@ -113,7 +113,7 @@ func (d *disk) begin(w *write) error {
 }
 
 // end takes the outcome of a write.
-func (d *disk) end(w *write, err error) error {
+func (d *guardedLog) end(w *write, err error) error {
 	w.times.Observe(d.now().Sub(w.start).Microseconds())
 	if err != nil {
 		err = d.fail(w.op, err)
@@ -131,7 +131,7 @@ func (d *disk) end(w *write, err error) error {
 
 // write does a write and waits for it, behind the early ones: behind one that has failed nothing may follow, or there
 // were a gap.
-func (d *disk) write(op string, times *executor.Histogram, do func() error) error {
+func (d *guardedLog) write(op string, times *executor.Histogram, do func() error) error {
 	if err := d.flushed(math.MaxUint64, nil); err != nil {
 		return err
 	}
@@ -144,14 +144,14 @@ func (d *disk) write(op string, times *executor.Histogram, do func() error) erro
 }
 
 // sound says why nothing may be written any more; nil if it may.
-func (d *disk) sound() error {
+func (d *guardedLog) sound() error {
 	if broken := d.broken.Load(); broken != nil {
 		return broken
 	}
 	return nil
 }
 
-func (d *disk) fail(op string, cause error) error {
+func (d *guardedLog) fail(op string, cause error) error {
 	err := &DiskError{op, cause}
 	if d.broken.CompareAndSwap(nil, err) {
 		close(d.dead)
@@ -161,10 +161,10 @@ func (d *disk) fail(op string, cause error) error {
 }
 
 // StoreLog implements raft.LogStore.
-func (d *disk) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }
+func (d *guardedLog) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }
 
 // StoreLogs implements raft.LogStore.
-func (d *disk) StoreLogs(entries []*raft.Log) error {
+func (d *guardedLog) StoreLogs(entries []*raft.Log) error {
 	for _, entry := range entries {
 		d.bytes.Add(uint64(len(entry.Data)))
 	}
@@ -189,7 +189,7 @@ func (d *disk) StoreLogs(entries []*raft.Log) error {
 
 // closeGap removes what lies before a gap that the next entry would leave, as the first does behind a snapshot that was
 // installed. It may never have been committed, and Raft v1.8.0 sends it, as committed, to a replica that has nothing.
-func (d *disk) closeGap(next uint64) error {
+func (d *guardedLog) closeGap(next uint64) error {
 	last, err := d.LogStore.LastIndex()
 	if err != nil || last == 0 || next <= last+1 {
 		return err
@@ -204,7 +204,7 @@ func (d *disk) closeGap(next uint64) error {
 // mayBeEarly says that these entries are a leader's own: a follower's must be flushed before it answers, and what Raft
 // itself puts into the log (configurations, the first entry of a term) acts as soon as it is committed. Raft's loop
 // alone writes entries and changes the state, so the state cannot change meanwhile.
-func (d *disk) mayBeEarly(entries []*raft.Log) bool {
+func (d *guardedLog) mayBeEarly(entries []*raft.Log) bool {
 	return d.log != nil && d.leads != nil && d.leads() && onlyCommands(entries)
 }
 
@@ -214,7 +214,7 @@ func onlyCommands(entries []*raft.Log) bool {
 }
 
 // flushed waits until the early writes up to an entry are flushed, or never will be, or until quit is closed.
-func (d *disk) flushed(index uint64, quit <-chan struct{}) error {
+func (d *guardedLog) flushed(index uint64, quit <-chan struct{}) error {
 	var last *write
 	d.mu.Lock()
 	for _, w := range d.writes {
@@ -236,7 +236,7 @@ func (d *disk) flushed(index uint64, quit <-chan struct{}) error {
 }
 
 // bound is the last entry before all that is not flushed here.
-func (d *disk) bound() uint64 {
+func (d *guardedLog) bound() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, w := range d.writes {
@@ -249,7 +249,7 @@ func (d *disk) bound() uint64 {
 
 // GetLog implements raft.LogStore. What is not flushed, or never will be, comes from memory: Raft panics if an entry
 // that it counts as stored cannot be read.
-func (d *disk) GetLog(index uint64, entry *raft.Log) error {
+func (d *guardedLog) GetLog(index uint64, entry *raft.Log) error {
 	d.mu.Lock()
 	for _, w := range d.writes {
 		if len(w.entries) > 0 && index >= w.entries[0].Index && index-w.entries[0].Index < uint64(len(w.entries)) {
@@ -264,7 +264,7 @@ func (d *disk) GetLog(index uint64, entry *raft.Log) error {
 
 // DeleteRange implements raft.LogStore. The head of the log is cut in chunks, upwards, so that a crash leaves no gap
 // and appends wait for a chunk only. The tail is cut at once.
-func (d *disk) DeleteRange(first, last uint64) error {
+func (d *guardedLog) DeleteRange(first, last uint64) error {
 	end, err := d.LogStore.LastIndex()
 	if err != nil {
 		return err
@@ -277,12 +277,12 @@ func (d *disk) DeleteRange(first, last uint64) error {
 	return d.deleteRange(first, last)
 }
 
-func (d *disk) deleteRange(first, last uint64) error {
+func (d *guardedLog) deleteRange(first, last uint64) error {
 	return d.write("delete", &d.deletes, func() error { return d.LogStore.DeleteRange(first, last) })
 }
 
 // Set implements raft.StableStore.
-func (d *disk) Set(key, value []byte) error {
+func (d *guardedLog) Set(key, value []byte) error {
 	if d.barred != nil && d.running.Load() && string(key) == candidateKey {
 		if err := d.barred(string(value)); err != nil {
 			return err
@@ -296,7 +296,7 @@ func (d *disk) Set(key, value []byte) error {
 // the first error no vote and no entry can be written, so none is promised. That it has entries which it sent unflushed
 // in an older term a replica may say even then; no leader counts those for a majority, only with an entry of its own
 // term behind them.
-func (d *disk) SetUint64(key []byte, value uint64) error {
+func (d *guardedLog) SetUint64(key []byte, value uint64) error {
 	err := d.write("vote", &d.votes, func() error { return d.StableStore.SetUint64(key, value) })
 	if err != nil && string(key) == termKey && d.running.Load() {
 		<-d.quit
@@ -306,7 +306,7 @@ func (d *disk) SetUint64(key []byte, value uint64) error {
 }
 
 // writing is how long the oldest write under way has taken; 0 if there is none. Beyond the limit it has failed.
-func (d *disk) writing(limit time.Duration) time.Duration {
+func (d *guardedLog) writing(limit time.Duration) time.Duration {
 	d.mu.Lock()
 	var oldest *write
 	if len(d.writes) > 0 {
@@ -324,7 +324,7 @@ func (d *disk) writing(limit time.Duration) time.Duration {
 }
 
 // wait waits until all writes under way have ended.
-func (d *disk) wait() {
+func (d *guardedLog) wait() {
 	d.mu.Lock()
 	writes := slices.Clone(d.writes)
 	d.mu.Unlock()
@@ -333,7 +333,7 @@ func (d *disk) wait() {
 	}
 }
 
-func (d *disk) stats() DiskStats {
+func (d *guardedLog) stats() DiskStats {
 	return DiskStats{
 		Appends: d.appends.Snapshot(), Votes: d.votes.Snapshot(), Deletes: d.deletes.Snapshot(),
 		Bytes: d.bytes.Load(), Writing: d.writing(math.MaxInt64), Broken: d.sound(),

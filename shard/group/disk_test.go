@@ -95,7 +95,7 @@ func (l *begunLog) Begin(_ []*raft.Log, _ func() error, done func(error)) error 
 	return nil
 }
 
-func newEarlyDisk(log *begunLog, failed func(error)) *disk {
+func newEarlyDisk(log *begunLog, failed func(error)) *guardedLog {
 	d := newDisk(&Stores{Log: log, Stable: log}, time.Now, failed)
 	d.leads = func() bool { return true }
 	return d

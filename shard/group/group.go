@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Machine is what a group replicates: C are its commands, R what each of them comes to.
@@ -73,6 +75,8 @@ type Deps struct {
 	Transport raft.Transport
 	// Stores replace the files under Config.Dir, but for the snapshots if it has none.
 	Stores *Stores
+	// Disk has Config.Dir. Default disk.OS. Any other needs Stores, because bbolt opens its file by itself.
+	Disk disk.FS
 	// Now is the wall clock, Monotonic is read for leases, waits and figures; its times must carry a monotonic reading.
 	// Default time.Now.
 	Now, Monotonic func() time.Time
@@ -95,6 +99,9 @@ type Deps struct {
 
 // SetDefaults fills in what is not given and has a default.
 func (d *Deps) SetDefaults() {
+	if d.Disk == nil {
+		d.Disk = disk.OS
+	}
 	if d.Now == nil {
 		d.Now = time.Now
 	}
@@ -124,7 +131,7 @@ type replica struct {
 	incarnation uint64
 	stores      *Stores
 	state       State
-	disk        *disk
+	disk        *guardedLog
 	transport   *contactTransport
 	lease       *lease
 	ranking     ranking
@@ -179,7 +186,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		return nil, fmt.Errorf("a transport with pre-vote is needed")
 	}
 	d.SetDefaults()
-	stores, err := openStores(c, d.Stores, newRaftLogger(d.Logger))
+	stores, err := openStores(d.Disk, c, d.Stores)
 	if err != nil {
 		return nil, err
 	}

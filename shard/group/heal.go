@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // A replica whose snapshots are damaged has its log, its term and its vote. It needs no more than the snapshot of
@@ -66,7 +65,7 @@ func (w wanted) Read(b []byte) (int, error) {
 // ReceiveSnapshot waits until a snapshot has come over the transport, and puts it in the place of the damaged ones in
 // the directory of a replica that is not open, which are kept beside without their attached files.
 // It returns the context's error if none comes, and closes the transport, if it can be closed.
-func ReceiveSnapshot(ctx context.Context, dir string, t raft.Transport, logger *slog.Logger) error {
+func ReceiveSnapshot(ctx context.Context, fsys disk.FS, dir string, t raft.Transport, logger *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if closer, ok := t.(raft.WithClose); ok {
@@ -80,7 +79,7 @@ func ReceiveSnapshot(ctx context.Context, dir string, t raft.Transport, logger *
 				rpc.Respond(nil, errReceiving)
 				continue
 			}
-			err := storeSnapshot(dir, t, request, rpc.Reader, logger)
+			err := storeSnapshot(fsys, dir, t, request, rpc.Reader, logger)
 			rpc.Respond(&raft.InstallSnapshotResponse{Success: err == nil}, err)
 			if err == nil {
 				return nil
@@ -96,39 +95,41 @@ func ReceiveSnapshot(ctx context.Context, dir string, t raft.Transport, logger *
 }
 
 func storeSnapshot(
-	dir string, t raft.Transport, request *raft.InstallSnapshotRequest, content io.Reader, logger *slog.Logger,
+	fsys disk.FS, dir string, t raft.Transport, request *raft.InstallSnapshotRequest, content io.Reader,
+	logger *slog.Logger,
 ) error {
 	// In a directory of its own: beside damaged ones that claim to be newer it would not be kept.
 	snapshotDir, received := filepath.Join(dir, snapshotsDir), filepath.Join(dir, receivedDir)
-	if err := os.RemoveAll(received); err != nil {
+	if err := disk.RemoveAll(fsys, received); err != nil {
 		return err
 	}
-	store, err := OpenSnapshots(received, 1, nil, newRaftLogger(logger))
+	store, err := openSnapshots(fsys, received, 1, nil)
 	if err != nil {
 		return err
 	}
-	store.(*snapshotFiles).stepLog = stepLog{logger}
+	store.stepLog = stepLog{logger}
 	sink, err := store.Create(request.SnapshotVersion, request.LastLogIndex, request.LastLogTerm,
 		raft.DecodeConfiguration(request.Configuration), request.ConfigurationIndex, t)
 	if err != nil {
 		return err
 	}
 	if n, err := io.Copy(sink, content); err != nil || n != request.Size {
-		return errors.Join(fmt.Errorf("received %d of %d bytes", n, request.Size), err, sink.Cancel(), os.RemoveAll(received))
+		short := fmt.Errorf("received %d of %d bytes", n, request.Size)
+		return errors.Join(short, err, sink.Cancel(), disk.RemoveAll(fsys, received))
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
 	err = errors.Join(
-		os.RemoveAll(snapshotDir+damagedSuffix),
-		fsync.Rename(snapshotDir, snapshotDir+damagedSuffix),
-		fsync.Rename(filepath.Join(received, snapshotsDir), snapshotDir),
-		os.Remove(received),
+		disk.RemoveAll(fsys, snapshotDir+damagedSuffix),
+		disk.Rename(fsys, snapshotDir, snapshotDir+damagedSuffix),
+		disk.Rename(fsys, filepath.Join(received, snapshotsDir), snapshotDir),
+		fsys.Remove(received),
 	)
 	if err != nil {
 		return err
 	}
-	if err := stripDamaged(dir); err != nil { // no reason for another transfer: the next start tries again
+	if err := stripDamaged(fsys, dir); err != nil { // no reason for another transfer: the next start tries again
 		logger.Warn("failed to remove the files of damaged snapshots", "error", err)
 	}
 	return nil
@@ -136,13 +137,13 @@ func storeSnapshot(
 
 // stripDamaged removes the attached files of the snapshots that were put aside in a replica's directory. They may be
 // half of the disk.
-func stripDamaged(dir string) error {
+func stripDamaged(fsys disk.FS, dir string) error {
 	aside := filepath.Join(dir, snapshotsDir+damagedSuffix)
-	entries, _ := os.ReadDir(aside) // mostly there is none
+	entries, _ := fsys.ReadDir(aside) // mostly there is none
 	var err error
 	for _, entry := range entries {
 		if entry.IsDir() {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(aside, entry.Name(), attachedDir)))
+			err = errors.Join(err, disk.RemoveAll(fsys, filepath.Join(aside, entry.Name(), attachedDir)))
 		}
 	}
 	return err

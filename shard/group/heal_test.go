@@ -12,9 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
-	"github.com/carillon-timers/carillon/transport/peer"
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
+	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/transport/peer"
 )
 
 // A snapshot that comes cut off is not taken for one, and the next is waited for; what Raft asks meanwhile is refused. The damaged ones
@@ -29,7 +31,9 @@ func TestReceiveSnapshot(t *testing.T) {
 	from, sender := raft.NewInmemTransport("from")
 	sender.Connect(to, receiver)
 	received := make(chan error, 1)
-	go func() { received <- ReceiveSnapshot(t.Context(), dir, receiver, slog.New(slog.DiscardHandler)) }()
+	go func() {
+		received <- ReceiveSnapshot(t.Context(), disk.OS, dir, receiver, slog.New(slog.DiscardHandler))
+	}()
 
 	if err := sender.AppendEntries("to", to, &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}); !errors.Is(err, errReceiving) {
 		t.Errorf("an append: %v", err)
@@ -50,7 +54,7 @@ func TestReceiveSnapshot(t *testing.T) {
 	if err := <-received; err != nil {
 		t.Fatal(err)
 	}
-	store, err := OpenSnapshots(dir, 2, nil, newRaftLogger(slog.New(slog.DiscardHandler)))
+	store, err := openSnapshots(disk.OS, dir, 2, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +107,7 @@ func TestReceiveSnapshotEndsWithItsContext(t *testing.T) {
 				Configuration: raft.EncodeConfiguration(raft.Configuration{})}, &raft.InstallSnapshotResponse{}, content)
 		}()
 		start := time.Now()
-		err := ReceiveSnapshot(ctx, dir, to, slog.New(slog.DiscardHandler))
+		err := ReceiveSnapshot(ctx, disk.OS, dir, to, slog.New(slog.DiscardHandler))
 		if took := time.Since(start); took != time.Second || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%v after %v", err, took)
 		}
@@ -124,7 +128,9 @@ func TestAttachedFilesHeal(t *testing.T) {
 		_, n.transport = raft.NewInmemTransport(raft.ServerAddress(n.id))
 		c.heal()
 		received := make(chan error, 1)
-		go func() { received <- ReceiveSnapshot(t.Context(), dir, n.transport, slog.New(slog.DiscardHandler)) }()
+		go func() {
+			received <- ReceiveSnapshot(t.Context(), disk.OS, dir, n.transport, slog.New(slog.DiscardHandler))
+		}()
 		if err := leader.group.SendSnapshot(t.Context(), n.id); err != nil {
 			t.Fatal(err)
 		}

@@ -112,7 +112,7 @@ func (f *fsm) restore(state io.Reader, opened *openSnapshot) error {
 			return fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
-		attached = attachmentOf(opened.dir(), opened.files)
+		attached = attachmentOf(f.r.d.Disk, opened.dir(), opened.files)
 		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
 	}
 	f.r.applied.Store(index)

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
@@ -17,8 +20,6 @@ const (
 	persistPiece = 128 << 10
 	// persistAhead is how much of its rests a snapshot may make up for.
 	persistAhead = 50 * time.Millisecond
-	// persistFlush is how much is written between flushes: a flush of all at the end would hold up those of the log.
-	persistFlush = 4 << 20
 	// persistHaste is how many times faster than its rate a snapshot is written at most, while the log outgrows its
 	// threshold.
 	persistHaste = 4
@@ -39,12 +40,6 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 		return fmt.Errorf("attach files: %w", err)
 	}
 	w := &paced{w: sink, stop: p.r.stopping, rate: p.r.c.SnapshotRate, haste: p.r.snapshots.haste}
-	// Raft's store has the file open, too, but does not flush it before the end. In tests there is none.
-	file, err := os.OpenFile(filepath.Join(p.r.c.Dir, snapshotsDir, sink.ID()+tmpSuffix, stateFile), os.O_WRONLY, 0)
-	if err == nil {
-		defer file.Close()
-		w.file = file
-	}
 	n, err := p.WriteTo(w)
 	if err != nil {
 		return err
@@ -58,24 +53,25 @@ func (p *persisting) attach(sink raft.SnapshotSink) (attachment, error) {
 	if !ok {
 		return attachment{}, nil
 	}
+	fsys := p.r.d.Disk
 	if own, ok := sink.(*fileSink); ok {
-		files, err := attach(attacher, own.dir)
+		files, err := attach(fsys, attacher, own.dir)
 		if err != nil || len(files) == 0 {
 			return attachment{}, err
 		}
 		own.s.step("attached")
-		return attachmentOf(own.dir, files), nil
+		return attachmentOf(fsys, own.dir, files), nil
 	}
 	// Another store has no place for files, and a snapshot without them would lose what they hold.
-	scratch, err := os.MkdirTemp("", "carillon-snapshot-")
-	if err != nil {
+	scratch := filepath.Join(os.TempDir(), "carillon-snapshot-"+rand.Text())
+	if err := disk.MkdirAll(fsys, scratch, 0o700); err != nil {
 		return attachment{}, err
 	}
-	files, err := attach(attacher, scratch)
+	files, err := attach(fsys, attacher, scratch)
 	if len(files) > 0 {
 		err = fmt.Errorf("the store of snapshots is a %T: expected one that keeps files", p.r.stores.Snapshots)
 	}
-	return attachment{}, errors.Join(err, os.RemoveAll(scratch))
+	return attachment{}, errors.Join(err, disk.RemoveAll(fsys, scratch))
 }
 
 // paced writes at a bounded rate until the replica stops.
@@ -84,10 +80,8 @@ type paced struct {
 	stop  <-chan struct{}
 	rate  int64          // bytes a second
 	haste func() float64 // how many times the rate may be exceeded now
-	file  *os.File       // flushed now and then; may be nil
 
-	unflushed int
-	wait      time.Duration // for what was written
+	wait time.Duration // for what was written
 }
 
 // Rest gives the processor up for a moment, which counts as a wait for the next bytes. To yield within the process is
@@ -114,12 +108,7 @@ func (p *paced) Write(b []byte) (done int, err error) {
 		}
 		n, err := p.w.Write(b[done:min(done+persistPiece, len(b))])
 		done += n
-		p.unflushed += n
 		p.wait += time.Duration(float64(n) / (float64(p.rate) * p.haste()) * float64(time.Second))
-		if err == nil && p.file != nil && p.unflushed >= persistFlush {
-			p.unflushed = 0
-			err = p.file.Sync()
-		}
 		if err != nil {
 			return done, err
 		}

@@ -125,7 +125,7 @@ func (s *Stores) WithholdVotesThrough(term uint64, self string) error {
 // catches up it may pass a configuration in which it was the only voter, and asks nobody. The stores are those of
 // Files, and Raft must not run.
 func (s *Stores) WithholdOwnVote(self string, minimum LogPosition) {
-	s.Stable.(*disk).barred = func(candidate string) error {
+	s.Stable.(*guardedLog).barred = func(candidate string) error {
 		if candidate != self {
 			return nil
 		}

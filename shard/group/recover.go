@@ -2,17 +2,18 @@ package group
 
 import (
 	"errors"
-	"log/slog"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // ViewStores calls see with the stores of a replica that is not open: those that are given, else the files in its
 // directory.
-func ViewStores(dir string, given *Stores, logger *slog.Logger, see func(*Stores) error) error {
+func ViewStores(fsys disk.FS, dir string, given *Stores, see func(*Stores) error) error {
 	c := DefaultConfig()
 	c.Dir = dir
-	stores, err := openStores(c, given, newRaftLogger(logger))
+	stores, err := openStores(fsys, c, given)
 	if err != nil {
 		return err
 	}

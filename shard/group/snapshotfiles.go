@@ -1,49 +1,46 @@
 package group
 
 import (
+	"bufio"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"math"
-	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
-	// snapshotsDir is where Raft keeps the snapshots of a group; damagedSuffix is behind the name of a directory of
+	// snapshotsDir has the snapshots of a group; damagedSuffix is behind the name of a directory of
 	// damaged ones, receivedDir is where one is put that is on its way from another node.
 	snapshotsDir  = "snapshots"
 	damagedSuffix = ".damaged"
 	receivedDir   = "received"
-	// Raft writes metaFile and stateFile into a directory with tmpSuffix behind its name, which it takes away at the
-	// end.
+	// A snapshot is a directory with metaFile and stateFile. It has tmpSuffix behind its name until it is complete.
 	metaFile  = "meta.json"
 	stateFile = "state.bin"
 	tmpSuffix = ".tmp"
-	// sumFile lies beside metaFile and has its checksum: Raft has one of the state alone.
+	// sumFile lies beside metaFile and has its checksum: the one in metaFile covers the state alone.
 	sumFile = "meta.sum"
 )
 
 // castagnoli is the polynomial of the checksums.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// snapshotFiles is Raft's store of snapshots, but believes no meta.json whose checksum is wrong, or that says another
-// term or index than the name of its directory. A snapshot of a version that wrote no checksum is given one when it is
-// opened.
+// snapshotFiles keeps snapshots in the format of Raft's FileSnapshotStore, which cannot be given a disk.FS. It believes no
+// meta.json whose checksum is wrong, or that says another term or index than the name of its directory. A snapshot of a
+// version that wrote no checksum is given one when it is opened.
 type snapshotFiles struct {
 	stepLog
-	files  *raft.FileSnapshotStore
+	fsys   disk.FS
 	dir    string
 	retain int
 	// log is the group's; nil if it is not known.
@@ -58,10 +55,11 @@ type snapshotFiles struct {
 	obsolete map[string]bool
 }
 
-// OpenSnapshots opens the snapshots of a Raft group in a directory, of which so many are kept, and removes what a crash
+// openSnapshots opens the snapshots of a Raft group in a directory, of which so many are kept, and removes what a crash
 // has left over. log is the group's.
-func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logger) (raft.SnapshotStore, error) {
+func openSnapshots(fsys disk.FS, dir string, retain int, log raft.LogStore) (*snapshotFiles, error) {
 	s := &snapshotFiles{
+		fsys:      fsys,
 		dir:       filepath.Join(dir, snapshotsDir),
 		retain:    retain,
 		log:       log,
@@ -71,11 +69,10 @@ func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logge
 	}
 	err := s.tidy(dir)
 	if err == nil {
-		err = fsync.MkdirAll(s.dir, 0o755) // Raft would make it without a flush
+		err = disk.MkdirAll(fsys, s.dir, 0o755)
 	}
 	if err == nil {
-		// Raft gets no limit on how many to keep: it would count damaged ones among the newest.
-		s.files, err = raft.NewFileSnapshotStoreWithLogger(dir, math.MaxInt32, logger)
+		err = s.checkWritable()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
@@ -83,44 +80,54 @@ func OpenSnapshots(dir string, retain int, log raft.LogStore, logger hclog.Logge
 	return s, nil
 }
 
+// checkWritable finds a directory with wrong permissions at the start, and not when the log has grown.
+func (s *snapshotFiles) checkWritable() error {
+	path := filepath.Join(s.dir, "probe"+tmpSuffix)
+	probe, err := createFlushing(s.fsys, path, 0o666)
+	if err != nil {
+		return err
+	}
+	probe.abandon()
+	return s.fsys.Remove(path)
+}
+
 // tidy removes snapshots that were not finished. One that had come whole from another node when the damaged ones had
 // just been put aside takes their place.
 func (s *snapshotFiles) tidy(dir string) error {
 	received := filepath.Join(dir, receivedDir)
-	if _, err := os.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
-		err := fsync.Rename(filepath.Join(received, snapshotsDir), s.dir)
+	if _, err := s.fsys.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
+		err := disk.Rename(s.fsys, filepath.Join(received, snapshotsDir), s.dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	unfinished, err := filepath.Glob(filepath.Join(s.dir, "*"+tmpSuffix))
-	for _, path := range append(unfinished, received) {
-		err = errors.Join(err, os.RemoveAll(path))
+	err := errors.Join(disk.RemoveAll(s.fsys, received), stripDamaged(s.fsys, dir))
+	names, _ := disk.List(s.fsys, s.dir) // a new replica has no such directory
+	for _, name := range names {
+		if strings.HasSuffix(name, tmpSuffix) {
+			err = errors.Join(err, disk.RemoveAll(s.fsys, filepath.Join(s.dir, name)))
+		}
 	}
-	return errors.Join(err, stripDamaged(dir))
+	return err
 }
 
 // Create implements raft.SnapshotStore.
 func (s *snapshotFiles) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64,
 	t raft.Transport) (raft.SnapshotSink, error) {
-	sink, err := s.files.Create(version, index, term, c, configurationIndex, t)
+	// Raft's store in memory checks the version, makes the ID and encodes the field Peers, which no exported function does.
+	describer := raft.NewInmemSnapshotStore()
+	if _, err := describer.Create(version, index, term, c, configurationIndex, t); err != nil {
+		return nil, err
+	}
+	described, err := describer.List()
 	if err != nil {
 		return nil, err
 	}
-	meta := &raft.SnapshotMeta{
-		Version:            version,
-		ID:                 sink.ID(),
-		Index:              index,
-		Term:               term,
-		Configuration:      c,
-		ConfigurationIndex: configurationIndex,
+	sink, err := newFileSink(s, storedMeta{SnapshotMeta: *described[0]})
+	if err != nil {
+		return nil, err
 	}
-	own := &fileSink{SnapshotSink: sink, s: s, dir: filepath.Join(s.dir, sink.ID()+tmpSuffix)}
-	// This also makes the names of metaFile and stateFile durable. Raft has created both, and flushes only their content.
-	if err := writeSum(own.dir, meta); err != nil {
-		return nil, errors.Join(err, own.Cancel())
-	}
-	return own, nil
+	return sink, nil
 }
 
 // reap removes all snapshots but the newest so many. One that is open, as while it is sent, goes when it is closed.
@@ -140,7 +147,7 @@ func (s *snapshotFiles) reap(keep int) error {
 
 // remove removes an obsolete snapshot that has no readers.
 func (s *snapshotFiles) remove(id string) error {
-	err := os.RemoveAll(filepath.Join(s.dir, id))
+	err := disk.RemoveAll(s.fsys, filepath.Join(s.dir, id))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.obsolete, id)
@@ -192,8 +199,8 @@ func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
 		}
 	}
 	for i, named := range all[:keep] {
-		if meta, err := s.meta(named.ID); err == nil {
-			all[i] = meta
+		if meta, err := readMeta(s.fsys, filepath.Join(s.dir, named.ID)); err == nil {
+			all[i] = &meta.SnapshotMeta
 		}
 	}
 	return all[:keep], nil
@@ -201,7 +208,7 @@ func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
 
 // all lists what the names of the directories say, the newest first.
 func (s *snapshotFiles) all() ([]*raft.SnapshotMeta, error) {
-	entries, err := os.ReadDir(s.dir)
+	entries, err := s.fsys.ReadDir(s.dir)
 	var all []*raft.SnapshotMeta
 	for _, entry := range entries {
 		if named, ok := snapshotNamed(entry.Name()); ok && entry.IsDir() {
@@ -233,34 +240,39 @@ func (s *snapshotFiles) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *o.meta
 	if len(o.files) > 0 {
-		o.packer, meta.Size = newPacker(o.attachedDir(), o.files, o.state, o.meta.Size)
+		o.packer, meta.Size = newPacker(s.fsys, o.attachedDir(), o.files, o.state, o.meta.Size)
 		o.packer.stepLog = s.stepLog
 	}
 	return &meta, o, nil
 }
 
 func (s *snapshotFiles) openPinned(id string) (*openSnapshot, error) {
-	meta, err := s.meta(id)
+	meta, err := readMeta(s.fsys, filepath.Join(s.dir, id))
 	if err != nil {
 		return nil, err
 	}
-	files, err := checkAttached(filepath.Join(s.dir, id))
+	files, err := checkAttached(s.fsys, filepath.Join(s.dir, id))
 	if err != nil {
 		return nil, err
 	}
-	_, state, err := s.files.Open(id) // this verifies its checksum
+	file, err := disk.Open(s.fsys, filepath.Join(s.dir, id, stateFile))
 	if err != nil {
 		return nil, err
 	}
-	return &openSnapshot{s: s, meta: meta, state: state, files: files}, nil
+	if err := meta.checkState(file); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return &openSnapshot{s: s, meta: &meta.SnapshotMeta, file: file, state: bufio.NewReader(file), files: files}, nil
 }
 
 // openSnapshot reads a snapshot as it is sent. A restore takes the state from it instead.
 type openSnapshot struct {
 	s *snapshotFiles
 	// meta has the size of the state.
-	meta  *raft.SnapshotMeta
-	state io.ReadCloser
+	meta *raft.SnapshotMeta
+	// state reads from file.
+	state io.Reader
+	file  disk.File
 	// files and packer are nil if nothing is attached.
 	files  fileList
 	packer *packer
@@ -288,52 +300,5 @@ func (o *openSnapshot) Close() (err error) {
 	if o.packer != nil {
 		err = o.packer.closeFile()
 	}
-	return errors.Join(err, o.state.Close(), o.s.unpin(o.meta.ID))
-}
-
-// meta reads and checks what is known of a snapshot.
-func (s *snapshotFiles) meta(id string) (*raft.SnapshotMeta, error) {
-	snapshotDir := filepath.Join(s.dir, id)
-	raw, err := os.ReadFile(filepath.Join(snapshotDir, metaFile))
-	if err != nil {
-		return nil, err
-	}
-	meta := &raft.SnapshotMeta{}
-	if err := json.Unmarshal(raw, meta); err != nil {
-		return nil, fmt.Errorf("%s: %w", metaFile, err)
-	}
-	named, ok := snapshotNamed(id)
-	if !ok || meta.ID != id || meta.Term != named.Term || meta.Index != named.Index || meta.Version != raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("%s says version %d, ID %q, term %d and index %d", metaFile, meta.Version, meta.ID, meta.Term, meta.Index)
-	}
-	if state, err := os.Stat(filepath.Join(snapshotDir, stateFile)); err != nil {
-		return nil, err
-	} else if state.Size() != meta.Size {
-		return nil, fmt.Errorf("%s says %d bytes, the state has %d", metaFile, meta.Size, state.Size())
-	}
-	sum, err := os.ReadFile(filepath.Join(snapshotDir, sumFile))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		_ = writeSum(snapshotDir, meta) // if the disk is full, the next start does it
-	case err != nil:
-		return nil, err
-	case string(sum) != sumOf(meta):
-		return nil, fmt.Errorf("%s has a wrong checksum", metaFile)
-	}
-	return meta, nil
-}
-
-// sumOf is the checksum of all that is known of a snapshot when it is begun. What is known only at its end are the
-// length and the checksum of the state.
-func sumOf(m *raft.SnapshotMeta) string {
-	b := fmt.Appendf(nil, "%d %s %d %d %d", m.Version, m.ID, m.Index, m.Term, m.ConfigurationIndex)
-	for _, server := range m.Configuration.Servers {
-		b = fmt.Appendf(b, " %d %q %q", server.Suffrage, server.ID, server.Address)
-	}
-	return fmt.Sprintf("%08x\n", crc32.Checksum(b, castagnoli))
-}
-
-// writeSum writes all of it or nothing, and flushes the snapshot's directory.
-func writeSum(snapshotDir string, meta *raft.SnapshotMeta) error {
-	return fsync.WriteFile(filepath.Join(snapshotDir, sumFile), []byte(sumOf(meta)), 0o666)
+	return errors.Join(err, o.file.Close(), o.s.unpin(o.meta.ID))
 }

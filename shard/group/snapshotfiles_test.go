@@ -1,18 +1,19 @@
 package group
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 func openTestSnapshots(t *testing.T, dir string, log raft.LogStore) raft.SnapshotStore {
 	t.Helper()
-	store, err := OpenSnapshots(dir, 2, log, newRaftLogger(slog.New(slog.DiscardHandler)))
+	store, err := openSnapshots(disk.OS, dir, 2, log)
 	if err != nil {
 		t.Fatal(err)
 	}

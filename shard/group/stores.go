@@ -11,13 +11,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Stores are what a replica keeps on disk.
@@ -58,7 +57,7 @@ func (e *DamagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", 
 func (e *DamagedError) Unwrap() error { return e.Cause }
 
 // openStores opens what is not given: the bolt log and the snapshots, under Config.Dir.
-func openStores(c Config, given *Stores, logger hclog.Logger) (s *Stores, err error) {
+func openStores(fsys disk.FS, c Config, given *Stores) (s *Stores, err error) {
 	if given == nil {
 		given, err = boltStores(c)
 		if err != nil {
@@ -72,7 +71,7 @@ func openStores(c Config, given *Stores, logger hclog.Logger) (s *Stores, err er
 	}
 	all := *given
 	if all.Snapshots == nil {
-		all.Snapshots, err = OpenSnapshots(c.Dir, c.SnapshotRetain, all.Log, logger)
+		all.Snapshots, err = openSnapshots(fsys, c.Dir, c.SnapshotRetain, all.Log)
 	}
 	return &all, err
 }
@@ -81,14 +80,14 @@ func boltStores(c Config) (*Stores, error) {
 	if c.Dir == "" {
 		return nil, &InvalidError{"dir", `""`, "must not be empty"}
 	}
-	if err := fsync.MkdirAll(c.Dir, 0o750); err != nil {
+	if err := disk.MkdirAll(disk.OS, c.Dir, 0o750); err != nil {
 		return nil, err
 	}
 	bolt, err := OpenBolt(filepath.Join(c.Dir, boltFile))
 	if err != nil {
 		return nil, err
 	}
-	if err := fsync.Dir(c.Dir); err != nil { // bbolt flushes a new file, but not its name
+	if err := disk.OS.SyncDir(c.Dir); err != nil { // bbolt flushes a new file, but not its name
 		return nil, errors.Join(err, bolt.Close())
 	}
 	return &Stores{Log: bolt, Stable: bolt, Close: bolt.Close}, nil
@@ -146,7 +145,7 @@ func damage(path string, cause error) error {
 }
 
 func readThrough(path string) error {
-	file, err := os.Open(path)
+	file, err := disk.Open(disk.OS, path)
 	if err != nil {
 		return err
 	}
@@ -165,7 +164,7 @@ func inWords(p any) error {
 // walkBolt visits all keys of the file, if there is one. bbolt, opened for writing, visits all pages in a goroutine of
 // its own, where a damaged one would end the process; here it is a panic or a fault of this goroutine.
 func walkBolt(path string) (err error) {
-	info, err := os.Stat(path)
+	info, err := disk.OS.Stat(path)
 	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
 	}

@@ -8,11 +8,10 @@ import (
 	"hash/crc32"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"syscall"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Raft sends a snapshot as one stream, whose size it must know beforehand. Without attached files that is the state.
@@ -44,7 +43,8 @@ func (s stepLog) step(name string) {
 // packer reads a snapshot with attached files as one stream. It has one of them open at a time.
 type packer struct {
 	stepLog
-	dir string
+	fsys disk.FS
+	dir  string
 	// files are those that have not been begun; state is nil once it has been.
 	files      fileList
 	state      io.Reader
@@ -54,18 +54,18 @@ type packer struct {
 	framing []byte
 	// part is being read, from file unless it is the state; left of its bytes are to come, and sum covers the others.
 	part io.Reader
-	file *os.File
+	file disk.File
 	name string
 	left int64
 	sum  uint32
 }
 
 // newPacker also returns the size of the stream.
-func newPacker(dir string, files fileList, state io.Reader, stateBytes int64) (*packer, int64) {
+func newPacker(fsys disk.FS, dir string, files fileList, state io.Reader, stateBytes int64) (*packer, int64) {
 	list := files.encode()
 	head := binary.LittleEndian.AppendUint32([]byte(streamMagic), uint32(len(list)))
 	head = binary.LittleEndian.AppendUint64(head, uint64(stateBytes))
-	p := &packer{dir: dir, files: files, state: state, stateBytes: stateBytes, framing: append(head, list...)}
+	p := &packer{fsys: fsys, dir: dir, files: files, state: state, stateBytes: stateBytes, framing: append(head, list...)}
 	return p, int64(len(p.framing)) + files.bytes() + stateBytes + int64(len(files)+1)*crc32.Size
 }
 
@@ -109,7 +109,7 @@ func (p *packer) advance() error {
 		return p.closeFile()
 	case len(p.files) > 0:
 		next := p.files[0]
-		file, err := os.Open(filepath.Join(p.dir, next.Name))
+		file, err := disk.Open(p.fsys, filepath.Join(p.dir, next.Name))
 		if err != nil {
 			return err
 		}
@@ -137,6 +137,7 @@ func (p *packer) closeFile() error {
 // unpacker is written the stream of a packer, and makes the files of it in a snapshot's directory.
 type unpacker struct {
 	stepLog
+	fsys        disk.FS
 	snapshotDir string
 	// state takes the state, and has it in stateFile.
 	state io.Writer
@@ -154,13 +155,12 @@ type unpacker struct {
 	framing bytes.Buffer
 	// sum is the checksum of the part so far.
 	sum uint32
-	// file is where the part ends up, with so many bytes that are not flushed; nil for framing.
-	file      *os.File
-	unflushed int
+	// file is the attached file that is open; may be nil.
+	file *flushingFile
 }
 
-func newUnpacker(snapshotDir string, state io.Writer) *unpacker {
-	u := &unpacker{snapshotDir: snapshotDir, state: state}
+func newUnpacker(fsys disk.FS, snapshotDir string, state io.Writer) *unpacker {
+	u := &unpacker{fsys: fsys, snapshotDir: snapshotDir, state: state}
 	u.expectFraming(streamHeadBytes, u.readHead)
 	return u
 }
@@ -172,9 +172,11 @@ func (u *unpacker) Write(b []byte) (done int, err error) {
 			return done, fmt.Errorf("%d bytes follow the end of the snapshot", len(b)-done)
 		}
 		piece := b[done:][:min(int64(len(b)-done), u.left)]
-		if err := u.writePiece(piece); err != nil {
+		if _, err := u.part.Write(piece); err != nil {
 			return done, err
 		}
+		u.left -= int64(len(piece))
+		u.sum = crc32.Update(u.sum, castagnoli, piece)
 		done += len(piece)
 		for u.left == 0 && u.next != nil {
 			if err := u.next(); err != nil {
@@ -185,23 +187,9 @@ func (u *unpacker) Write(b []byte) (done int, err error) {
 	return done, nil
 }
 
-func (u *unpacker) writePiece(piece []byte) error {
-	if _, err := u.part.Write(piece); err != nil {
-		return err
-	}
-	u.left -= int64(len(piece))
-	u.sum = crc32.Update(u.sum, castagnoli, piece)
-	u.unflushed += len(piece)
-	if u.file == nil || u.unflushed < persistFlush {
-		return nil
-	}
-	u.unflushed = 0
-	return u.file.Sync()
-}
-
 func (u *unpacker) expect(part io.Writer, size int64, next func() error) {
 	u.part, u.left, u.next = part, size, next
-	u.sum, u.unflushed = 0, 0
+	u.sum = 0
 }
 
 func (u *unpacker) expectFraming(size int, read func([]byte) error) {
@@ -209,19 +197,17 @@ func (u *unpacker) expectFraming(size int, read func([]byte) error) {
 	u.expect(&u.framing, int64(size), func() error { return read(u.framing.Bytes()) })
 }
 
-// expectContent takes the content of u.file, and then its checksum.
-func (u *unpacker) expectContent(to io.Writer, size int64, next func() error) {
+// expectContent takes the content of a file, and then its checksum.
+func (u *unpacker) expectContent(name string, to io.Writer, size int64, next func() error) {
 	u.expect(to, size, func() error {
-		name, sum := filepath.Base(u.file.Name()), u.sum
-		err := errors.Join(u.file.Sync(), u.file.Close())
-		u.file = nil
+		sum := u.sum
 		u.expectFraming(crc32.Size, func(sent []byte) error {
 			if binary.LittleEndian.Uint32(sent) != sum {
 				return fmt.Errorf("%s has arrived with a wrong checksum", name)
 			}
 			return next()
 		})
-		return err
+		return nil
 	})
 }
 
@@ -243,10 +229,10 @@ func (u *unpacker) readList(raw []byte) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := checkSpace(u.snapshotDir, uint64(u.files.bytes())+uint64(u.stateBytes)); err != nil {
+	if err := checkSpace(u.fsys, u.snapshotDir, uint64(u.files.bytes())+uint64(u.stateBytes)); err != nil {
 		return err
 	}
-	if err := fsync.MkdirAll(filepath.Join(u.snapshotDir, attachedDir), 0o750); err != nil {
+	if err := disk.MkdirAll(u.fsys, filepath.Join(u.snapshotDir, attachedDir), 0o750); err != nil {
 		return err
 	}
 	return u.beginFile()
@@ -254,24 +240,28 @@ func (u *unpacker) readList(raw []byte) (err error) {
 
 // beginFile begins the next attached file, or after the last of them the state.
 func (u *unpacker) beginFile() (err error) {
-	if u.begun > 0 {
-		u.step("receive-file")
-	}
 	if u.begun == len(u.files) {
-		// Raft's store has the file open, too, but does not flush it before the end.
-		u.file, err = os.OpenFile(filepath.Join(u.snapshotDir, stateFile), os.O_WRONLY, 0)
-		u.expectContent(u.state, u.stateBytes, u.end)
-		return err
+		u.expectContent(stateFile, u.state, u.stateBytes, u.end)
+		return nil
 	}
 	next := u.files[u.begun]
 	u.begun++
-	u.file, err = os.OpenFile(filepath.Join(u.snapshotDir, attachedDir, next.Name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
-	u.expectContent(u.file, next.Size, u.beginFile)
+	u.file, err = createFlushing(u.fsys, filepath.Join(u.snapshotDir, attachedDir, next.Name), 0o640)
+	u.expectContent(next.Name, u.file, next.Size, u.endFile)
 	return err
 }
 
+func (u *unpacker) endFile() error {
+	if err := u.file.finish(); err != nil {
+		return err
+	}
+	u.file = nil
+	u.step("receive-file")
+	return u.beginFile()
+}
+
 func (u *unpacker) end() error {
-	if err := writeList(u.snapshotDir, u.files); err != nil {
+	if err := writeList(u.fsys, u.snapshotDir, u.files); err != nil {
 		return err
 	}
 	u.next = nil
@@ -281,10 +271,8 @@ func (u *unpacker) end() error {
 
 // close fails unless the whole stream has been written.
 func (u *unpacker) close() error {
-	if u.file != nil {
-		_ = u.file.Close() // it is about to be removed
-		u.file = nil
-	}
+	u.file.abandon()
+	u.file = nil
 	if u.next != nil {
 		return fmt.Errorf("the snapshot is incomplete: %w", io.ErrUnexpectedEOF)
 	}
@@ -292,12 +280,12 @@ func (u *unpacker) close() error {
 }
 
 // checkSpace refuses a snapshot that cannot fit. It would fill the disk under all other groups, at each try.
-func checkSpace(dir string, needed uint64) error {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
+func checkSpace(fsys disk.FS, dir string, needed uint64) error {
+	free, _, err := disk.Space(fsys, dir)
+	if err != nil {
 		return nil // the writes will tell
 	}
-	if free := uint64(s.Bavail) * uint64(s.Bsize); free < needed {
+	if uint64(free) < needed {
 		return fmt.Errorf("the snapshot needs %d MiB, the disk has %d MiB free: %w", needed>>20, free>>20, syscall.ENOSPC)
 	}
 	return nil

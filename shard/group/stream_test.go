@@ -13,6 +13,8 @@ import (
 	"testing/iotest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 func readNewest(t *testing.T, store raft.SnapshotStore) []byte {
@@ -45,7 +47,7 @@ func testStream(t *testing.T) []byte {
 			t.Fatal(err)
 		}
 	}
-	p, _ := newPacker(dir, files, strings.NewReader("state"), 5)
+	p, _ := newPacker(disk.OS, dir, files, strings.NewReader("state"), 5)
 	stream, err := io.ReadAll(p)
 	if err != nil {
 		t.Fatal(err)
@@ -125,8 +127,8 @@ func TestInvalidListsOfFiles(t *testing.T) {
 
 func TestSnapshotThatCannotFitIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
-	p, _ := newPacker("", fileList{{Name: "a", Size: 1 << 60}}, nil, 0)
-	if _, err := newUnpacker(t.TempDir(), io.Discard).Write(p.framing); !errors.Is(err, syscall.ENOSPC) {
+	p, _ := newPacker(disk.OS, "", fileList{{Name: "a", Size: 1 << 60}}, nil, 0)
+	if _, err := newUnpacker(disk.OS, t.TempDir(), io.Discard).Write(p.framing); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v", err)
 	}
 }

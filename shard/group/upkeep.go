@@ -2,10 +2,10 @@ package group
 
 import (
 	"context"
-	"os"
 	"path/filepath"
-	"syscall"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // The state replaces its files as it compacts them, and the snapshots keep the old ones on the disk. That takes no
@@ -26,23 +26,23 @@ type attachment struct {
 }
 
 // attachmentOf is called while the state has just those files which the snapshot in a directory has.
-func attachmentOf(snapshotDir string, files fileList) attachment {
+func attachmentOf(fsys disk.FS, snapshotDir string, files fileList) attachment {
 	a := attachment{bytes: files.bytes()}
 	for _, file := range files {
-		if stat, ok := statAttached(snapshotDir, file); ok && stat.Nlink == 1 {
+		if _, links := linksOf(fsys, snapshotDir, file); links == 1 {
 			a.copied += file.Size
 		}
 	}
 	return a
 }
 
-func statAttached(snapshotDir string, file attachedFile) (*syscall.Stat_t, bool) {
-	info, err := os.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
+// linksOf is disk.Identify for an attached file. It counts no links if the file is being removed, or damaged: Open tells.
+func linksOf(fsys disk.FS, snapshotDir string, file attachedFile) (inode any, links int) {
+	info, err := fsys.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
 	if err != nil {
-		return nil, false // it is being removed, or damaged: Open tells
+		return nil, 0
 	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return stat, ok
+	return disk.Identify(info)
 }
 
 func (n *snapshots) attachedBytes() int64 {
@@ -92,10 +92,10 @@ func (n *snapshots) staleBytes() (newest, older int64) {
 // others. A snapshot that is being sent counts as somebody else, since it stays. What cannot be read counts nothing.
 func (s *snapshotFiles) unsharedBytes() (newest, older int64) {
 	type seen struct {
-		links    uint64
+		links    int
 		inNewest bool
 	}
-	inodes := map[uint64]seen{}
+	inodes := map[any]seen{}
 	all, _ := s.all()
 	for i, snapshot := range all {
 		s.mu.Lock()
@@ -105,17 +105,17 @@ func (s *snapshotFiles) unsharedBytes() (newest, older int64) {
 			continue
 		}
 		snapshotDir := filepath.Join(s.dir, snapshot.ID)
-		files, _ := readList(snapshotDir)
+		files, _ := readList(s.fsys, snapshotDir)
 		for _, file := range files {
-			stat, ok := statAttached(snapshotDir, file)
-			if !ok {
+			inode, links := linksOf(s.fsys, snapshotDir, file)
+			if links == 0 {
 				continue
 			}
-			before := inodes[stat.Ino]
+			before := inodes[inode]
 			now := seen{links: before.links + 1, inNewest: before.inNewest || i == 0}
-			inodes[stat.Ino] = now
+			inodes[inode] = now
 			switch {
-			case now.links != uint64(stat.Nlink):
+			case now.links != links:
 			case now.inNewest:
 				newest += file.Size
 			default:

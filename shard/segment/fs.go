@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // file is an open file of the log.
@@ -33,58 +33,56 @@ type fileSystem interface {
 	SyncDir() error
 }
 
-// osDir is the fileSystem of the operating system.
-type osDir string
-
-// openDir makes the directory, if need be, and flushes the names that a killed process may have left in it.
-func openDir(dir string) (osDir, error) { return osDir(dir), fsync.MkdirAll(dir, 0o755) }
-
-func (d osDir) path(name string) string { return filepath.Join(string(d), name) }
-
-func (d osDir) List() ([]string, error) {
-	entries, err := os.ReadDir(string(d))
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return names, err
+// diskDir is the fileSystem of a directory.
+type diskDir struct {
+	fsys disk.FS
+	dir  string
 }
 
-func (d osDir) Open(name string) (file, error) { return d.open(name, os.O_RDWR) }
+// openDir makes the directory, if need be, and flushes the names that a killed process may have left in it.
+func openDir(fsys disk.FS, dir string) (diskDir, error) {
+	return diskDir{fsys: fsys, dir: dir}, disk.MkdirAll(fsys, dir, 0o755)
+}
 
-func (d osDir) Create(name string) (file, error) {
+func (d diskDir) path(name string) string { return filepath.Join(d.dir, name) }
+
+func (d diskDir) List() ([]string, error) { return disk.List(d.fsys, d.dir) }
+
+func (d diskDir) Open(name string) (file, error) { return d.open(name, os.O_RDWR) }
+
+func (d diskDir) Create(name string) (file, error) {
 	return d.open(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 }
 
-func (d osDir) open(name string, flag int) (file, error) {
-	f, err := os.OpenFile(d.path(name), flag, 0o600)
+func (d diskDir) open(name string, flag int) (file, error) {
+	f, err := d.fsys.OpenFile(d.path(name), flag, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	all := &osFile{File: f}
-	if name == ManifestFile || name == freshFile {
+	all := &diskFile{File: f}
+	if _, ofSystem := f.(*os.File); !ofSystem || name == ManifestFile || name == freshFile {
 		return all, nil
 	}
 	size, err := all.Size()
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	if direct, err := openRaw(d.path(name)); err == nil {
+	if direct, err := openRaw(f.Name()); err == nil {
 		all.pages = &pageWriter{raw: direct, read: f.ReadAt, size: size, tail: aligned(page)}
 	}
 	return all, nil
 }
 
-func (d osDir) Rename(from, to string) error { return os.Rename(d.path(from), d.path(to)) }
+func (d diskDir) Rename(from, to string) error { return d.fsys.Rename(d.path(from), d.path(to)) }
 
-func (d osDir) Remove(name string) error { return os.Remove(d.path(name)) }
+func (d diskDir) Remove(name string) error { return d.fsys.Remove(d.path(name)) }
 
-func (d osDir) SyncDir() error { return fsync.Dir(string(d)) }
+func (d diskDir) SyncDir() error { return d.fsys.SyncDir(d.dir) }
 
-// osFile reads through the page cache. A segment is written past it, in whole pages, where the system does that; then
+// diskFile reads through the page cache. A segment is written past it, in whole pages, where the system does that; then
 // no write goes through the cache, for the two do not go together.
-type osFile struct {
-	*os.File
+type diskFile struct {
+	disk.File
 	// pages is nil if writes go through the cache. Touched by who writes.
 	pages *pageWriter
 }
@@ -97,7 +95,7 @@ func (e *refusedError) Error() string { return "write past the page cache: " + e
 func (e *refusedError) Unwrap() error { return e.cause }
 
 // direct writes past the page cache; false if that cannot be, and nothing was written.
-func (f *osFile) direct(b []byte, at int64, flush bool) (bool, error) {
+func (f *diskFile) direct(b []byte, at int64, flush bool) (bool, error) {
 	if f.pages == nil {
 		return false, nil
 	}
@@ -110,14 +108,14 @@ func (f *osFile) direct(b []byte, at int64, flush bool) (bool, error) {
 	return err != nil, err
 }
 
-func (f *osFile) WriteAt(b []byte, at int64) (int, error) {
+func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	if done, err := f.direct(b, at, false); done {
 		return len(b), err
 	}
 	return f.File.WriteAt(b, at)
 }
 
-func (f *osFile) WriteSync(b []byte, at int64) error {
+func (f *diskFile) WriteSync(b []byte, at int64) error {
 	if done, err := f.direct(b, at, true); done {
 		return err
 	}
@@ -127,7 +125,7 @@ func (f *osFile) WriteSync(b []byte, at int64) error {
 	return f.Sync()
 }
 
-func (f *osFile) Size() (int64, error) {
+func (f *diskFile) Size() (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err
@@ -135,9 +133,14 @@ func (f *osFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (f *osFile) Sync() error { return dataSync(f.File) }
+func (f *diskFile) Sync() error {
+	if ofSystem, ok := f.File.(*os.File); ok {
+		return dataSync(ofSystem)
+	}
+	return f.File.Sync()
+}
 
-func (f *osFile) Close() error {
+func (f *diskFile) Close() error {
 	err := f.File.Close()
 	if f.pages != nil {
 		err = errors.Join(err, f.pages.raw.Close())

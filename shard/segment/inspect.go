@@ -4,9 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Record is what a segment says of a group, for who looks into its file.
@@ -30,7 +31,7 @@ type Record struct {
 // Inspect gives each record of one segment in the order in which it was written. It changes nothing, so a node may have
 // the log open. What lies behind a batch that is broken is looked for and given, too, after a Record that says so.
 func Inspect(path string, visit func(*Record) error) (err error) {
-	f, err := os.Open(path)
+	f, err := disk.Open(disk.OS, path)
 	if err != nil {
 		return err
 	}
@@ -39,7 +40,7 @@ func Inspect(path string, visit func(*Record) error) (err error) {
 	if _, err := f.ReadAt(number, 12); err != nil {
 		return fmt.Errorf("%s: read the header: %w", path, err)
 	}
-	s := &segmentFile{file: &osFile{File: f}, number: binary.LittleEndian.Uint32(number)}
+	s := &segmentFile{file: &diskFile{File: f}, number: binary.LittleEndian.Uint32(number)}
 	if err := s.readHeader(); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Options shape a log; the zero value is the defaults.
@@ -27,6 +29,8 @@ type Options struct {
 	QuietAfter time.Duration
 	// Logger is told of damage. Default slog.Default().
 	Logger *slog.Logger
+	// Disk has the directory. Default disk.OS.
+	Disk disk.FS
 
 	fs fileSystem
 }
@@ -44,6 +48,7 @@ func (o *Options) fill() error {
 	o.Slack = cmp.Or(o.Slack, 4)
 	o.QuietAfter = cmp.Or(o.QuietAfter, 50*time.Millisecond)
 	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.Disk = cmp.Or(o.Disk, disk.OS)
 	if o.SegmentBytes%sector != 0 || o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
 		return fmt.Errorf("invalid SegmentBytes %d: expected a multiple of %d from %d to %d",
 			o.SegmentBytes, sector, minSegmentBytes, maxSegmentBytes)

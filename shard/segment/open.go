@@ -15,7 +15,7 @@ func Open(dir string, o Options) (*Log, error) {
 		return nil, err
 	}
 	if o.fs == nil {
-		fs, err := openDir(dir)
+		fs, err := openDir(o.Disk, dir)
 		if err != nil {
 			return nil, fmt.Errorf("open the segment log: %w", err)
 		}

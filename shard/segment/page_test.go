@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -16,6 +15,8 @@ import (
 	"unsafe"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // memRaw is a disk that takes whole pages alone, or, at the end of a file that ends within one, sectors.
@@ -90,7 +91,7 @@ func TestPageWriter(t *testing.T) {
 
 // odd is a directory whose writes past the page cache fail in some way.
 type odd struct {
-	osDir
+	diskDir
 	fail func() error
 }
 
@@ -107,7 +108,7 @@ func (o oddRaw) write(pieces [][]byte, at int64, flush bool) error {
 }
 
 // plainRaw writes through the page cache, where there is no other way.
-type plainRaw struct{ *os.File }
+type plainRaw struct{ disk.File }
 
 func (p plainRaw) write(pieces [][]byte, at int64, _ bool) error {
 	_, err := p.WriteAt(slices.Concat(pieces...), at)
@@ -120,7 +121,7 @@ func (o odd) wrap(name string, f file, err error) (file, error) {
 	if err != nil || name == ManifestFile || name == freshFile {
 		return f, err
 	}
-	one := f.(*osFile)
+	one := f.(*diskFile)
 	if one.pages == nil {
 		size, err := one.Size()
 		if err != nil {
@@ -133,19 +134,19 @@ func (o odd) wrap(name string, f file, err error) (file, error) {
 }
 
 func (o odd) Open(name string) (file, error) {
-	f, err := o.osDir.Open(name)
+	f, err := o.diskDir.Open(name)
 	return o.wrap(name, f, err)
 }
 
 func (o odd) Create(name string) (file, error) {
-	f, err := o.osDir.Create(name)
+	f, err := o.diskDir.Create(name)
 	return o.wrap(name, f, err)
 }
 
 // oddly are the options of a log in such a directory.
 func oddly(t *testing.T, fail func() error) Options {
 	t.Helper()
-	fs, err := openDir(filepath.Join(t.TempDir(), "log"))
+	fs, err := openDir(disk.OS, filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	signals "os/signal"
 	"syscall"
 	"testing"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // fullTest makes TestFullDiskIsNamed the process whose files may not grow further.
@@ -16,7 +18,7 @@ const fullTest = "CARILLON_TEST_FULL"
 // process for the size of its files acts as a full disk does, and needs a process of its own.
 func TestFullDiskIsNamed(t *testing.T) {
 	if dir := os.Getenv(fullTest); dir != "" {
-		writeBeyondLimit(t, osDir(dir))
+		writeBeyondLimit(t, diskDir{fsys: disk.OS, dir: dir})
 		return
 	}
 	t.Parallel()
@@ -28,7 +30,7 @@ func TestFullDiskIsNamed(t *testing.T) {
 }
 
 // writeBeyondLimit writes as the log does: past the page cache, or through it where the system does not let it.
-func writeBeyondLimit(t *testing.T, dir osDir) {
+func writeBeyondLimit(t *testing.T, dir diskDir) {
 	f, err := dir.Create(spareFile)
 	if err != nil {
 		t.Fatal(err)

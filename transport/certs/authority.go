@@ -18,7 +18,7 @@ import (
 	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
@@ -189,7 +189,7 @@ type file struct {
 
 // writeFiles replaces each file atomically, because a node may be reading it. Only certificates are readable by others.
 func writeFiles(dir string, files ...file) error {
-	if err := fsync.MkdirAll(dir, 0o755); err != nil {
+	if err := disk.MkdirAll(disk.OS, dir, 0o755); err != nil {
 		return err
 	}
 	for _, f := range files {
@@ -197,7 +197,7 @@ func writeFiles(dir string, files ...file) error {
 		if filepath.Ext(f.name) == ".crt" {
 			mode = 0o644
 		}
-		if err := fsync.WriteFile(path, f.text, mode); err != nil {
+		if err := disk.WriteFile(disk.OS, path, f.text, mode); err != nil {
 			return err
 		}
 	}

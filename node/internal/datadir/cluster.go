@@ -46,7 +46,7 @@ func (d *Dir) JoinCluster(cluster Cluster) error {
 		next.Shards = cluster.Shards
 		next.Bootstrap = cluster.Bootstrap
 		next.Level = cluster.Level
-		if cluster.Level > 0 {
+		if cluster.Level > 0 && d.takesBolt() {
 			next.Format = FormatSeparateLog
 		}
 	})

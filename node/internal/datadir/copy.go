@@ -1,5 +1,7 @@
 package datadir
 
+import "os"
+
 // A copied or restored data directory may have forgotten votes and log entries, yet its content looks right. The lock
 // file gives it away: it is made with the directory and never written, so the lock file of a copy has another birth
 // time, and usually another inode.
@@ -25,10 +27,18 @@ func (f *fileIdentity) sameAs(recorded *fileIdentity) bool {
 	return f.Inode == recorded.Inode || f.Changed == recorded.Changed
 }
 
+// identifyLock returns nil if the file system does not tell.
+func (d *Dir) identifyLock() *fileIdentity {
+	if ofSystem, ok := d.lock.(*os.File); ok {
+		return identify(ofSystem)
+	}
+	return nil
+}
+
 // detectCopy marks all replicas as possibly stale if the lock file is not the recorded one, and records the present
 // one. It reports whether the system can identify files.
 func (d *Dir) detectCopy(record *Record) (identified bool) {
-	found := identify(d.lock)
+	found := d.identifyLock()
 	if !found.sameAs(record.LockFile) {
 		record.PossiblyStale = nil
 		for _, group := range record.OpenedGroups() {
@@ -36,7 +46,9 @@ func (d *Dir) detectCopy(record *Record) (identified bool) {
 		}
 	}
 	// A tool that syncs an older copy over this directory skips files that look unchanged. It must not skip this one.
-	touch(d.lock)
-	record.LockFile = identify(d.lock)
+	if found != nil {
+		touch(d.lock.Name())
+	}
+	record.LockFile = d.identifyLock()
 	return found != nil
 }

@@ -23,6 +23,6 @@ func identify(f *os.File) *fileIdentity {
 func unixNanos(t unix.StatxTimestamp) int64 { return t.Sec*1e9 + int64(t.Nsec) }
 
 // touch sets a file's modification time to the present.
-func touch(f *os.File) {
-	_ = unix.Utimes(f.Name(), nil) // if it fails, the other nodes still notice a directory that was set back
+func touch(path string) {
+	_ = unix.Utimes(path, nil) // if it fails, the other nodes still notice a directory that was set back
 }

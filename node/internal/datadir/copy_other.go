@@ -8,4 +8,4 @@ import "os"
 func identify(*os.File) *fileIdentity { return nil }
 
 // touch matters only where identify knows.
-func touch(*os.File) {}
+func touch(string) {}

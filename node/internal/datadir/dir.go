@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -22,8 +22,9 @@ const StartEmptyAdvice = "start the node with an empty data directory, and the o
 
 // Dir is an open, locked data directory. It is safe for concurrent use.
 type Dir struct {
+	fsys     disk.FS      // set before sharing
 	path     string       // set before sharing
-	lock     *os.File     // set before sharing
+	lock     disk.File    // set before sharing
 	segments *segment.Log // nil with bolt; set by OpenLog before sharing
 
 	// opened has a key for each group that MarkOpened was called for, also before that is on disk.
@@ -35,15 +36,15 @@ type Dir struct {
 
 // Open locks a data directory for this process and checks that it belongs to the node. An empty or missing directory
 // gets a new disk UUID.
-func Open(path, nodeID string) (*Dir, error) {
-	if err := fsync.MkdirAll(path, dirMode); err != nil {
+func Open(fsys disk.FS, path, nodeID string) (*Dir, error) {
+	if err := disk.MkdirAll(fsys, path, dirMode); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
-	lock, err := lockDir(path)
+	lock, err := lockDir(fsys, path)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, lock: lock}
+	d := &Dir{fsys: fsys, path: path, lock: lock}
 	if err := d.load(nodeID); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -56,12 +57,15 @@ func (d *Dir) Close() error { return d.lock.Close() }
 // Record returns the current content of node.json. It never waits.
 func (d *Dir) Record() *Record { return d.record.Load() }
 
-func lockDir(path string) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_CREATE|os.O_RDWR, 0o644)
+// lockDir opens the lock file, and locks it if it is a file of the operating system. No other process sees any other.
+func lockDir(fsys disk.FS, path string) (disk.File, error) {
+	lock, err := fsys.OpenFile(filepath.Join(path, lockFile), os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if ofSystem, ok := lock.(*os.File); ok {
+		err = syscall.Flock(int(ofSystem.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	}
 	switch {
 	case err == nil:
 		return lock, nil
@@ -75,7 +79,7 @@ func lockDir(path string) (*os.File, error) {
 
 // load reads node.json, and records what has happened to the directory since the last run.
 func (d *Dir) load(nodeID string) error {
-	record, err := readRecord(d.recordPath())
+	record, err := readRecord(d.fsys, d.recordPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return d.create(nodeID)
 	}
@@ -96,7 +100,7 @@ func (d *Dir) load(nodeID string) error {
 	}
 	// A full disk must not keep a node from starting, and the next start detects a copy again. But it would not find a
 	// lost log again, because by then the replica has made a new one.
-	if err := writeRecord(d.recordPath(), record); err != nil && anyLost {
+	if err := writeRecord(d.fsys, d.recordPath(), record); err != nil && anyLost {
 		return fmt.Errorf("write %s: %w", d.recordPath(), err)
 	}
 	return nil
@@ -105,7 +109,7 @@ func (d *Dir) load(nodeID string) error {
 // create writes the first node.json. A directory that holds replicas without one has lost it.
 func (d *Dir) create(nodeID string) error {
 	for _, name := range []string{MetadataDir, ShardsDir} {
-		if _, err := os.Stat(filepath.Join(d.path, name)); err == nil {
+		if _, err := d.fsys.Stat(filepath.Join(d.path, name)); err == nil {
 			return fmt.Errorf("data directory %s holds %s but no %s, so the node that it belongs to is unknown",
 				d.path, name, RecordFile)
 		}
@@ -114,11 +118,11 @@ func (d *Dir) create(nodeID string) error {
 		Format:   FormatSharedLog,
 		NodeID:   nodeID,
 		DiskUUID: NewUUID(),
-		LockFile: identify(d.lock),
+		LockFile: d.identifyLock(),
 		Replicas: map[int]Phase{},
 	}
 	d.record.Store(record)
-	return writeRecord(d.recordPath(), record)
+	return writeRecord(d.fsys, d.recordPath(), record)
 }
 
 // findLostLogs looks for replicas that may have voted and whose log is gone. It marks them as lost if other nodes can
@@ -128,7 +132,7 @@ func (d *Dir) findLostLogs(record *Record) (anyLost bool, err error) {
 		if group >= directory.MaxShards && group != directory.Group {
 			return false, fmt.Errorf("%s is damaged: replica %d", RecordFile, int32(group))
 		}
-		_, err := os.Stat(d.LogFile(group))
+		_, err := d.fsys.Stat(d.LogFile(group))
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && record.CanRestoreFromPeers():
 			record.markLost(group)
@@ -155,7 +159,7 @@ func (d *Dir) update(change func(next *Record)) error {
 		return nil
 	}
 	// A node whose data directory was deleted keeps running, so that a backup can save its timers.
-	if err := writeRecord(d.recordPath(), next); err != nil && !d.detached() {
+	if err := writeRecord(d.fsys, d.recordPath(), next); err != nil && !d.detached() {
 		return fmt.Errorf("write %s: %w", RecordFile, err)
 	}
 	d.record.Store(next)

@@ -11,11 +11,12 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 func mustOpen(t *testing.T, dir, node string) *Dir {
 	t.Helper()
-	d, err := Open(dir, node)
+	d, err := Open(disk.OS, dir, node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +112,7 @@ func TestOpenRefuses(t *testing.T) {
 			d := mustOpen(t, dir, "n1")
 			c.prepare(t, d)
 			mustClose(t, d)
-			if d, err := Open(dir, c.node); err == nil {
+			if d, err := Open(disk.OS, dir, c.node); err == nil {
 				mustClose(t, d)
 				t.Fatal("was opened")
 			} else if !strings.Contains(err.Error(), c.words) {
@@ -143,7 +144,7 @@ func TestRecordWithAChangedBit(t *testing.T) {
 		if err := os.WriteFile(path, rotten, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		d, err := Open(dir, "n1")
+		d, err := Open(disk.OS, dir, "n1")
 		if err != nil {
 			refused++
 			if !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "new ID") {
@@ -197,7 +198,7 @@ func TestDirIsForOneProcessAtATime(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	d := mustOpen(t, dir, "n1")
-	if _, err := Open(dir, "n1"); err == nil || !strings.Contains(err.Error(), "in use by another process") {
+	if _, err := Open(disk.OS, dir, "n1"); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 		t.Errorf("a second process: got %v", err)
 	}
 	mustClose(t, d)

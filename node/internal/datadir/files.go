@@ -4,11 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // The modes of what this package creates, before the umask.
@@ -29,19 +28,19 @@ type KeptFile struct {
 // data directory.
 func (d *Dir) KeepForNextStart(name string, body []byte) error {
 	sum := binary.LittleEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli))
-	return fsync.WriteFile(filepath.Join(d.path, name), append(sum, body...), fileMode)
+	return disk.WriteFile(d.fsys, filepath.Join(d.path, name), append(sum, body...), fileMode)
 }
 
 // TakeKept returns what KeepForNextStart wrote, or nil if there is no such file. The content must not count twice, so
 // the file is durably deleted first, also if it is damaged.
 func (d *Dir) TakeKept(name string) (*KeptFile, error) {
 	path := filepath.Join(d.path, name)
-	info, err := os.Stat(path)
+	info, err := d.fsys.Stat(path)
 	if err != nil {
 		return nil, nil // most stops leave nothing
 	}
-	raw, err := os.ReadFile(path)
-	err = errors.Join(err, os.Remove(path), fsync.Dir(filepath.Dir(path)))
+	raw, err := disk.ReadFile(d.fsys, path)
+	err = errors.Join(err, d.fsys.Remove(path), d.fsys.SyncDir(filepath.Dir(path)))
 	if err != nil {
 		return nil, err
 	}

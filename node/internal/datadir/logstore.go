@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -21,22 +22,38 @@ const (
 	LogStoreSegment = "segment"
 )
 
+// LogConfig shapes the store of the Raft logs.
+type LogConfig struct {
+	// Store is one of the log stores. Default: the directory's own, or the segment log in a new directory.
+	Store string
+	// SegmentBytes is the size of a new segment. Default: that of package segment.
+	SegmentBytes int
+}
+
 // OpenLog opens the segment log if the directory uses one, and brings the directory to the newest format that the
-// feature level allows. An empty store means the directory's own, or the segment log in a new directory. No Raft
-// group may run yet.
-func (d *Dir) OpenLog(store string, log *slog.Logger) error {
-	store, err := d.chooseLogStore(store)
+// feature level allows. No Raft group may run yet.
+func (d *Dir) OpenLog(config LogConfig, log *slog.Logger) error {
+	if config.Store == LogStoreBolt && !d.takesBolt() {
+		return fmt.Errorf("invalid log store %q: expected %q on a file system that is not the operating system's",
+			config.Store, LogStoreSegment)
+	}
+	store, err := d.chooseLogStore(config.Store)
 	if err != nil {
 		return err
 	}
 	if store == LogStoreSegment {
-		d.segments, err = segment.Open(d.segmentsPath(), segment.Options{Logger: log})
+		options := segment.Options{SegmentBytes: config.SegmentBytes, Logger: log, Disk: d.fsys}
+		d.segments, err = segment.Open(d.segmentsPath(), options)
 		if err != nil {
 			return err
 		}
 	}
 	return d.separateMetadataLog(log)
 }
+
+// takesBolt reports whether the directory can have bolt files, which bbolt opens by itself. If not, the metadata group's
+// log stays in the segment log at any feature level.
+func (d *Dir) takesBolt() bool { return d.fsys == disk.OS }
 
 // chooseLogStore records and returns the log store. A directory that has replicas keeps its own.
 func (d *Dir) chooseLogStore(wanted string) (string, error) {

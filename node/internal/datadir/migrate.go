@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -27,7 +26,7 @@ const copyBatch = 512
 // full disk, the log is used where it is, and the next start tries again.
 func (d *Dir) separateMetadataLog(log *slog.Logger) error {
 	record := d.Record()
-	if record.Format != FormatSharedLog || record.Level == 0 {
+	if record.Format != FormatSharedLog || record.Level == 0 || !d.takesBolt() {
 		return nil
 	}
 	if record.LogStoreOf(directory.Group) == LogStoreSegment {
@@ -50,7 +49,7 @@ func (d *Dir) copySteps(from *group.Stores) []func() error {
 	file := filepath.Join(d.GroupDir(directory.Group), BoltFile)
 	return []func() error{
 		func() error { return copyToBolt(file+".new", from) },
-		func() error { return fsync.Rename(file+".new", file) },
+		func() error { return disk.Rename(disk.OS, file+".new", file) },
 	}
 }
 
@@ -74,7 +73,7 @@ func (d *Dir) ForgetOldMetadataLog() error {
 
 // copyToBolt writes a new raft-boltdb file with a group's term, vote and entries.
 func copyToBolt(path string, from *group.Stores) (err error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.OS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	to, err := group.OpenBolt(path)

@@ -3,8 +3,9 @@ package datadir
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
+
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // MissingFile returns a file that the next start needs and would not find, or "" if all are there. A file that is
@@ -13,13 +14,13 @@ func (d *Dir) MissingFile() string {
 	if d.detached() {
 		return d.lock.Name()
 	}
-	if absent(d.recordPath()) {
+	if d.absent(d.recordPath()) {
 		return d.recordPath()
 	}
 	for _, group := range d.Record().OpenedGroups() {
 		for _, path := range []string{d.GroupDir(group), d.LogFile(group)} {
 			// A replica that moves away or starts empty records that before its files go, so read the record again.
-			if absent(path) && d.WasOpened(group) && !d.IsLost(group) {
+			if d.absent(path) && d.WasOpened(group) && !d.IsLost(group) {
 				return path
 			}
 		}
@@ -33,17 +34,17 @@ func (d *Dir) MissingFile() string {
 }
 
 // absent is true only if the file system says so. A failing disk is noticed by its writes.
-func absent(path string) bool {
-	_, err := os.Stat(path)
+func (d *Dir) absent(path string) bool {
+	_, err := d.fsys.Stat(path)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // detached reports whether the path no longer leads to the directory that this process has locked.
 func (d *Dir) detached() bool {
-	named, err := os.Stat(d.lock.Name())
+	named, err := d.fsys.Stat(d.lock.Name())
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	held, err := d.lock.Stat()
-	return err == nil && !os.SameFile(held, named)
+	return err == nil && !disk.SameFile(held, named)
 }

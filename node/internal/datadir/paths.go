@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -38,6 +39,9 @@ func GroupDirName(group uint32) string {
 
 // Path returns the path that was given to Open.
 func (d *Dir) Path() string { return d.path }
+
+// FS returns the file system that was given to Open.
+func (d *Dir) FS() disk.FS { return d.fsys }
 
 // GroupDir returns the path of a Raft group's directory.
 func (d *Dir) GroupDir(group uint32) string { return filepath.Join(d.path, GroupDirName(group)) }

@@ -6,9 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
@@ -19,8 +18,8 @@ const (
 var errChecksum = errors.New("wrong checksum")
 
 // readRecord reads and checks a node.json.
-func readRecord(path string) (*Record, error) {
-	raw, err := os.ReadFile(path)
+func readRecord(fsys disk.FS, path string) (*Record, error) {
+	raw, err := disk.ReadFile(fsys, path)
 	if err != nil {
 		return nil, fmt.Errorf("read data directory: %w", err)
 	}
@@ -44,13 +43,13 @@ func readRecord(path string) (*Record, error) {
 }
 
 // writeRecord replaces a node.json. The record must not be shared yet, because its Checksum is overwritten.
-func writeRecord(path string, record *Record) error {
+func writeRecord(fsys disk.FS, path string, record *Record) error {
 	record.Checksum = zeroChecksum
 	raw, err := json.MarshalIndent(record, "", "  ")
 	if err != nil {
 		return err
 	}
-	return fsync.WriteFile(path, withChecksum(append(raw, '\n')), fileMode)
+	return disk.WriteFile(fsys, path, withChecksum(append(raw, '\n')), fileMode)
 }
 
 // withChecksum returns the text of a node.json with the right checksum in it, or nil if it has no place for one.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
@@ -102,13 +102,12 @@ func PrepareRecovery(path string, keep []string, confirm string) (report Recover
 	if err := checkRecovery(record, keep, confirm); err != nil {
 		return report, err
 	}
-	quiet := slog.New(slog.DiscardHandler)
-	if err := d.OpenLog("", quiet); err != nil {
+	if err := d.OpenLog(LogConfig{}, slog.New(slog.DiscardHandler)); err != nil {
 		return report, err
 	}
 	inventory := Inventory{ID: NewUUID(), Groups: map[uint32]ReplicaInventory{}}
 	for _, id := range record.OpenedGroups() {
-		replica, lastWrite, err := d.takeInventory(id, quiet)
+		replica, lastWrite, err := d.takeInventory(id)
 		if err != nil {
 			return report, fmt.Errorf("read %s: %w", GroupName(id), err)
 		}
@@ -130,13 +129,13 @@ func PrepareRecovery(path string, keep []string, confirm string) (report Recover
 
 // openAsAnyNode opens an existing data directory under the node ID that it records.
 func openAsAnyNode(path string) (*Dir, error) {
-	raw, err := os.ReadFile(filepath.Join(path, RecordFile))
+	raw, err := disk.ReadFile(disk.OS, filepath.Join(path, RecordFile))
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a data directory: %w", path, err)
 	}
 	var record Record
 	_ = json.Unmarshal(raw, &record) // Open says what is wrong with it
-	return Open(path, record.NodeID)
+	return Open(disk.OS, path, record.NodeID)
 }
 
 func checkRecovery(record *Record, keep []string, confirm string) error {
@@ -157,13 +156,13 @@ func checkRecovery(record *Record, keep []string, confirm string) error {
 	return nil
 }
 
-func (d *Dir) takeInventory(id uint32, log *slog.Logger) (replica ReplicaInventory, lastWrite time.Time, err error) {
+func (d *Dir) takeInventory(id uint32) (replica ReplicaInventory, lastWrite time.Time, err error) {
 	shared, err := d.Stores(id)
 	if err != nil {
 		return replica, lastWrite, err
 	}
 	replica.PossiblyStale = d.IsPossiblyStale(id)
-	err = group.ViewStores(d.GroupDir(id), shared, log, func(stores *group.Stores) (err error) {
+	err = group.ViewStores(d.fsys, d.GroupDir(id), shared, func(stores *group.Stores) (err error) {
 		replica.LogPosition, err = stores.LogPosition()
 		if err != nil {
 			return err

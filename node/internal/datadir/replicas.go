@@ -2,18 +2,17 @@ package datadir
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // PrepareReplicas makes the directories of Raft groups and records the new ones, all in one write.
 func (d *Dir) PrepareReplicas(groups ...uint32) error {
 	for _, group := range groups {
-		if err := fsync.MkdirAll(d.GroupDir(group), dirMode); err != nil {
+		if err := disk.MkdirAll(d.fsys, d.GroupDir(group), dirMode); err != nil {
 			return err
 		}
 	}
@@ -90,7 +89,7 @@ func (d *Dir) DeleteShard(shard int, version uint64) error {
 		}
 	}
 	path := d.GroupDir(group)
-	if err := errors.Join(os.RemoveAll(path), fsync.Dir(filepath.Dir(path)), d.MarkCurrent(group)); err != nil {
+	if err := errors.Join(disk.RemoveAll(d.fsys, path), d.fsys.SyncDir(filepath.Dir(path)), d.MarkCurrent(group)); err != nil {
 		return err
 	}
 	return d.update(func(next *Record) { delete(next.Replicas, shard) })
@@ -129,5 +128,5 @@ func (d *Dir) DiscardLog(group uint32) error {
 		return d.segments.Group(group).Forget()
 	}
 	file := d.LogFile(group)
-	return fsync.Rename(file, file+".damaged")
+	return disk.Rename(d.fsys, file, file+".damaged")
 }

@@ -52,7 +52,7 @@ func TestReplicaThatComesBackIsLost(t *testing.T) {
 	if err := d.DeleteShard(0, 7); err != nil {
 		t.Fatal(err)
 	}
-	if record := d.Record(); len(record.Replicas) > 0 || record.MapVersion != 7 || !absent(d.GroupDir(0)) {
+	if record := d.Record(); len(record.Replicas) > 0 || record.MapVersion != 7 || !d.absent(d.GroupDir(0)) {
 		t.Fatalf("after the deletion: %+v", record)
 	}
 	state := directorytest.State(2, "n1")

@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
@@ -63,7 +64,7 @@ func (n *testNode) waiting(t *testing.T) int {
 
 func openDir(t *testing.T) *datadir.Dir {
 	t.Helper()
-	dir, err := datadir.Open(t.TempDir(), "n1")
+	dir, err := datadir.Open(disk.OS, t.TempDir(), "n1")
 	if err != nil {
 		t.Fatal(err)
 	}

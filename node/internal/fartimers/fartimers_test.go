@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/tier"
 )
 
@@ -25,6 +26,7 @@ func newManager(t *testing.T, replicas ...raftfsm.ColdStats) *Manager {
 		statuses[id] = shard.Status{State: raftfsm.Stats{Cold: stats}}
 	}
 	m := New(Config{Tier: tier.DefaultConfig(), OpenFiles: 64}, Deps{
+		Disk:      disk.OS,
 		Shards:    maps.All(statuses),
 		Now:       func() time.Time { return now },
 		Monotonic: func() time.Time { return now },

@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/coldstore"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/tier"
 )
 
@@ -78,6 +79,7 @@ type Deps struct {
 	Shards iter.Seq2[int, shard.Status]
 	// MayLoad is false while memory is nearly gone.
 	MayLoad   func() bool
+	Disk      disk.FS
 	Now       func() time.Time
 	Monotonic func() time.Time
 	Logger    *slog.Logger
@@ -139,7 +141,7 @@ func (m *Manager) storesOf(config shard.Config) *coldstore.Stores {
 	defer m.mu.Unlock()
 	if m.stores[config.ID] == nil {
 		log := m.deps.Logger.With("shard", config.ID)
-		m.stores[config.ID] = coldstore.New(filepath.Join(config.Dir, storesDir), m.cache, log)
+		m.stores[config.ID] = coldstore.New(m.deps.Disk, filepath.Join(config.Dir, storesDir), m.cache, log)
 	}
 	return m.stores[config.ID]
 }

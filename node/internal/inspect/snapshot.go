@@ -11,6 +11,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/coldstore"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
@@ -58,7 +59,7 @@ func (p *printer) printTimersOnDisk(state *os.File) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	cache := coldstore.NewCache(cacheBytes, openTables)
 	defer cache.Close()
-	stores := coldstore.New(dir, cache, nil)
+	stores := coldstore.New(disk.OS, dir, cache, nil)
 	defer stores.Close()
 	store, err := stores.Open(checkpoint)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -61,7 +62,7 @@ func newCluster(t *testing.T, tenancy *logv1.Tenancy) *cluster {
 }
 
 func openDataDir(t *testing.T, node string) *datadir.Dir {
-	dir, err := datadir.Open(t.TempDir(), node)
+	dir, err := datadir.Open(disk.OS, t.TempDir(), node)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 const (
@@ -83,7 +84,7 @@ func (c *testCluster) start(spec nodeSpec) *testNode {
 	if spec.dir == "" {
 		spec.dir = c.t.TempDir()
 	}
-	dir, err := datadir.Open(spec.dir, spec.id)
+	dir, err := datadir.Open(disk.OS, spec.dir, spec.id)
 	if err != nil {
 		c.t.Fatal(err)
 	}

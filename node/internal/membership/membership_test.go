@@ -17,6 +17,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 func says(t *testing.T, got any, want string) {
@@ -125,7 +126,7 @@ func TestAPromiseIsGivenOnce(t *testing.T) {
 func TestBootstrapGoesOnAfterACrash(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		spec := nodeSpec{id: "n1", expect: 2, dir: t.TempDir()}
-		dir, err := datadir.Open(spec.dir, spec.id)
+		dir, err := datadir.Open(disk.OS, spec.dir, spec.id)
 		if err != nil {
 			t.Fatal(err)
 		}

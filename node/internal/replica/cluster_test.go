@@ -21,6 +21,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -70,7 +71,7 @@ func newCluster(t *testing.T, shards int, ids ...string) *cluster {
 	state := directorytest.State(shards, ids...)
 	for _, id := range ids {
 		c.paths[id] = t.TempDir()
-		dir, err := datadir.Open(c.paths[id], id)
+		dir, err := datadir.Open(disk.OS, c.paths[id], id)
 		must(t, err)
 		must(t, dir.JoinCluster(datadir.Cluster{ID: state.ClusterID, Shards: shards, Level: state.Level}))
 		member := state.Members[id]
@@ -98,9 +99,9 @@ func newCluster(t *testing.T, shards int, ids ...string) *cluster {
 func (c *cluster) start(id string) *testNode { return c.startAs(id, nil) }
 
 func (c *cluster) startAs(id string, founders []string) *testNode {
-	dir, err := datadir.Open(c.paths[id], id)
+	dir, err := datadir.Open(disk.OS, c.paths[id], id)
 	must(c.t, err)
-	must(c.t, dir.OpenLog(datadir.LogStoreBolt, quiet))
+	must(c.t, dir.OpenLog(datadir.LogConfig{Store: datadir.LogStoreBolt}, quiet))
 	var running sync.WaitGroup
 	timerLoop := executor.NewLoop(executor.LoopOptions{Sleeper: executor.NewTimerSleeper(), Logger: quiet})
 	peers := c.calls.Node(id)

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // A damaged file is worth no more than none, and is not read again.
 func TestDamagedInFlightFileIsDropped(t *testing.T) {
 	t.Parallel()
-	dir, err := datadir.Open(t.TempDir(), "n1")
+	dir, err := datadir.Open(disk.OS, t.TempDir(), "n1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,8 +45,8 @@ func (s *supervisor) replaceDamagedSnapshots(ctx context.Context, failure error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	asking.Go(func() { s.askForSnapshot(ctx) })
-	dir := s.m.deps.DataDir.GroupDir(s.group)
-	return group.ReceiveSnapshot(ctx, dir, s.m.deps.Network.Group(s.group), s.log) == nil
+	dir := s.m.deps.DataDir
+	return group.ReceiveSnapshot(ctx, dir.FS(), dir.GroupDir(s.group), s.m.deps.Network.Group(s.group), s.log) == nil
 }
 
 // askForSnapshot asks the group's other nodes in turn until one has sent its snapshot. The snapshot of a node that is

@@ -221,6 +221,7 @@ func (s *supervisor) groupOptions() (group.Config, group.Deps, error) {
 	return config, group.Deps{
 		Transport:  m.deps.Network.Group(s.group),
 		Stores:     stores,
+		Disk:       m.deps.DataDir.FS(),
 		Heartbeats: m.heartbeats,
 		Now:        m.deps.Now,
 		Monotonic:  m.deps.Monotonic,

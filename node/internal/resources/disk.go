@@ -3,7 +3,6 @@ package resources
 import (
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/carillon-timers/carillon/shard/group"
@@ -40,12 +39,6 @@ func (g *Guard) DiskProblem() string {
 	}
 	return fmt.Sprintf("the disk has %d MiB free, less than --min-free %d: its shards refuse new timers, and go on firing",
 		disk.FreeBytes>>20, disk.ReserveBytes>>20)
-}
-
-func diskSpace(dir string) (free, size int64, err error) {
-	var s syscall.Statfs_t
-	err = syscall.Statfs(dir, &s)
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), err
 }
 
 func (g *Guard) measureDisk() {

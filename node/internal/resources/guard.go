@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
@@ -58,7 +59,9 @@ type Deps struct {
 	Shards func() map[int]Shard
 	// ReclaimLog deletes the log segments that compaction has emptied.
 	ReclaimLog func()
-	// DiskSpace and MemoryInUse measure, in bytes. If they are nil, the system is asked.
+	// Disk has Config.Dir.
+	Disk disk.FS
+	// DiskSpace and MemoryInUse measure, in bytes. If they are nil, Disk and the system are asked.
 	DiskSpace   func(dir string) (free, size int64, err error)
 	MemoryInUse func() int64
 	// MemoryOutsideRuntime is how many bytes count against the limit beside those. It may be nil.
@@ -89,7 +92,7 @@ type Guard struct {
 // New returns a Guard that knows its memory limit, and no shortage yet.
 func New(config Config, deps Deps) *Guard {
 	if deps.DiskSpace == nil {
-		deps.DiskSpace = diskSpace
+		deps.DiskSpace = func(dir string) (free, size int64, err error) { return disk.Space(deps.Disk, dir) }
 	}
 	g := &Guard{config: config, deps: deps, changed: loop.NewSignal()}
 	watched := memory.Config{Limit: config.MemoryLimit, Changed: g.onMemoryLevel, OutsideRuntime: deps.MemoryOutsideRuntime}

@@ -21,13 +21,14 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 var start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func openDir(t *testing.T) *datadir.Dir {
 	t.Helper()
-	dir, err := datadir.Open(t.TempDir(), "n1")
+	dir, err := datadir.Open(disk.OS, t.TempDir(), "n1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // archiveRoot is the directory that unpacking a bundle makes.
@@ -24,7 +24,7 @@ func writeArchive(name string, files map[string][]byte) error {
 	if strings.HasSuffix(name, ".tar.gz") || strings.HasSuffix(name, ".tgz") {
 		write = writeTar
 	}
-	return fsync.Replace(name, func(file *os.File) error { return write(file, files) })
+	return disk.Replace(name, func(file *os.File) error { return write(file, files) })
 }
 
 func writeZip(out io.Writer, files map[string][]byte) error {

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
-	"github.com/carillon-timers/carillon/shard/fsync"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // Save writes the file. Only its owner can read a new one. One that exists keeps its owner and mode.
@@ -25,7 +25,7 @@ func (f *File) Save() error {
 	if err := encoder.Encode(&f.doc); err != nil {
 		return err
 	}
-	if err := fsync.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+	if err := disk.MkdirAll(disk.OS, filepath.Dir(f.path), 0o700); err != nil {
 		return err
 	}
 	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, 0o600) // an empty file is a valid one
@@ -63,7 +63,7 @@ func replaceTarget(path string, old fs.FileInfo, text []byte) error {
 	if err != nil {
 		return err
 	}
-	return fsync.Replace(target, func(file *os.File) error {
+	return disk.Replace(target, func(file *os.File) error {
 		if owner, ok := old.Sys().(*syscall.Stat_t); ok && file.Chown(int(owner.Uid), int(owner.Gid)) != nil {
 			return fs.ErrPermission // also if a user namespace does not know the owner
 		}
