@@ -37,7 +37,11 @@ func (n *Node) openDataDir() error {
 	if err != nil {
 		return err
 	}
-	if err := n.dataDir.OpenLog(datadir.LogConfig{Store: n.config.LogStore}, n.log); err != nil {
+	logConfig := datadir.LogConfig{Store: n.config.LogStore}
+	if simulated := n.deps.Simulation; simulated != nil {
+		logConfig.SegmentBytes = int(simulated.SegmentBytes)
+	}
+	if err := n.dataDir.OpenLog(logConfig, n.log); err != nil {
 		return err
 	}
 	if stored := n.dataDir.Record(); stored.ClusterID != "" {

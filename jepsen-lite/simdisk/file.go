@@ -163,13 +163,14 @@ func (f *file) Close() error {
 type fileInfo struct {
 	name     string
 	id       uint64
+	links    int
 	size     int64
 	mode     fs.FileMode
 	modified time.Time
 }
 
 func (n *inode) info(name string) fileInfo {
-	return fileInfo{name: name, id: n.id, size: n.content.size(), mode: n.mode, modified: n.modified}
+	return fileInfo{name: name, id: n.id, links: n.links, size: n.content.size(), mode: n.mode, modified: n.modified}
 }
 
 func (i fileInfo) Name() string       { return i.name }
@@ -178,3 +179,4 @@ func (i fileInfo) Mode() fs.FileMode  { return i.mode }
 func (i fileInfo) ModTime() time.Time { return i.modified }
 func (i fileInfo) IsDir() bool        { return i.mode.IsDir() }
 func (i fileInfo) Sys() any           { return i.id }
+func (i fileInfo) Links() int         { return i.links }

@@ -25,6 +25,12 @@ func (m *Mount) Kill() {
 	m.killed = true
 }
 
+// Space implements disk.Measurer.
+func (m *Mount) Space(string) (free, size int64, err error) {
+	free, size = m.disk.Space()
+	return free, size, nil
+}
+
 // locked runs an operation under the disk's mutex, unless the process is dead.
 func (m *Mount) locked(operation func() error) error {
 	m.disk.mu.Lock()
