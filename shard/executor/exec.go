@@ -87,13 +87,13 @@ type wheelState struct {
 	// in any order.
 	wheel *wheel.Wheel
 	began wheel.Tick
-	// ops is the batch that was drained, opsAt the first that was not applied.
-	ops   []raftfsm.Op
-	opsAt int
-	// term is the term of Exec that the turns before have seen. drained says that the batch was drained after that,
-	// caughtUp that all ops from before it are applied.
-	term              uint64
-	drained, caughtUp bool
+	// ops is the batch that was drained at the tick drainedAt, opsAt the first that was not applied.
+	ops       []raftfsm.Op
+	opsAt     int
+	drainedAt int64
+	// term is the term of Exec that the turns before have seen. drained says that the batch was drained after that.
+	term    uint64
+	drained bool
 	// former are the tables to re-arm, formerAt the page to go on with.
 	former   []*slotTable
 	formerAt int
@@ -114,6 +114,10 @@ func (h *wheelState) newWheel(now int64) {
 	h.wheel = wheel.New(wheel.Tick(now - overdueMillis))
 	h.began = h.wheel.Now()
 }
+
+// caughtUp says that the wheel has all timers that the table had at drainedAt. Until then it must not advance: a timer
+// that comes out of it could overtake one whose op is not applied yet.
+func (h *wheelState) caughtUp() bool { return h.drained && h.opsAt == len(h.ops) }
 
 type execCounters struct {
 	fired, redelivered, lapsed, dropped, refused, missed, expired atomic.Uint64

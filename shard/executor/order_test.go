@@ -317,3 +317,33 @@ func TestLeaseEndsDuringATake(t *testing.T) {
 		t.Fatalf("took %v with a new lease, want a", ids(got))
 	}
 }
+
+// A loop that was late found a timer due while an earlier one was still behind more than a slice of ops, and dispatched
+// the later one first.
+func TestOrderHoldsBehindABacklogOfOps(t *testing.T) {
+	t.Parallel()
+	for name, turnsBefore := range map[string]int{"in the same batch": 0, "in the next batch": 1} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			b.lead(1)
+			b.table.schedule("second", "q", b.millis()+2, 1000, b.millis())
+			b.settle()
+			for i := range 3 * opsSlice {
+				b.table.schedule(fmt.Sprint("far-", i), "q", b.millis()+3_600_000, 1000, b.millis())
+			}
+			for range turnsBefore {
+				b.turn()
+			}
+			b.table.schedule("first", "q", b.millis()+1, 1000, b.millis())
+			b.pass(10 * time.Millisecond)
+			var got []string
+			for range 10 {
+				b.turn()
+				got = append(got, ids(b.exec.Take(q("q"), 10).Deliveries)...)
+			}
+			if want := []string{"first", "second"}; !slices.Equal(got, want) {
+				t.Errorf("dispatched %q, want %q", got, want)
+			}
+		})
+	}
+}

@@ -31,7 +31,9 @@ func (e *Exec) step(now reading, w *work) {
 	switch {
 	case !leading:
 		e.retryAt.Store(0)
-	case h.caughtUp && len(h.former) == 0:
+	case h.caughtUp() && len(h.former) == 0:
+		// A timer that is due since the batch was drained may come after one whose op is still in the feed.
+		now.millis = min(now.millis, h.drainedAt)
 		e.advance(now, term, w)
 	}
 	e.stats.armed.Store(int64(h.wheel.Len()))
@@ -58,7 +60,7 @@ func (e *Exec) look(w *work) (term uint64, leading bool, earlier []uint32) {
 	h.former = append(h.former, e.former...)
 	e.former = nil
 	if h.term != e.term {
-		h.term, h.drained, h.caughtUp, h.began = e.term, false, false, h.wheel.Now()
+		h.term, h.drained, h.began = e.term, false, h.wheel.Now()
 	}
 	return e.term, e.leading, earlier
 }
@@ -68,9 +70,9 @@ func (e *Exec) applyOps(now reading, w *work) bool {
 	h := &e.wheelState
 	if h.opsAt == len(h.ops) {
 		e.waiting.Store(0)
-		h.ops, h.opsAt, h.drained = e.feed.Drain(h.ops), 0, true
+		h.ops, h.opsAt = e.feed.Drain(h.ops), 0
+		h.drained, h.drainedAt = true, now.millis
 		if len(h.ops) == 0 {
-			h.caughtUp = true
 			return false
 		}
 	}
@@ -82,7 +84,6 @@ func (e *Exec) applyOps(now reading, w *work) bool {
 	h.opsAt += n
 	w.ops += n
 	e.reconcile()
-	h.caughtUp = h.caughtUp || h.drained && h.opsAt == len(h.ops)
 	return true
 }
 
@@ -99,7 +100,7 @@ func (e *Exec) apply(op raftfsm.Op, now reading) {
 		h.newWheel(now.millis)
 		h.slot = h.slot[:0]
 		h.former, h.formerAt = nil, 0
-		h.drained, h.caughtUp = false, false
+		h.drained = false
 		e.reset()
 	}
 }
