@@ -197,6 +197,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/local":        {},
 	"jepsen-lite/alerts":       {},
 	"jepsen-lite/outbox":       {},
+	"jepsen-lite/bubble":       {"client", "node", "jepsen-lite/local", "jepsen-lite/memnet", "jepsen-lite/simdisk"},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/simdisk":      {"shard/disk"},
 	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},

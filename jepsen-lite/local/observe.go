@@ -41,10 +41,11 @@ func (n *Node) Metrics(ctx context.Context) (Metrics, error) {
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("read the metrics of %s: %s: %s", n.Name, response.Status, text)
 	}
-	return parseMetrics(string(text))
+	return ParseMetrics(string(text))
 }
 
-func parseMetrics(text string) (Metrics, error) {
+// ParseMetrics reads the text format of Prometheus.
+func ParseMetrics(text string) (Metrics, error) {
 	metrics := Metrics{}
 	for line := range strings.Lines(text) {
 		space := strings.LastIndexByte(line, ' ')

@@ -7,7 +7,7 @@ func TestTierUseFromMetrics(t *testing.T) {
 	var use TierUse
 	note := func(text string) {
 		t.Helper()
-		metrics, err := parseMetrics("# HELP carillon_cold_loaded_total Timers loaded.\n" + text)
+		metrics, err := ParseMetrics("# HELP carillon_cold_loaded_total Timers loaded.\n" + text)
 		if err != nil {
 			t.Fatal(err)
 		}
