@@ -91,10 +91,7 @@ func (d *strictDisk) rename(from, to string) {
 		d.t.Errorf("%s is renamed before its content is flushed", from)
 	}
 	for path := range d.names {
-		// Raft opens meta.json a second time, which makes no name. An unfinished snapshot need not last.
-		inside := strings.HasPrefix(path, from+"/") && filepath.Base(path) != "meta.json"
-		above := strings.HasPrefix(to, path+"/") && !strings.HasSuffix(path, ".tmp")
-		if inside || above {
+		if strings.HasPrefix(path, from+"/") || strings.HasPrefix(to, path+"/") {
 			d.t.Errorf("%s is put in place before the name %s is flushed", to, path)
 		}
 	}
