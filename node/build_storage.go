@@ -118,9 +118,7 @@ func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 	config := shard.DefaultConfig()
 	config.Config = common
 	config.Boot = n.boot
-	// One clock may be ahead of the median and another behind it. And a leader that is replaced early delivers until
-	// its lease ends.
-	config.ClocksApart = max(2*n.config.ClockGuard, n.config.LeaseTimeout*5/4)
+	config.ClocksApart = 2 * n.config.ClockGuard // one clock may be ahead of the median, and another behind it
 	config.SnapshotEntries = uint64(n.config.SnapshotEntries)
 	config.ReadAheadBytes = n.resources.ReadAheadBytes(cmp.Or(n.clusterView().Layout().Count, DefaultShards))
 	if n.config.MaxPending != 0 {

@@ -59,6 +59,9 @@ func (f *FSM) applyEntry(index uint64, e *entry) Applied {
 	}
 	s.level = max(s.level, e.Level)
 	s.advanceClock(e.ClockMs)
+	if !f.leadersMayOverlap(s.clock) {
+		f.changedInOverlap = nil
+	}
 	opens := a.Begin || e.Epoch > s.epoch
 	s.enter(opens)
 	if opens {

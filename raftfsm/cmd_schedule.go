@@ -151,6 +151,7 @@ func (f *FSM) add(t *target, r *record, c *body) {
 
 // change puts a changed timer in the target's place. Its profile has been counted.
 func (f *FSM) change(t *target, r *record, c *body) Result {
+	f.noteChangeInOverlap(t)
 	f.s.replace(t, r, c)
 	f.lead.changed(t.slot)
 	f.arm(t.slot, r)

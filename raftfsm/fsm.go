@@ -28,6 +28,8 @@ type Options struct {
 	// ClocksApart is how far the clock of the leader before may have been ahead of this one's, in milliseconds; default
 	// DefaultApartMillis.
 	ClocksApart int64
+	// LeaderLease is how long the leader before may go on dispatching after this one was elected, in milliseconds.
+	LeaderLease int64
 	// Skips counts what is dropped while this replica leads; may be nil.
 	Skips *Skips
 	// Notices counts those that are created while this replica leads; may be nil.
@@ -91,6 +93,8 @@ type FSM struct {
 	latest int64
 	// returned are deliveries that came back lately. Guarded by mu.
 	returned map[timerKey]Returned
+	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_overlap.go). Guarded by mu.
+	changedInOverlap map[uint64]struct{}
 	// poison is the error after which nothing is applied any more. Guarded by mu.
 	poison error
 	// closed says that Close was called. Guarded by mu.

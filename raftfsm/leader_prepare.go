@@ -65,7 +65,7 @@ func (f *FSM) prepareCommand(epoch uint64, c *Command) *Result {
 		return f.prepareReschedule(epoch, c, k.Reschedule)
 	case *logv1.Command_Cancel:
 		t := f.s.find(space(k.Cancel.Namespace), k.Cancel.Id)
-		k.Cancel.Firing = t.pending && (f.mayBeInFlight(epoch, &t) || f.s.hasLapsed(&t) || f.wasReturnedUnanswered(&t))
+		k.Cancel.Firing = t.pending && f.cancelIsLate(epoch, &t)
 		k.Cancel.Hold = f.lockDelivery(epoch, &t)
 	case *logv1.Command_Pause:
 		t := f.s.find(space(k.Pause.Namespace), k.Pause.Id)
@@ -227,13 +227,20 @@ func (f *FSM) later(now, delay int64) int64 {
 	return now + delay + 1
 }
 
-// mayBeInFlight says that a consumer may have the timer. Either this leader has dispatched its present revision, or the
-// previous leader may have: the revision is older than the epoch, and was due before the epoch began, give or take
-// ClocksApart. For an at-most-once recurring timer the answer is about its previous run.
+// cancelIsLate says that a consumer may be at work on the timer, or may get it although it is cancelled.
+func (f *FSM) cancelIsLate(epoch uint64, t *target) bool {
+	return f.mayBeInFlight(epoch, t) || f.oldRevisionMayStart(t) || f.s.hasLapsed(t) || f.wasReturnedUnanswered(t)
+}
+
+// mayBeInFlight says that a consumer may have the timer's present revision, from this leader or an earlier one.
 func (f *FSM) mayBeInFlight(epoch uint64, t *target) bool {
-	if epoch == f.lead.epoch && f.lead.wasDispatched(t.slot) {
-		return true
-	}
+	return epoch == f.lead.epoch && f.lead.wasDispatched(t.slot) || f.earlierLeaderMayDispatch(epoch, t)
+}
+
+// earlierLeaderMayDispatch says that an earlier leader may have dispatched the timer, or still may: the revision is older
+// than the epoch, and was due before the epoch began or within the margin after. For an at-most-once recurring timer the
+// answer is about its previous run.
+func (f *FSM) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
 	switch g := f.s.table.header(&t.record); {
 	case g.Spawns:
 		return false // it never is
@@ -244,9 +251,9 @@ func (f *FSM) mayBeInFlight(epoch uint64, t *target) bool {
 	}
 	if epoch != f.s.epoch {
 		// The entry that opens the epoch is not applied yet: its clock is at most the one given out now.
-		return t.record.nextDue <= max(f.s.told, f.lead.clock)+f.o.ClocksApart
+		return t.record.nextDue <= max(f.s.told, f.lead.clock)+f.failoverMargin()
 	}
-	return f.s.table.tokenRevision(&t.record) <= f.s.begun && t.record.nextDue <= f.s.reached+f.o.ClocksApart
+	return f.s.table.tokenRevision(&t.record) <= f.s.begun && t.record.nextDue <= f.s.reached+f.failoverMargin()
 }
 
 // hasLapsed says that an attempt got no answer in time: its consumer may have done the work, or still be at it.
@@ -312,8 +319,8 @@ func (p RetryPolicy) backoff(attempt uint32, salt uint64) int64 {
 	return min(int64(math.Ceil(wait*spread)), p.MaxBackoff)
 }
 
-// hashOf spreads timers and their attempts; it is the leader's alone. It does not use the hash of the indexes, whose
-// seed is random, so that a test with a seed does the same each time.
+// hashOf spreads timers and their attempts; it is not replicated. It does not use the hash of the indexes, whose seed
+// is random, so that a test with a seed does the same each time.
 func (t *target) hashOf(revision uint64) uint64 {
 	return (xxhash.Sum64String(t.id) ^ bits.RotateLeft64(xxhash.Sum64String(t.namespace), 32) ^ revision) * 0x9E3779B97F4A7C15
 }

@@ -117,6 +117,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard:       c.ID,
 		ClocksApart: c.ClocksApart.Milliseconds(),
+		LeaderLease: c.LeaseTimeout.Milliseconds(),
 		Retention:   c.Retention.Milliseconds(),
 		MaxFinished: c.MaxFinished,
 		MaxRequests: c.MaxRequests,
