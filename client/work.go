@@ -88,7 +88,8 @@ type Delivery struct {
 	LeaseEnd time.Time
 	// Received is when it arrived, by this client's clock.
 	Received time.Time
-	// Attempt is 1 for the first delivery. For one timer, (Epoch, Revision, Attempt) only grows.
+	// Attempt is 1 for the first delivery. Of two deliveries of one timer, the one with the greater (Epoch, Revision,
+	// Attempt) supersedes the other, whichever arrives first.
 	Attempt         int
 	Epoch, Revision int64
 	Shard           int

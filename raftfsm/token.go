@@ -7,7 +7,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Token fences a delivery (promise P6): for one timer (Epoch, Revision, Attempt) only grows from delivery to delivery.
+// Token fences a delivery (promise P6). No two deliveries of a timer have the same (Epoch, Revision, Attempt), and the
+// greater one supersedes the other, in whatever order they start or arrive.
 type Token struct {
 	Shard           uint32
 	Epoch, Revision uint64

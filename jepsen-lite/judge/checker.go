@@ -57,7 +57,7 @@ type Arrival struct {
 //	P2  no delivery starts before its due time, by the leader's clock and by ours
 //	P3  what was accepted and not cancelled was delivered until it was acked
 //	P4  after CANCELLED nothing is dispatched; what was CANCELLED was not in flight; what is FIRED was acked
-//	P6  the fence of one timer only grows
+//	P6  the fence of one timer grows, except that a deposed leader dispatches until its lease ends
 //	    what was refused is never delivered, and a due time is one that was asked for
 //	P10 a timer that is at most once arrives once or not at all
 //	    what sorts.go says of recurring timers and dead letters, and elections.go of leaders
@@ -67,7 +67,11 @@ type Arrival struct {
 func Judge(events []Event) Report {
 	stories := map[string][]Event{}
 	var ids []string
+	var leads []Event
 	for _, e := range events {
+		if e.Kind == Lead {
+			leads = append(leads, e)
+		}
 		if e.ID == "" { // of no timer
 			continue
 		}
@@ -82,6 +86,7 @@ func Judge(events []Event) Report {
 	var lateness []time.Duration
 	for _, id := range ids {
 		s := newStory(id, stories[id])
+		s.leads = leads
 		s.count(&r)
 		if s.schedule.Sort != Plain {
 			s.judgeSort(&r)
@@ -114,6 +119,7 @@ type story struct {
 	unanswered int // deliveries that were nacked or not answered
 	letters    []Event
 	redriven   bool
+	leads      []Event // of all shards
 }
 
 func newStory(id string, events []Event) *story {
@@ -233,6 +239,7 @@ func (s *story) movedAfter(m Event) bool {
 	return slices.ContainsFunc(s.moves, func(o Event) bool { return o.End > m.Start && (o.Start != m.Start || o.End != m.End) })
 }
 
+// judgeCancel: nothing is dispatched after CANCELLED. After another answer, only a deposed leader may dispatch.
 func (s *story) judgeCancel(fail failFunc) {
 	if s.cancel.Outcome != OK {
 		return
@@ -256,7 +263,8 @@ func (s *story) judgeCancel(fail failFunc) {
 		}
 	}
 	for _, d := range s.deliveries {
-		if s.cancel.Answer != "cancelled" && d.HandedOut > s.cancel.End/int64(time.Millisecond) {
+		afterwards := d.HandedOut > s.cancel.End/int64(time.Millisecond)
+		if s.cancel.Answer != "cancelled" && afterwards && !s.overlaps(d, s.cancel.End) {
 			fail("P4 cancel is final", "dispatched after %s was answered", strings.ToUpper(s.cancel.Answer))
 		}
 	}
@@ -281,12 +289,27 @@ func (s *story) judgeGets(fail failFunc) {
 	}
 }
 
+// judgeFence puts the deliveries in the order of their tokens. No token occurs twice, and none names an earlier revision
+// or attempt than a lower one. Each leader dispatches in that order, and stops within a lease of its successor's start.
+// The order of arrival is free.
 func (s *story) judgeFence(fail failFunc) {
-	for i := 1; i < len(s.deliveries); i++ {
-		a, b := s.deliveries[i-1], s.deliveries[i]
-		if order := cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Attempt, b.Attempt)); order >= 0 {
-			fail("P6 fenced", "the fence did not grow from (%d, %d, %d) to (%d, %d, %d)",
-				a.Epoch, a.Revision, a.Attempt, b.Epoch, b.Revision, b.Attempt)
+	progress := func(a, b Event) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Attempt, b.Attempt))
+	}
+	byToken := slices.Clone(s.deliveries)
+	slices.SortStableFunc(byToken, func(a, b Event) int { return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), progress(a, b)) })
+	for i, a := range byToken {
+		for _, b := range byToken[i+1:] {
+			sameLeader := a.Epoch == b.Epoch
+			if progress(a, b) > 0 || sameLeader && (progress(a, b) == 0 || a.HandedOut > b.HandedOut) {
+				fail("P6 fenced", "the fence did not grow between (%d, %d, %d) and (%d, %d, %d)",
+					a.Epoch, a.Revision, a.Attempt, b.Epoch, b.Revision, b.Attempt)
+				return
+			}
+			if late := a.HandedOut - b.HandedOut; late > leaderLease {
+				fail("P6 fenced", "dispatched under epoch %d, %d ms after epoch %d had dispatched it", a.Epoch, late, b.Epoch)
+				return
+			}
 		}
 	}
 }

@@ -1050,7 +1050,10 @@ export interface Delivery {
   leaseEnd?: Date;
   /** Token settles this delivery; opaque. */
   token: Uint8Array;
-  /** Epoch, revision and attempt fence: for one timer the triple only grows, from delivery to delivery. */
+  /**
+   * Epoch, revision and attempt fence: of two deliveries of one timer, the one with the greater triple
+   * supersedes the other, whichever arrives first.
+   */
   epoch: number;
   revision: number;
   /** Attempt is 1 for the first delivery. */

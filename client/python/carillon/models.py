@@ -1071,7 +1071,9 @@ class Delivery:
     token: builtins.bytes
     """Token settles this delivery; opaque."""
     epoch: int
-    """Epoch, revision and attempt fence: for one timer the triple only grows, from delivery to delivery."""
+    """Epoch, revision and attempt fence: of two deliveries of one timer, the one with the greater triple
+    supersedes the other, whichever arrives first.
+    """
     revision: int
     attempt: int
     """Attempt is 1 for the first delivery."""

@@ -830,7 +830,7 @@ func Comment(name string) string {
 	case "carillon.v1.Delivery.token":
 		return "Token settles this delivery; opaque."
 	case "carillon.v1.Delivery.epoch":
-		return "Epoch, revision and attempt fence: for one timer the triple only grows, from delivery to delivery."
+		return "Epoch, revision and attempt fence: of two deliveries of one timer, the one with the greater triple supersedes the other, whichever arrives first."
 	case "carillon.v1.Delivery.attempt":
 		return "Attempt is 1 for the first delivery."
 	case "carillon.v1.Delivery.last":

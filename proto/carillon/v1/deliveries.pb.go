@@ -691,7 +691,8 @@ type Delivery struct {
 	LeaseEnd *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=lease_end,json=leaseEnd,proto3" json:"lease_end,omitempty"`
 	// Token settles this delivery; opaque.
 	Token []byte `protobuf:"bytes,11,opt,name=token,proto3" json:"token,omitempty"`
-	// Epoch, revision and attempt fence: for one timer the triple only grows, from delivery to delivery.
+	// Epoch, revision and attempt fence: of two deliveries of one timer, the one with the greater triple supersedes the
+	// other, whichever arrives first.
 	Epoch    int64 `protobuf:"varint,12,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Revision int64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Attempt is 1 for the first delivery.

@@ -599,8 +599,9 @@ const (
 	CancelOutcome_CANCEL_OUTCOME_UNSPECIFIED CancelOutcome = 0
 	// Cancelled: no delivery starts afterwards.
 	CancelOutcome_CANCEL_OUTCOME_CANCELLED CancelOutcome = 1
-	// Firing: a delivery had been handed out (or may have been, by a leader that died) and may still complete; no further
-	// attempt starts. Also of an at-most-once repeat that has fired: nobody says when the delivery before is over.
+	// Firing: a delivery had been handed out (or may have been, by a leader that died) and may still complete, or a
+	// leader that was just replaced may still start one. No retry follows. Also of an at-most-once repeat that has fired:
+	// nobody says when the delivery before is over.
 	CancelOutcome_CANCEL_OUTCOME_FIRING CancelOutcome = 2
 	// Fired: the delivery had been acked; the cancel changed nothing.
 	CancelOutcome_CANCEL_OUTCOME_FIRED CancelOutcome = 3
