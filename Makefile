@@ -163,8 +163,8 @@ bench-compare: build ## the same loads on Carillon, NATS JetStream, PostgreSQL a
 bench-page: ## put the results of the last bench-compare on the performance page, as tables and a chart
 	go run ./jepsen-lite/benchcluster page -json jepsen-lite/out/bench-compare.json -write docs/reference/performance.md
 
-model: build ## compare a real cluster with a plain model, on random seeds FOR (30m) so long; MODELFLAGS are in docs/internals/fault-testing.md
-	go test ./jepsen-lite/model -count=1 -v -timeout 0 -binary $(abspath $(BIN)) -for $(FOR) -seed 0 -steps 400 $(MODELFLAGS)
+model: ## compare a simulated cluster with a plain model, on random seeds FOR (30m) so long; MODELFLAGS are in docs/internals/fault-testing.md
+	go test ./jepsen-lite/model -run TestClusterAgainstModel -count=1 -v -timeout 0 -for $(FOR) -seed 0 $(MODELFLAGS)
 
 alerts: build ## break real clusters under Prometheus, and check which alerts fire; needs .ci/tools; ALERTFLAGS are in jepsen-lite/alerts/doc.go
 	go build -o bin/clocked ./jepsen-lite/clocked

@@ -200,7 +200,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/bubble":       {"client", "node", "jepsen-lite/local", "jepsen-lite/memnet", "jepsen-lite/simdisk"},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/simdisk":      {"shard/disk"},
-	"jepsen-lite/model":        {"jepsen-lite/local", "proto/carillon/v1"},
+	"jepsen-lite/model":        {"client", "node", "jepsen-lite/bubble", "jepsen-lite/local", "proto/carillon/v1"},
 	"jepsen-lite/clocked":      {"node", "proto/input"},
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},

@@ -20,8 +20,11 @@ import (
 
 const (
 	// patience is how long the run waits for what must happen before it reports a difference.
-	patience   = 20 * time.Second
-	retryPause = 20 * time.Millisecond
+	patience = 20 * time.Second
+	// attemptTimeout ends a call at a node that does not answer.
+	attemptTimeout = 5 * time.Second
+	retryPause     = 20 * time.Millisecond
+	redialPause    = 100 * time.Millisecond
 )
 
 // clientOf returns the client of one service.
@@ -50,21 +53,44 @@ type method[Client, Request, Response any] = func(Client, context.Context, Reque
 func ask[Client, Request, Response any](
 	ctx context.Context, r *run, m method[Client, Request, Response], request Request,
 ) (Response, interval, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*patience)
-	defer cancel()
 	start := now()
-	for {
-		nodes := r.cluster.up()
-		node := nodes[rand.IntN(len(nodes))] // not by the seed: how often a call is repeated must not change the steps
-		response, err := m(clientOf[Client](r.cluster.conns[node]), ctx, request)
-		if status.Code(err) != codes.Unavailable && reasonOf(err) != carillonv1.ReasonUnknown {
-			return response, since(start), err
-		}
-		r.retries++
-		if local.Pause(ctx, retryPause) != nil {
-			return response, since(start), err
+	response, retries, err := send(ctx, r.cluster, m, request)
+	r.retries += retries
+	return response, since(start), err
+}
+
+// send is the part of ask that any goroutine may use.
+func send[Client, Request, Response any](
+	ctx context.Context, c *cluster, m method[Client, Request, Response], request Request,
+) (response Response, retries int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for ; ; retries++ {
+		response, err = attempt(ctx, c, m, request)
+		if !unanswered(err) || local.Pause(ctx, retryPause) != nil {
+			return response, retries, err
 		}
 	}
+}
+
+// attempt makes a call once, at any node that is up.
+func attempt[Client, Request, Response any](
+	ctx context.Context, c *cluster, m method[Client, Request, Response], request Request,
+) (response Response, err error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	nodes := c.up()
+	if len(nodes) == 0 {
+		return response, status.Error(codes.Unavailable, "all nodes are down")
+	}
+	node := nodes[rand.IntN(len(nodes))] // not by the seed: how often a call is repeated must not change the steps
+	return m(clientOf[Client](c.conns[node]), ctx, request)
+}
+
+// unanswered says that a call has to be repeated to learn its outcome.
+func unanswered(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || reasonOf(err) == carillonv1.ReasonUnknown
 }
 
 // call is ask for a call that changes something: it goes into the history.

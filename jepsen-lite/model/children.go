@@ -101,14 +101,14 @@ func (r *run) answerChild(ctx context.Context, t *tenant, child *carillonv1.Deli
 	tm := t.parents[parentID].asTimer
 	d := &delivery{id: child.Id, token: child.Token, due: instantOf(child.Due), dispatched: instantOf(child.HandedOut)}
 	var nack *carillonv1.Nack
-	if tm != nil && r.reports() && r.uses("dead-letters", 0.15) {
+	if tm != nil && r.uses("dead-letters", 0.15) {
 		nack = &carillonv1.Nack{Token: d.token, Dead: true, Error: d.note()}
 	}
 	_, at, err := r.sendAnswer(ctx, d, nack)
 	switch {
 	case err != nil || tm == nil:
 	case nack == nil:
-		t.succeed(tm, d.ending(tm, runSucceeded, r.ackNote(d), at))
+		t.succeed(tm, d.ending(tm, runSucceeded, d.note(), at))
 	default:
 		t.fail(tm, d.ending(tm, runFailed, nack.Error, at), noInterval, true)
 	}

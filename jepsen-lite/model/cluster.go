@@ -2,58 +2,57 @@ package model
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 )
 
 const (
 	nodeCount = 3
 	// snapshotEntries is after how many log entries a shard writes a snapshot: the least that a server takes.
 	snapshotEntries = 100
-	// timeouts stretches the servers' time-outs. An election that no step has caused would deliver what is in flight again.
-	timeouts = "4"
+	// With these a run rotates the segments of its log, and a node that was down may need a snapshot.
+	segmentBytes, trailingBytes = 256 << 10, 8 << 10
 )
 
-// cluster is the server processes of a run, and a connection to each.
+// cluster is the nodes of a run, and a connection to each.
 type cluster struct {
-	*local.Cluster
-	binary string
+	*bubble.Cluster
+	world  *bubble.World
 	shards int
-	conns  map[*local.Node]*grpc.ClientConn
+	conns  map[*bubble.Node]*grpc.ClientConn
 }
 
 // startCluster returns the cluster with an error, too: the caller has to close it.
 func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
-	binary, dir := r.Binary, filepath.Join(r.Dir, r.newName("cluster"))
-	c := &cluster{Cluster: &local.Cluster{}, binary: binary, shards: shards, conns: map[*local.Node]*grpc.ClientConn{}}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return c, err
+	c := &cluster{world: r.world, shards: shards, conns: map[*bubble.Node]*grpc.ClientConn{}}
+	c.Cluster = r.world.NewCluster(nodeCount, shards, func(n *bubble.Node) {
+		n.Config.SnapshotEntries = snapshotEntries
+		n.Config.Webhooks.AutoConcurrency = r.Seed%2 == 1
+		n.Simulation.SegmentBytes = segmentBytes
+		n.Simulation.TrailingBytes = trailingBytes
+	})
+	r.setTiers(c.Nodes)
+	options := []grpc.DialOption{
+		r.world.DialOption(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: redialPause, Multiplier: 1, MaxDelay: redialPause},
+			MinConnectTimeout: attemptTimeout,
+		}),
 	}
-	options := []string{"--timeouts", timeouts, "--snapshot-entries", fmt.Sprint(snapshotEntries)}
-	options = append(options, r.webhookOptions()...)
-	planned, err := local.NewCluster(binary, dir, nodeCount, shards, options...)
-	if err != nil {
-		return c, err
-	}
-	c.Cluster = planned
-	c.SetFarTimers(tiersFor(r.Seed)...)
-	redial := grpc.ConnectParams{
-		Backoff:           backoff.Config{BaseDelay: retryPause, Multiplier: 1, MaxDelay: retryPause},
-		MinConnectTimeout: 5 * time.Second,
-	}
-	for _, node := range c.Nodes {
-		conn, err := grpc.NewClient(node.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(redial))
+	for i, node := range c.Nodes {
+		r.world.Net.Delay(node.Host, bubble.ClientHost, r.latency)
+		for _, other := range c.Nodes[:i] {
+			r.world.Net.Delay(node.Host, other.Host, r.latency)
+		}
+		conn, err := grpc.NewClient("passthrough:///"+node.Config.ClientAddr, options...)
 		if err != nil {
 			return c, err
 		}
@@ -64,7 +63,7 @@ func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
 
 // startAll starts the nodes that are down, and waits until all are ready.
 func (c *cluster) startAll(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 3*patience)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if err := c.Start(); err != nil {
 		return err
@@ -72,15 +71,24 @@ func (c *cluster) startAll(ctx context.Context) error {
 	return c.WaitReady(ctx)
 }
 
+// stopAll stops all nodes at once, so that nobody can take over.
+func (c *cluster) stopAll() {
+	var stops sync.WaitGroup
+	for _, node := range c.Nodes {
+		stops.Go(node.Stop)
+	}
+	stops.Wait()
+}
+
 func (c *cluster) close() {
 	for _, conn := range c.conns {
 		_ = conn.Close() // no call is under way
 	}
-	c.Kill()
+	c.Close()
 }
 
-func (c *cluster) up() []*local.Node {
-	var nodes []*local.Node
+func (c *cluster) up() []*bubble.Node {
+	var nodes []*bubble.Node
 	for _, node := range c.Nodes {
 		if node.Up() {
 			nodes = append(nodes, node)
@@ -89,13 +97,14 @@ func (c *cluster) up() []*local.Node {
 	return nodes
 }
 
-// command runs the command line against the cluster, and returns what it has printed.
-func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, c.binary, args...)
-	cmd.Args = append(cmd.Args, "--addr", strings.Join(c.Addrs(), ","), "--timeout", (3 * patience).String())
-	out, err := cmd.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return nil, fmt.Errorf("carillon %s: %w: %s", strings.Join(args, " "), err, exit.Stderr)
+// operate does an operator's task with a client of the Go SDK. The namespace may be empty.
+func (c *cluster) operate(ctx context.Context, namespace string, task func(context.Context, *client.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	sdk, err := c.world.Dial(ctx, client.Config{Addrs: c.Addrs(), Namespace: namespace})
+	if err != nil {
+		return err
 	}
-	return out, err
+	defer sdk.Close()
+	return task(ctx, sdk)
 }

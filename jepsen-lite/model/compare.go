@@ -66,9 +66,6 @@ func (r *run) compare(ctx context.Context, t *tenant) error {
 // compareReporting holds the health, the notices and the runs of all timers against the model, once the timers themselves
 // agree. The list was begun at an instant.
 func (r *run) compareReporting(ctx context.Context, t *tenant, listed map[string]*carillonv1.TimerStatus, at millis) error {
-	if !r.reports() {
-		return nil
-	}
 	var differences []error
 	for _, tm := range t.all((*timer).live) {
 		tm.noteDeadline()
@@ -170,7 +167,7 @@ func (t *timer) sameTime(status *carillonv1.TimerStatus, h holidays, at millis) 
 		t.left = exactly(left)
 		return same
 	case t.state == paused && t.attempts > 0:
-		return status.TimeLeft == nil && (status.RetryDue == nil || t.isDue(instantOf(status.RetryDue))) // 083086d has none
+		return status.TimeLeft == nil && t.isDue(instantOf(status.RetryDue))
 	case t.state == paused && t.rule.recurs():
 		// The model does not adopt the run: a change of the calendar may or may not move it later on.
 		return status.TimeLeft == nil && t.copy().locate(instantOf(status.Timer.GetDue()), h, at)
@@ -202,9 +199,6 @@ func query(ctx context.Context, r *run, t *tenant) error {
 
 // compareHealthQueries checks that the filters and the counts of the queues agree with the health that the list shows.
 func (r *run) compareHealthQueries(ctx context.Context, t *tenant) error {
-	if !r.reports() {
-		return nil
-	}
 	listed, err := r.list(ctx, t, nil)
 	if err != nil {
 		return err

@@ -45,7 +45,7 @@ func (r *run) drawID(kind string) (id, key string) {
 
 // drawDelay is mostly so short that the timer falls due within the next steps, and else so long that it never does.
 func (r *run) drawDelay() millis {
-	if r.drawsFar(0.2) {
+	if r.chance(0.2) { // just beyond the horizon: the timer goes to a disk and comes back
 		return pick[millis](r, 2500, 3*second, 4*second)
 	}
 	if r.chance(0.7) {
@@ -103,7 +103,7 @@ func (r *run) drawRule() rule {
 		asCron:       r.chance(0.4),
 		skipHolidays: r.uses("calendars", 0.6),
 	}
-	if r.drawsFar(0.3) {
+	if r.chance(0.3) {
 		drawn.start = now() + 3*second
 		drawn.every = pick(r, 4*second, hour)
 	}

@@ -1,15 +1,16 @@
 package model
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -20,12 +21,15 @@ const maxShards = 16
 var events = []step{
 	event("stop", stopNode),
 	event("kill", killNode),
+	event("power", cutPower),
 	event("restart", restartAll),
+	event("blackout", blackout),
 	event("snapshot", snapshot),
 	event("split", split),
 	event("restore", restore),
 	event("merge", merge),
 	event("import", exportAndImport),
+	event("fault-races", raceWithFaults),
 }
 
 func event(name string, take func(ctx context.Context, r *run, t *tenant) error) step {
@@ -73,13 +77,34 @@ func killNode(_ context.Context, r *run, _ *tenant) error {
 	return nil
 }
 
+func cutPower(_ context.Context, r *run, _ *tenant) error {
+	node := pick(r, r.cluster.Nodes...)
+	r.note("%s has lost its power, and %+v", node.Name, node.CutPower(r.drawSurvival()))
+	r.doubtDeliveries()
+	return nil
+}
+
+// blackout cuts the power of all nodes at once.
+func blackout(ctx context.Context, r *run, _ *tenant) error {
+	for _, node := range r.cluster.Nodes {
+		r.note("%s has lost its power, and %+v", node.Name, node.CutPower(r.drawSurvival()))
+	}
+	r.doubtDeliveries()
+	return r.cluster.startAll(ctx)
+}
+
+// drawSurvival is the share of what was not flushed that survives a power cut.
+func (r *run) drawSurvival() float64 { return pick(r, 0, 0.5, 0.9) }
+
 // restartAll stops or kills all nodes at once, so that nobody can take over.
 func restartAll(ctx context.Context, r *run, _ *tenant) error {
 	if r.chance(0.5) {
-		r.cluster.Stop()
+		r.cluster.stopAll()
 		r.note("all nodes have stopped")
 	} else {
-		r.cluster.Kill()
+		for _, node := range r.cluster.Nodes {
+			node.Kill()
+		}
 		r.note("all nodes were killed")
 	}
 	r.doubtDeliveries()
@@ -132,7 +157,7 @@ func (r *run) fillerBatch(namespace string, delay millis) *carillonv1.ScheduleBa
 }
 
 // snapshotCounts returns a line for each shard with the number of snapshots that a node has taken of it.
-func snapshotCounts(ctx context.Context, node *local.Node) ([]string, error) {
+func snapshotCounts(ctx context.Context, node *bubble.Node) ([]string, error) {
 	metrics, err := node.Metrics(ctx)
 	var counts []string
 	for shard, count := range metrics["carillon_shard_snapshots_total"] {
@@ -149,22 +174,31 @@ func split(ctx context.Context, r *run, _ *tenant) error {
 		return nil
 	}
 	r.cluster.shards *= 2
-	_, err := r.cluster.command(ctx, "cluster", "split", "--to", fmt.Sprint(r.cluster.shards))
-	r.note("there are %d shards", r.cluster.shards)
-	if r.SplitsRedeliver {
-		r.doubtDeliveries()
-	}
-	return err
+	r.note("a split to %d shards", r.cluster.shards)
+	return r.cluster.operate(ctx, "", func(ctx context.Context, sdk *client.Client) error {
+		change, err := sdk.Split(ctx, r.cluster.shards)
+		if err != nil {
+			return err
+		}
+		return sdk.Await(ctx, change, nil)
+	})
 }
 
 // restore takes a backup, and goes on with a new cluster that is restored from it.
 func restore(ctx context.Context, r *run, _ *tenant) error {
 	start := now()
-	file, err := r.moveToNewCluster(ctx)
+	backup, err := r.moveToNewCluster(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := r.cluster.command(ctx, "restore", file); err != nil {
+	err = r.cluster.operate(ctx, "", func(ctx context.Context, sdk *client.Client) error {
+		restored, err := sdk.Restore(ctx, bytes.NewReader(backup), client.RestoreOptions{})
+		if err != nil {
+			return err
+		}
+		return sdk.Await(ctx, restored.ClusterChange, nil)
+	})
+	if err != nil {
 		return err
 	}
 	for _, t := range r.tenants {
@@ -174,10 +208,10 @@ func restore(ctx context.Context, r *run, _ *tenant) error {
 }
 
 // moveToNewCluster takes a backup, and replaces the cluster by an empty one.
-func (r *run) moveToNewCluster(ctx context.Context) (backup string, err error) {
+func (r *run) moveToNewCluster(ctx context.Context) (backup []byte, err error) {
 	backup, err = r.backUp(ctx)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	r.cluster.close()
 	r.requests = nil
@@ -211,19 +245,15 @@ func (t *timer) pauseIfDue(at interval) {
 	}
 }
 
-// exportAndImport moves a tenant to a new namespace, through a file. Failed attempts, health and dead letters stay behind.
+// exportAndImport moves a tenant to a new namespace. Failed attempts, health and dead letters stay behind.
 func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 	for _, tm := range t.all(func(tm *timer) bool { return tm.live() && tm.expiry != 0 }) {
 		request := &carillonv1.CancelRequest{Namespace: t.namespace, Id: tm.id} // an import refuses it once it has expired
 		_, at, _ := call(ctx, r, carillonv1.TimersClient.Cancel, request)       // it may have expired already
 		tm.finish(cancelled, at)
 	}
-	lines, err := r.cluster.command(ctx, "export", "--namespace", t.namespace)
-	if err != nil {
-		return err
-	}
-	file := filepath.Join(r.Dir, r.newName("export"))
-	if err := errors.Join(os.WriteFile(file, lines, 0o644), r.delete(ctx, t.namespace)); err != nil {
+	exported, err := r.exportTimers(ctx, t.namespace)
+	if err := errors.Join(err, r.delete(ctx, t.namespace)); err != nil {
 		return err
 	}
 	t.namespace = r.newName("tenant")
@@ -235,8 +265,11 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 		return err
 	}
 	start := now()
-	_, err = r.cluster.command(ctx, "import", file, "--namespace", t.namespace)
-	r.note("imported %s into %s", file, t.namespace)
+	err = r.cluster.operate(ctx, t.namespace, func(ctx context.Context, sdk *client.Client) error {
+		_, err := sdk.Import(ctx, exported)
+		return err
+	})
+	r.note("imported %d timers into %s", len(exported), t.namespace)
 	for _, tm := range t.all((*timer).live) {
 		tm.settings = t.withDefaults(tm.settings)
 		t.beginHealth(tm, since(start))
@@ -247,6 +280,23 @@ func exportAndImport(ctx context.Context, r *run, t *tenant) error {
 		p.asTimer = nil
 	}
 	return err
+}
+
+// exportTimers returns the timers of a namespace, ready for an import.
+func (r *run) exportTimers(ctx context.Context, namespace string) (exported []client.TimerStatus, err error) {
+	var mu sync.Mutex // guards exported
+	err = r.cluster.operate(ctx, namespace, func(ctx context.Context, sdk *client.Client) error {
+		return sdk.Export(ctx, "", func(page []client.TimerStatus) error {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, timer := range page {
+				timer.IfExists = client.Keep // it may come twice
+				exported = append(exported, timer)
+			}
+			return nil
+		})
+	})
+	return exported, err
 }
 
 // imported is what an import does to a timer: a retry becomes its first attempt, and of its touches only the bound stays.

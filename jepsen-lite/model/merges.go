@@ -1,9 +1,11 @@
 package model
 
 import (
+	"bytes"
 	"context"
-	"path/filepath"
 	"slices"
+
+	"github.com/carillon-timers/carillon/client"
 )
 
 // merge is the event in which a backup is merged into a cluster that is in use, for one of the reasons that an operator has.
@@ -11,23 +13,27 @@ func merge(ctx context.Context, r *run, t *tenant) error {
 	return pick(r, mergeAfterCancels, mergeAfterCancels, mergeAfterDeletion, mergeIntoAnotherCluster)(ctx, r, t)
 }
 
-func (r *run) backUp(ctx context.Context) (file string, err error) {
-	file = filepath.Join(r.Dir, r.newName("backup"))
-	_, err = r.cluster.command(ctx, "backup", file)
-	r.note("backed up to %s", file)
-	return file, err
+func (r *run) backUp(ctx context.Context) ([]byte, error) {
+	var backup bytes.Buffer
+	err := r.cluster.operate(ctx, "", func(ctx context.Context, sdk *client.Client) error {
+		return sdk.Backup(ctx, &backup, nil)
+	})
+	r.note("a backup has %d bytes", backup.Len())
+	return backup.Bytes(), err
 }
 
 // mergeBackup merges twice. The second time must add nothing.
-func (r *run) mergeBackup(ctx context.Context, file string, options ...string) error {
-	for range 2 {
-		summary, err := r.cluster.command(ctx, slices.Concat([]string{"restore", file, "--merge", "-o", "json"}, options)...)
-		if err != nil {
-			return err
+func (r *run) mergeBackup(ctx context.Context, backup []byte, options client.MergeOptions) error {
+	return r.cluster.operate(ctx, "", func(ctx context.Context, sdk *client.Client) error {
+		for range 2 {
+			merged, err := sdk.Merge(ctx, bytes.NewReader(backup), options)
+			if err != nil {
+				return err
+			}
+			r.note("merged with %+v -> %+v", options, merged)
 		}
-		r.note("merged with %v -> %s", options, slices.DeleteFunc(summary, func(c byte) bool { return c == '\n' }))
-	}
-	return nil
+		return nil
+	})
 }
 
 // mergeAfterCancels lets the cluster go on after a backup. The merge must take back nothing but the cancels, and those only
@@ -38,7 +44,7 @@ func mergeAfterCancels(ctx context.Context, r *run, t *tenant) error {
 	for _, tm := range t.all((*timer).live) {
 		saved[tm.id] = tm.copy()
 	}
-	file, err := r.backUp(ctx)
+	backup, err := r.backUp(ctx)
 	if err != nil {
 		return err
 	}
@@ -67,9 +73,9 @@ func mergeAfterCancels(ctx context.Context, r *run, t *tenant) error {
 		}
 	}
 	if r.chance(0.3) {
-		return r.mergeBackup(ctx, file)
+		return r.mergeBackup(ctx, backup, client.MergeOptions{})
 	}
-	if err := r.mergeBackup(ctx, file, "--namespace", t.namespace, "--include-cancelled"); err != nil {
+	if err := r.mergeBackup(ctx, backup, client.MergeOptions{Namespace: t.namespace, IncludeCancelled: true}); err != nil {
 		return err
 	}
 	for _, tm := range mistakes {
@@ -98,14 +104,14 @@ func (t *tenant) restoreReplacedNotices(ctx context.Context, r *run, saved []str
 // cancelled its timers.
 func mergeAfterDeletion(ctx context.Context, r *run, t *tenant) error {
 	start := now()
-	file, err := r.backUp(ctx)
+	backup, err := r.backUp(ctx)
 	if err != nil {
 		return err
 	}
 	if err := r.delete(ctx, t.namespace); err != nil {
 		return err
 	}
-	if err := r.mergeBackup(ctx, file, "--namespace", t.namespace, "--include-cancelled"); err != nil {
+	if err := r.mergeBackup(ctx, backup, client.MergeOptions{Namespace: t.namespace, IncludeCancelled: true}); err != nil {
 		return err
 	}
 	r.requests = slices.DeleteFunc(r.requests, func(sent request) bool { return sent.namespace == t.namespace })
@@ -118,18 +124,18 @@ func mergeAfterDeletion(ctx context.Context, r *run, t *tenant) error {
 // mergeIntoAnotherCluster moves the tenants one by one, so the second comes into a cluster that is in use.
 func mergeIntoAnotherCluster(ctx context.Context, r *run, _ *tenant) error {
 	start := now()
-	file, err := r.moveToNewCluster(ctx)
+	backup, err := r.moveToNewCluster(ctx)
 	if err != nil {
 		return err
 	}
 	for _, t := range r.tenants {
-		if err := r.mergeBackup(ctx, file, "--namespace", t.namespace); err != nil {
+		if err := r.mergeBackup(ctx, backup, client.MergeOptions{Namespace: t.namespace}); err != nil {
 			return err
 		}
 		t.restored(since(start))
 	}
 	if r.has("webhooks") {
-		return r.mergeBackup(ctx, file, "--namespace", webhookNamespace)
+		return r.mergeBackup(ctx, backup, client.MergeOptions{Namespace: webhookNamespace})
 	}
 	return nil
 }

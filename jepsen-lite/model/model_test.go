@@ -1,112 +1,72 @@
-// The race detector has nothing to find here: runs share nothing, and the servers are other processes.
-//go:build !race
-
 package model
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
+	"runtime/debug"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 var (
-	binaryFlag   = flag.String("binary", "", "the carillon to test; default: one built from this tree")
 	seedFlag     = flag.Uint64("seed", 1, "the first seed; 0 takes a random one")
-	stepsFlag    = flag.Int("steps", 180, "the steps of each run, with -features or -for")
+	stepsFlag    = flag.Int("steps", (len(events)+1)*stepsPerEvent-1, "the steps of each run; the default lets each event happen once")
 	featuresFlag = flag.String("features", "", "the features, separated by commas; default: all, or with -for what each seed chooses")
-	splitsFlag   = flag.Bool("splits-redeliver", false, "let a split forget deliveries in flight, for servers below feature level 4")
 	forFlag      = flag.Duration("for", 0, "go on with the next seeds for so long; default: one seed")
+	outFlag      = flag.String("out", "../out", "the directory that keeps the log and the steps of a run that has failed")
 )
 
-// shortRuns share the events between them, and each has all other features. An event mostly waits for nodes to start or
-// to elect, so three clusters side by side take far less time than one that goes through all events.
-var shortRuns = [][]string{
-	{"stop", "kill", "restart", "snapshot"},
-	{"split", "import"},
-	{"restore", "merge"},
-}
+// stuckAfter is the real time after which a run counts as stuck. Simulated time stands still while a goroutine waits for
+// a mutex or spins, so no time-out in the bubble would end it.
+const stuckAfter = 10 * time.Minute
 
-// The cluster does what the model says, whichever features and events meet.
+// The cluster does what the model says, whichever features and events meet. Without flags, one run has all of them.
 func TestClusterAgainstModel(t *testing.T) {
-	config := Config{Binary: binary(t), Seed: *seedFlag, Steps: *stepsFlag, SplitsRedeliver: *splitsFlag}
+	config := Config{Seed: *seedFlag, Steps: *stepsFlag}
 	if config.Seed == 0 {
 		config.Seed = 1 + rand.Uint64N(1_000_000)
 	}
-	if *featuresFlag == "" && *forFlag == 0 {
-		runShort(t, config)
-		return
-	}
-	if *featuresFlag != "" {
+	switch {
+	case *featuresFlag != "":
 		config.Features = strings.Split(*featuresFlag, ",")
+	case *forFlag == 0:
+		config.Features = Features
 	}
 	for end := time.Now().Add(*forFlag); ; config.Seed++ {
-		runSeed(t, config)
-		if time.Now().After(end) {
+		passed := t.Run(fmt.Sprint("seed-", config.Seed), func(t *testing.T) { runSeed(t, config) })
+		if !passed || !time.Now().Before(end) {
 			return
 		}
 	}
 }
 
-// runShort makes the short runs at once. Each takes as many steps as let its events happen once, and some after that.
-func runShort(t *testing.T, config Config) {
-	withoutEvents := slices.DeleteFunc(slices.Clone(Features), func(feature string) bool {
-		return slices.ContainsFunc(events, func(s step) bool { return s.feature == feature })
-	})
-	var runs sync.WaitGroup
-	for i, own := range shortRuns {
-		c := config
-		c.Seed += uint64(i)
-		c.Steps = (len(own)+1)*stepsPerEvent - 1
-		c.Features = slices.Concat(withoutEvents, own)
-		runs.Go(func() { runSeed(t, c) })
-	}
-	runs.Wait()
-}
-
-func TestShortRunsHaveAllEvents(t *testing.T) {
-	for _, event := range events {
-		if !slices.Contains(slices.Concat(shortRuns...), event.feature) {
-			t.Errorf("no short run has the event %s", event.feature)
-		}
-	}
-}
-
-// runSeed keeps the directory of a run that has failed.
+// runSeed writes the nodes' log to a file as it comes, so that it also outlasts a panic. It removes the file if all is well.
 func runSeed(t *testing.T, config Config) {
-	dir, err := os.MkdirTemp("", "carillon-model-")
+	if err := os.MkdirAll(*outFlag, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	log, err := os.CreateTemp(*outFlag, fmt.Sprintf("model-%d-*.log", config.Seed))
 	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	config.Log = log
+	watchdog := time.AfterFunc(stuckAfter, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("seed %d is stuck; the nodes' log is %s", config.Seed, log.Name()))
+	})
+	defer watchdog.Stop()
+	synctest.Test(t, func(t *testing.T) {
+		if err := Run(t.Context(), config); err != nil {
+			fmt.Fprintln(log, err)
+			t.Fatalf("\n%v\nthe nodes' log and the steps are in %s", err, log.Name())
+		}
+	})
+	if err := os.Remove(log.Name()); err != nil {
 		t.Error(err)
-		return
 	}
-	config.Dir = dir
-	if err := Run(t.Context(), config); err != nil {
-		t.Errorf("\n%v\nthe nodes' logs are in %s", err, dir)
-		return
-	}
-	t.Logf("seed %d: no difference in %d steps", config.Seed, config.Steps)
-	if err := os.RemoveAll(dir); err != nil {
-		t.Error(err)
-	}
-}
-
-func binary(t *testing.T) string {
-	if *binaryFlag != "" {
-		return *binaryFlag
-	}
-	path := filepath.Join(t.TempDir(), "carillon")
-	// These are the settings of "make build", whose packages are in the cache.
-	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, "../../cmd/carillon")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	out, err := build.CombinedOutput()
-	if err != nil {
-		t.Fatalf("build carillon: %v\n%s", err, out)
-	}
-	return path
 }

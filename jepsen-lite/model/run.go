@@ -3,10 +3,14 @@ package model
 import (
 	"context"
 	"fmt"
+	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
@@ -15,20 +19,19 @@ var Features = []string{
 	"recurring", "touch", "apply", "windows", "misfire", "overlap", "children", "calendars", "keys", "concurrency", "rates",
 	"priorities", "at-most-once", "expiry", "dead-letters", "pauses", "queue-pauses", "jobs", "quotas", "deletion", "request-ids",
 	"local-times", "lapses", "streams", "new-limits", "runs", "deadlines", "notices", "defaults", "queue-rates", "webhooks",
-	"stop", "kill", "restart", "snapshot", "split", "restore", "merge", "import",
+	"races",
+	"stop", "kill", "power", "restart", "blackout", "snapshot", "split", "restore", "merge", "import", "fault-races",
 }
 
 // Config describes one run.
 type Config struct {
-	// Binary is the path of carillon. Dir is an empty directory for the nodes' data and logs.
-	Binary, Dir string
 	// Seed decides the steps, as far as they do not depend on what is due when.
 	Seed  uint64
 	Steps int
 	// Features are some of the package's Features. Without any, the seed chooses.
 	Features []string
-	// SplitsRedeliver lets a split forget deliveries in flight, as it does below feature level 4.
-	SplitsRedeliver bool
+	// Log gets the lines of all nodes, from many goroutines.
+	Log io.Writer
 }
 
 // Difference is the error of a run in which the cluster has not done what the model says.
@@ -87,6 +90,7 @@ var steps = []step{
 	{name: "delete", feature: "deletion", weight: 1, take: deleteNamespace},
 	{name: "post", feature: "webhooks", weight: 3, take: postWebhooks},
 	{name: "hold", feature: "webhooks", weight: 1, take: holdPath},
+	{name: "race", feature: "races", weight: 8, take: race},
 }
 
 // stepsPerEvent is how many steps lie between two events.
@@ -96,11 +100,13 @@ const stepsPerEvent = 25
 type run struct {
 	Config
 	random   *rand.Rand
+	world    *bubble.World
 	cluster  *cluster
 	tenants  []*tenant
 	receiver *receiver
-	// tiered says that the binary can keep far timers on disk, tierUse whether it has done so.
-	tiered  bool
+	// latency is how long a message takes between two hosts.
+	latency time.Duration
+	// tierUse says whether a far timer has been to a disk and back.
 	tierUse local.TierUse
 	// upcoming are the events that have not had their turn in this round.
 	upcoming []step
@@ -112,14 +118,18 @@ type run struct {
 	history        []string
 }
 
-// Run starts a cluster and takes the steps. Its error is a *Difference unless the run could not begin.
+// Run starts a cluster and takes the steps. It must be called in a new bubble of testing/synctest. Its error is a
+// *Difference unless the run could not begin.
 func Run(ctx context.Context, c Config) error {
-	r := &run{Config: c, random: rand.New(rand.NewPCG(c.Seed, 0)), tiered: local.KnowsFarTimers(c.Binary)}
+	r := &run{Config: c, random: rand.New(rand.NewPCG(c.Seed, 0))}
 	if err := r.chooseFeatures(); err != nil {
 		return err
 	}
+	time.Sleep(r.drawStart())
+	r.world = bubble.NewWorld(c.Seed, c.Log, slog.LevelInfo)
+	r.latency = pick(r, 200*time.Microsecond, time.Millisecond, 3*time.Millisecond)
 	var err error
-	r.receiver, err = startReceiver()
+	r.receiver, err = startReceiver(r.world)
 	if err != nil {
 		return fmt.Errorf("start the receiver of webhooks: %w", err)
 	}
@@ -133,6 +143,16 @@ func Run(ctx context.Context, c Config) error {
 		return &Difference{Config: r.Config, What: err.Error(), History: r.history}
 	}
 	return nil
+}
+
+// drawStart is how long after the bubble's first midnight the run begins. Some runs begin so late that they see the next day.
+func (r *run) drawStart() time.Duration {
+	const years = 26 * 365 * day
+	timeOfDay := r.random.Int64N(day)
+	if r.chance(0.2) {
+		timeOfDay = day - r.random.Int64N(minute)
+	}
+	return duration(years + timeOfDay)
 }
 
 func (r *run) chooseFeatures() error {
@@ -233,11 +253,6 @@ func (r *run) drawEvent() step {
 }
 
 func (r *run) has(feature string) bool { return slices.Contains(r.Features, feature) }
-
-// reports says that the run compares the health of timers. Without these features it can run against an older server.
-func (r *run) reports() bool {
-	return r.has("runs") || r.has("deadlines") || r.has("notices") || r.has("defaults")
-}
 
 func (r *run) chance(p float64) bool { return r.random.Float64() < p }
 

@@ -122,7 +122,7 @@ func (r *run) answerSent(ctx context.Context, t *tenant, tm *timer, sent *carill
 		if done != tm.monitored() && r.retries == retries {
 			return fmt.Errorf("the answer for %s should count if and only if its health is kept; it is %v", tm.id, tm)
 		}
-		run.ended, run.outcome, run.note = answered, runSucceeded, r.ackNote(d)
+		run.ended, run.outcome, run.note = answered, runSucceeded, d.note()
 		if nack != nil {
 			run.outcome, run.note = runFailed, nack.Error
 		}
@@ -323,7 +323,7 @@ func (r *run) settle(ctx context.Context, t *tenant, d *delivery, nack *carillon
 		return nil
 	}
 	if nack == nil {
-		t.succeed(tm, d.ending(tm, runSucceeded, r.ackNote(d), at))
+		t.succeed(tm, d.ending(tm, runSucceeded, d.note(), at))
 	} else {
 		t.fail(tm, d.ending(tm, runFailed, nack.Error, at), exactly(nack.Delay.AsDuration().Milliseconds()), nack.Dead)
 	}
@@ -333,25 +333,9 @@ func (r *run) settle(ctx context.Context, t *tenant, d *delivery, nack *carillon
 // note is what the consumer says of a delivery. No other delivery of its timer has the same.
 func (d *delivery) note() string { return "began " + show(d.dispatched) }
 
-// ackNote is empty in a run without history, which may be against a server that refuses notes.
-func (r *run) ackNote(d *delivery) string {
-	if !r.has("runs") {
-		return ""
-	}
-	return d.note()
-}
-
 // ending is the run of a delivery, if the answer that was sent in an interval ends it.
 func (d *delivery) ending(tm *timer, outcome carillonv1.RunOutcome, note string, at interval) endedRun {
 	return endedRun{due: d.due, started: d.dispatched, ended: at, attempts: tm.attempts + 1, outcome: outcome, note: note}
-}
-
-// notesOf is the notes of a request with one ack; nil if the note is empty.
-func notesOf(note string) []string {
-	if note == "" {
-		return nil
-	}
-	return []string{note}
 }
 
 func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack) (done bool, at interval, err error) {
@@ -361,11 +345,11 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 	}
 	switch {
 	case d.stream != nil && nack == nil:
-		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}, AckNotes: notesOf(r.ackNote(d))})
+		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Acks: [][]byte{d.token}, AckNotes: []string{d.note()}})
 	case d.stream != nil:
 		done, at, err = d.stream.answer(&carillonv1.WorkRequest{Nacks: []*carillonv1.Nack{nack}})
 	case nack == nil:
-		done, at, err = r.ack(ctx, r.ackNote(d), d.token)
+		done, at, err = r.ack(ctx, d.note(), d.token)
 	default:
 		request := &carillonv1.NackRequest{Nacks: []*carillonv1.Nack{nack}}
 		done, at, err = untilSettled(ctx, r, carillonv1.DeliveriesClient.Nack, request)
@@ -375,7 +359,7 @@ func (r *run) sendAnswer(ctx context.Context, d *delivery, nack *carillonv1.Nack
 }
 
 func (r *run) ack(ctx context.Context, note string, token []byte) (done bool, at interval, err error) {
-	request := &carillonv1.AckRequest{Tokens: [][]byte{token}, Notes: notesOf(note)}
+	request := &carillonv1.AckRequest{Tokens: [][]byte{token}, Notes: []string{note}}
 	return untilSettled(ctx, r, carillonv1.DeliveriesClient.Ack, request)
 }
 

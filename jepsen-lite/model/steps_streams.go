@@ -63,7 +63,7 @@ func work(ctx context.Context, r *run, t *tenant) error {
 func (r *run) workAt(
 	ctx context.Context, t *tenant, queue string, conn *grpc.ClientConn, wait time.Duration,
 ) (got bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*patience)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	start := now()
 	opened, err := carillonv1.NewDeliveriesClient(conn).Work(ctx, grpc.WaitForReady(true))

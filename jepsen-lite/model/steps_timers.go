@@ -46,7 +46,7 @@ func schedule(ctx context.Context, r *run, t *tenant) error {
 	id, s, delay := r.drawSchedule()
 	request := &carillonv1.ScheduleRequest{
 		Timer:     t.protoTimer(id, s),
-		IfExists:  pick(r, carillonv1.IfExists_IF_EXISTS_FAIL, carillonv1.IfExists_IF_EXISTS_KEEP, carillonv1.IfExists_IF_EXISTS_REPLACE),
+		IfExists:  pick(r, ifExistsFail, ifExistsKeep, ifExistsReplace),
 		RequestId: r.newName("request"),
 	}
 	var localDue millis
@@ -68,11 +68,11 @@ func schedule(ctx context.Context, r *run, t *tenant) error {
 	remember(r, t, carillonv1.TimersClient.Schedule, request, response, err)
 	exists := t.timer(id).live()
 	switch {
-	case exists && request.IfExists == carillonv1.IfExists_IF_EXISTS_FAIL:
+	case exists && request.IfExists == ifExistsFail:
 		return expectReason(err, carillonv1.ReasonAlreadyExists)
 	case err != nil:
 		return err
-	case response.Kept != (exists && request.IfExists == carillonv1.IfExists_IF_EXISTS_KEEP):
+	case response.Kept != (exists && request.IfExists == ifExistsKeep):
 		return fmt.Errorf("kept is %v, and the timer was %v", response.Kept, t.timer(id))
 	case !response.Kept:
 		t.create(id, t.withDefaults(s), delay, at)
@@ -225,9 +225,8 @@ func (r *run) cancelTimer(ctx context.Context, t *tenant, tm *timer) error {
 	}
 	// After a change of leader, a timer that has been due may have been delivered, as far as the cluster knows.
 	mayBeFiring := tm.state == paused || tm.lapsed || tm.nextDue().from <= at.to+2*second || tm.atMostOnce && tm.rule.recurs()
-	mustBeFiring := tm.delivery != nil
-	saysFiring := response.Outcome == carillonv1.CancelOutcome_CANCEL_OUTCOME_FIRING
-	if response.Outcome == carillonv1.CancelOutcome_CANCEL_OUTCOME_FIRED || saysFiring && !mayBeFiring || mustBeFiring && !saysFiring {
+	fits := response.Outcome == saysFiring && mayBeFiring || response.Outcome == saysCancelled && tm.delivery == nil
+	if !fits {
 		return fmt.Errorf("the answer is %v, and the timer was %v", response.Outcome, tm)
 	}
 	tm.finish(cancelled, at)
@@ -245,7 +244,7 @@ func checkLateCancel(tm *timer, response *carillonv1.CancelResponse, err error) 
 		return expectReason(err, carillonv1.ReasonNotPending)
 	case err != nil:
 		return err
-	case (tm.state == fired) != (response.Outcome == carillonv1.CancelOutcome_CANCEL_OUTCOME_FIRED):
+	case (tm.state == fired) != (response.Outcome == saysFired):
 		return fmt.Errorf("the answer is %v, and the timer was %v", response.Outcome, tm)
 	}
 	return nil

@@ -18,18 +18,6 @@ const (
 	heldBacklog = 16*nodeCount + 16
 )
 
-// webhookOptions are the servers' options. Every other seed lets the concurrency adapt.
-func (r *run) webhookOptions() []string {
-	if !r.has("webhooks") {
-		return nil
-	}
-	options := []string{"--webhook-allow", "127.0.0.1/32"}
-	if r.Seed%2 == 1 {
-		options = append(options, "--webhook-concurrency", "auto")
-	}
-	return options
-}
-
 // scheduleHooks schedules a timer for each model, and returns their IDs.
 func (r *run) scheduleHooks(ctx context.Context, hooks []*hook, lease millis) (ids []string, err error) {
 	batch := &carillonv1.ScheduleBatchRequest{}
@@ -41,7 +29,7 @@ func (r *run) scheduleHooks(ctx context.Context, hooks []*hook, lease millis) (i
 			Namespace: webhookNamespace,
 			Id:        id,
 			When:      &carillonv1.Timer_Due{Due: protoInstant(h.due)},
-			Target:    &carillonv1.Timer_Webhook{Webhook: r.receiver.url + h.path},
+			Target:    &carillonv1.Timer_Webhook{Webhook: receiverURL + h.path},
 			Payload:   []byte(id),
 			Retry:     &carillonv1.RetryPolicy{Lease: protoDuration(lease)},
 		}
@@ -80,9 +68,9 @@ func postWebhooks(ctx context.Context, r *run, _ *tenant) error {
 	request := &carillonv1.CancelRequest{Namespace: webhookNamespace, Id: ids[i], RequestId: r.newName("request")}
 	response, _, err := call(ctx, r, carillonv1.TimersClient.Cancel, request)
 	r.receiver.locked(func() {
-		hooks[i].mayBeGone = response.GetOutcome() != carillonv1.CancelOutcome_CANCEL_OUTCOME_FIRED
+		hooks[i].mayBeGone = response.GetOutcome() != saysFired
 		// A timer that has failed an attempt waits again, and can be cancelled for good after its post.
-		hooks[i].cancelled = response.GetOutcome() == carillonv1.CancelOutcome_CANCEL_OUTCOME_CANCELLED && !hooks[i].failsOnce
+		hooks[i].cancelled = response.GetOutcome() == saysCancelled && !hooks[i].failsOnce
 	})
 	return err
 }

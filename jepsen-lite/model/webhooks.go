@@ -5,17 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strconv"
 	"sync"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
 // The cluster posts a webhook when it is due, and not when the run asks. So webhooks have a namespace and a model of their
 // own, which a receiver checks each post against as it comes.
+
+const (
+	receiverAddr = bubble.WebhookHost + ":80"
+	receiverURL  = "http://" + receiverAddr
+)
 
 // The paths of the receiver.
 const (
@@ -44,8 +49,7 @@ type hook struct {
 
 // receiver is the host of all webhooks of a run.
 type receiver struct {
-	url     string // set before sharing, as server
-	server  *http.Server
+	server  *http.Server // set before sharing
 	serving sync.WaitGroup
 
 	mu sync.Mutex
@@ -58,12 +62,12 @@ type receiver struct {
 	wrong []error
 }
 
-func startReceiver() (*receiver, error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+func startReceiver(world *bubble.World) (*receiver, error) {
+	listener, err := world.Net.Start(bubble.WebhookHost).Listen("tcp", receiverAddr)
 	if err != nil {
 		return nil, err
 	}
-	r := &receiver{url: "http://" + listener.Addr().String(), hooks: map[string]*hook{}}
+	r := &receiver{hooks: map[string]*hook{}}
 	r.server = &http.Server{Handler: r}
 	r.serving.Go(func() { _ = r.server.Serve(listener) }) // if it ends early, webhooks never come, which is found
 	return r, nil

@@ -1,4 +1,4 @@
-package model
+package bubble
 
 import (
 	"testing"
@@ -13,20 +13,20 @@ func TestHashesAreComparedAtTheSameEntry(t *testing.T) {
 			"carillon_shard_state_hash":  {`shard="0"`: hash},
 		}
 	}
-	seen := hashes{}
+	seen := Hashes{}
 	add := func(node string, index, hash float64, wantAgreed int) {
 		t.Helper()
-		if err := seen.add(node, shown(index, hash)); err != nil {
+		if err := seen.Add(node, shown(index, hash)); err != nil {
 			t.Fatal(err)
 		}
-		if got := seen.shardsAgreed(2); got != wantAgreed {
+		if got := seen.ShardsAgreed(2); got != wantAgreed {
 			t.Fatalf("after entry %v of %s, %d shards agree, want %d", index, node, got, wantAgreed)
 		}
 	}
 	add("n1", 7, 70, 0)
 	add("n2", 6, 60, 0)
 	add("n2", 7, 70, 1)
-	if seen.add("n3", shown(7, 71)) == nil {
+	if seen.Add("n3", shown(7, 71)) == nil {
 		t.Error("another hash after the same entry is accepted")
 	}
 }
