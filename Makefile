@@ -18,7 +18,7 @@ PARALLEL   ?= 4
 CLUSTERS   := ./node ./deploy ./jepsen-lite/model ./cmd/carillon
 KILLS      ?= 20
 SCENARIO   ?= kills replace wipe
-SCENARIOS  ?= kills terms rolling freezes slow cuts guards notices clock rot disks walls busiest all memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs)
+SCENARIOS  ?= kills terms rolling freezes slow cuts guards notices clock rot disks walls busiest all memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
 DRILLS     ?= grow replace copies wipe backup split majority besieged travel refound deleted pair domain autoreplace upgrade total-loss
 FAR_DRILLS ?= far-crashes far-transfers far-damage far-moves far-outage
 TRAPS      ?= lag-wipe-kill old-disk mid-move there-and-back log-gap preferred split-unanswered split-frozen old-acks old-binary
@@ -174,7 +174,7 @@ alerts: build ## break real clusters under Prometheus, and check which alerts fi
 jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (40 min); those of disks that fill or hang only as root
+jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (40 min); those of disks that fill, hang or lose power only as root
 	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(FAR_DRILLS) $(TRAPS))
 
 scenario-%:

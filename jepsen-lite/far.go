@@ -29,10 +29,11 @@ const (
 func (r *run) isFarDrill() bool { return strings.HasPrefix(r.Scenario, "far-") }
 
 // farTimers returns the settings of the nodes. They differ, so that the nodes' own comparison of their replicas shows a
-// state that depends on where a timer lies. The drills far-* may hit any node, so each moves all that it can to its disk.
+// state that depends on where a timer lies. The drills far-* and power* may hit any node, so there each moves all that it
+// can to its disk.
 func (r *run) farTimers() []local.FarTimers {
 	budgets := []string{"0", "16KiB", "off"}
-	if r.isFarDrill() {
+	if r.isFarDrill() || r.isPowerDrill() {
 		budgets = []string{"0"}
 	}
 	var settings []local.FarTimers

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -97,22 +98,31 @@ func (o *operator) crashAt(step, role string, nodes []*local.Node, cause func())
 // outrunLog writes until the log of one shard does not reach back to what it has now, so that a replica which has stayed there
 // needs a snapshot. A log keeps 32 MiB anyway, and as much again for a replica that lags.
 func (o *operator) outrunLog() {
-	const perCall, payloadBytes, largeCalls = 4, 64 << 10, 300
+	const largeCalls = 300
 	const smallCalls = 200 // the log is cut at a snapshot, of which a drill takes one in 100 entries
 	o.aside(o.cluster, func(cl *client.Client) error {
-		timers := make([]client.Timer, perCall)
-		payload := make([]byte, payloadBytes)
+		payloadBytes := fillerBytes
 		for call := range largeCalls + smallCalls {
 			if call == largeCalls {
-				payload = nil
+				payloadBytes = 0
 			}
-			for i := range timers {
-				timers[i] = client.Timer{ID: fmt.Sprint("{filler}/", i), Queue: "nobody", IfExists: client.Replace, Payload: payload}
-			}
-			if _, err := cl.ScheduleBatch(o.ctx, timers); err != nil {
+			if err := writeFiller(o.ctx, cl, payloadBytes); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// fillerBytes is the payload of a timer that is to fill a log.
+const fillerBytes = 64 << 10
+
+// writeFiller replaces the same four timers of one shard, so that its log grows and its state does not.
+func writeFiller(ctx context.Context, cl *client.Client, payloadBytes int) error {
+	timers, payload := make([]client.Timer, 4), make([]byte, payloadBytes)
+	for i := range timers {
+		timers[i] = client.Timer{ID: fmt.Sprint("{filler}/", i), Queue: "nobody", IfExists: client.Replace, Payload: payload}
+	}
+	_, err := cl.ScheduleBatch(ctx, timers)
+	return err
 }

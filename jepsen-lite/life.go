@@ -30,6 +30,9 @@ var drills = map[string]drill{
 	"far-damage":    withStock(damageStore),
 	"far-moves":     withStock(moveFar),
 	"far-outage":    withStock(outlastHorizon),
+
+	"power":      cutPower(blackout.amongAcks, blackout.inRotation, blackout.inMoves),
+	"power-bolt": cutPower(blackout.amongAcks, blackout.inGrowth, blackout.inMoves),
 }
 
 // operator is one round of a drill. After its first error it does nothing.

@@ -2,7 +2,8 @@
 // it. It exits with 1 if a promise was broken, and prints the story of each timer that shows it.
 // docs/internals/fault-testing.md describes the scenarios and the checks.
 //
-// The faults are in nemesis.go, the drills in life.go and the traps in traps.go. The files far*.go aim at timers on disk.
+// The faults are in nemesis.go, the drills in life.go and the traps in traps.go. The files far*.go aim at timers on disk,
+// and power.go cuts the power.
 // Package workload has the load, package judge checks what the clients saw, and package local runs the servers.
 //
 // Each call of the load has a goroutine, at most 4,096 at once.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -88,41 +87,33 @@ func ail(o *operator) {
 
 func diskOf(p *local.Node) string { return filepath.Join(filepath.Dir(p.Log), p.Name) }
 
-// mountDisks gives each node a file system of its own, if the scenario hits that. unmount is to be called in any case.
-func (r *run) mountDisks() (unmount func(), err error) {
-	var mounted []string
-	unmount = func() {
-		for _, dir := range mounted {
-			if err := command("umount", dir); err != nil {
-				r.log("%v", err)
-			}
-		}
+// mountDisks gives each node a file system of its own, if the scenario hits that. unmountDisks is to be called in any case.
+func (r *run) mountDisks() error {
+	if !r.isPowerDrill() && !slices.Contains([]string{"full", "hangs", "ailing", "backlogs"}, r.Scenario) {
+		return nil
 	}
-	if r.Scenario != "full" && r.Scenario != "hangs" && r.Scenario != "ailing" && r.Scenario != "backlogs" {
-		return unmount, nil
-	}
+	r.disks = map[string]*local.Disk{}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		dir := filepath.Join(r.Out, name)
-		commands := [][]string{
-			{"mkdir", dir},
-			{"mkfs.ext4", "-q", dir + ".img", diskSize},
-			{"mount", "-o", "loop", dir + ".img", dir},
+		disk, err := local.NewDisk(filepath.Join(r.Out, name), diskSize)
+		if err != nil {
+			return fmt.Errorf("scenario %s needs root and loop devices: %w", r.Scenario, err)
 		}
-		for _, words := range commands {
-			if err := command(words...); err != nil {
-				return unmount, fmt.Errorf("scenario %s needs root and loop devices: %w", r.Scenario, err)
-			}
-		}
-		mounted = append(mounted, dir)
+		r.disks[name] = disk
 	}
-	return unmount, nil
+	return nil
+}
+
+func (r *run) unmountDisks() {
+	for _, disk := range r.disks {
+		if err := disk.Close(); err != nil {
+			r.log("%v", err)
+		}
+	}
 }
 
 func command(words ...string) error {
-	if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(words, " "), err, out)
-	}
-	return nil
+	_, err := local.Command(words...)
+	return err
 }
 
 // judgeLateness fails a run of these faults in which timers that were accepted have waited for the end of one.

@@ -30,7 +30,7 @@ const (
 // checks are what each run is judged by. Others are shown when they fail.
 var checks = []string{
 	"P1 durable", "P10 at most once", "P2 never early", "P3 at least once", "P4 cancel is final",
-	"P5 one timer, one state", "P6 fenced", "dead letters", "one election per fault",
+	"P5 one timer, one state", "P6 fenced", "acks are final", "dead letters", "one election per fault",
 }
 
 // page is a run as page.html shows it.

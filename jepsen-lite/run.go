@@ -60,7 +60,8 @@ type run struct {
 	nemesis  *Nemesis
 	history  *judge.History
 	started  time.Time
-	wall     local.Wall // between the clients and the nodes
+	wall     local.Wall             // between the clients and the nodes
+	disks    map[string]*local.Disk // by node, if the scenario hits them
 	mixed    []judge.Violation
 	losses   []loss // of all disks
 	stock    stock  // of the drills far-*
@@ -87,9 +88,8 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 		return false, err
 	}
 	r.log("scenario %s, seed %d, logs and history in %s", o.Scenario, o.Seed, r.Out)
-	unmount, err := r.mountDisks()
-	defer unmount()
-	if err != nil {
+	defer r.unmountDisks()
+	if err := r.mountDisks(); err != nil {
 		return false, err
 	}
 	if err := r.setUp(ctx); err != nil {
@@ -128,7 +128,13 @@ func (r *run) servers() (binary string, flags []string, err error) {
 		r.Shards = 1 // so that a node is the leader or a follower, the sender or the receiver
 		flags = append(flags, "--log-level", "debug")
 	}
+	if r.isPowerDrill() {
+		r.Shards, r.Rounds, r.Rate = powerShards, 1, min(r.Rate, powerRate)
+		flags = append(flags, "--log-level", "debug")
+	}
 	switch r.Scenario {
+	case "power-bolt":
+		flags = append(flags, "--log-store", "bolt")
 	case "clock", "far-crashes", "far-transfers":
 		binary, err = r.clocked()
 	case "split":

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -50,25 +51,34 @@ func (r *run) setTrap() (binary string, flags []string) {
 
 // when does something, and returns within a millisecond of a node's logging a line, with that node.
 func (o *operator) when(line string, cause func()) *local.Node {
-	pattern, read := regexp.MustCompile(line), map[*local.Node]int{}
+	pattern, read := regexp.MustCompile(line), map[*local.Node]int64{}
 	news := func(p *local.Node) []byte {
-		text, _ := os.ReadFile(p.Log) // one that has not run has none
-		from := read[p]
-		read[p] = bytes.LastIndexByte(text, '\n') + 1
-		return text[from:]
+		f, err := os.Open(p.Log)
+		if err != nil {
+			return nil // one that has not run has none
+		}
+		defer f.Close()
+		text, _ := io.ReadAll(io.NewSectionReader(f, read[p], math.MaxInt64)) // the next look tries again
+		read[p] += int64(bytes.LastIndexByte(text, '\n') + 1)
+		return text
 	}
 	for _, p := range o.cluster.All() {
 		news(p)
 	}
 	cause()
+	return o.first(fmt.Sprintf("logged %q", line), func(p *local.Node) bool { return pattern.Match(news(p)) })
+}
+
+// first returns within a millisecond of a node's having done something, with that node. It fails after a minute.
+func (o *operator) first(what string, has func(*local.Node) bool) *local.Node {
 	for end := time.Now().Add(time.Minute); o.err == nil; o.pause(time.Millisecond / 2) {
 		for _, p := range o.cluster.All() {
-			if pattern.Match(news(p)) {
+			if has(p) {
 				return p
 			}
 		}
 		if time.Now().After(end) {
-			o.err = fmt.Errorf("no node has logged %q", line)
+			o.err = fmt.Errorf("no node has %s", what)
 		}
 	}
 	return o.cluster.Nodes[0]

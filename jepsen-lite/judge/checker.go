@@ -57,6 +57,7 @@ type Arrival struct {
 //	P2  no delivery starts before its due time, by the leader's clock and by ours
 //	P3  what was accepted and not cancelled was delivered until it was acked
 //	P4  after CANCELLED nothing is dispatched; what was CANCELLED was not in flight; what is FIRED was acked
+//	    what a get has shown as fired stays so
 //	P6  the fence of one timer grows, except that a deposed leader dispatches until its lease ends
 //	    what was refused is never delivered, and a due time is one that was asked for
 //	P10 a timer that is at most once arrives once or not at all
@@ -270,7 +271,7 @@ func (s *story) judgeCancel(fail failFunc) {
 	}
 }
 
-// judgeGets: a pending timer is found wherever it lies, and a cancelled one is not pending again.
+// judgeGets: a pending timer is found wherever it lies, and a cancelled or fired one is not pending again.
 func (s *story) judgeGets(fail failFunc) {
 	for _, get := range s.all {
 		if get.Kind != Get || get.Outcome != OK {
@@ -285,6 +286,22 @@ func (s *story) judgeGets(fail failFunc) {
 		}
 		if get.Answer == "pending" && s.cancel.Answer == "cancelled" && get.Start > s.cancel.End {
 			fail("P4 cancel is final", "is pending after CANCELLED was answered")
+		}
+		if get.Answer == "fired" {
+			s.judgeFired(get, fail)
+		}
+	}
+}
+
+// judgeFired: an ack that a get has shown is never lost. Only a deposed leader may not know of it.
+func (s *story) judgeFired(get Event, fail failFunc) {
+	for _, e := range s.all {
+		switch {
+		case e.Start <= get.End:
+		case e.Kind == Deliver && e.HandedOut > get.End/int64(time.Millisecond) && !s.overlaps(e, get.End):
+			fail("acks are final", "dispatched after a get showed it as fired")
+		case e.Kind == Get && (e.Answer == "pending" || e.Answer == "firing"):
+			fail("acks are final", "is %s after a get showed it as fired", e.Answer)
 		}
 	}
 }

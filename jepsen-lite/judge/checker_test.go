@@ -106,6 +106,7 @@ func TestJudge(t *testing.T) {
 func TestJudgeGets(t *testing.T) {
 	t.Parallel()
 	scheduled := at(Schedule, 0, 5, due(100))
+	first, fired := delivered(100, 100, 1, nil), at(Get, 110, 111, answer("fired"))
 	runJudgeCases(t, map[string]judgeCase{
 		"found": {events: []Event{scheduled, at(Get, 10, 11, answer("pending")), delivered(100, 100, 1, nil)}},
 		"not found": {
@@ -115,6 +116,17 @@ func TestJudgeGets(t *testing.T) {
 		"back from a cancel": {
 			events: []Event{scheduled, at(Cancel, 10, 11, answer("cancelled")), at(Get, 20, 21, answer("pending"))},
 			want:   "is pending after CANCELLED",
+		},
+		"fired, and a duplicate on its way": {
+			events: []Event{scheduled, first, fired, delivered(100, 105, 2, func(e *Event) { e.Start = 120 * ms })},
+		},
+		"fired, and delivered again": {
+			events: []Event{scheduled, first, fired, delivered(100, 300, 2, nil)},
+			want:   "dispatched after a get showed it as fired",
+		},
+		"fired, and pending again": {
+			events: []Event{scheduled, first, fired, at(Get, 120, 121, answer("pending"))},
+			want:   "is pending after a get showed it as fired",
 		},
 	})
 }

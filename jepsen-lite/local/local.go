@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -91,6 +92,26 @@ func (p *Process) Signal(sig syscall.Signal) {
 	}
 }
 
+// WaitStopped waits until each thread of a process that has got SIGSTOP stands still. A thread first ends its system call.
+func (p *Process) WaitStopped(ctx context.Context) error {
+	runs := func(path string) bool {
+		stat, err := readStat(path)
+		return err == nil && stat[0] != "T"
+	}
+	for {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.PID())) // the pattern is sound
+		if len(threads) == 0 {
+			return fmt.Errorf("%s has ended; see %s", p.Name, p.Log)
+		}
+		if !slices.ContainsFunc(threads, runs) {
+			return nil
+		}
+		if err := Pause(ctx, time.Millisecond); err != nil {
+			return fmt.Errorf("%s does not stop: %w", p.Name, err)
+		}
+	}
+}
+
 // Kill ends the process with SIGKILL and waits for its end.
 func (p *Process) Kill() { p.End(syscall.SIGKILL) }
 
@@ -162,11 +183,10 @@ func (p *Process) family(read func(dir string, stat []string) error) error {
 	}
 	found := false
 	for _, dir := range all {
-		text, err := os.ReadFile(dir + "/stat")
+		stat, err := readStat(dir)
 		if err != nil {
 			continue // it has ended
 		}
-		stat := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // the name may contain anything
 		itself := dir == "/proc/"+pid
 		if !itself && stat[1] != pid {
 			continue
@@ -180,6 +200,12 @@ func (p *Process) family(read func(dir string, stat []string) error) error {
 		return fmt.Errorf("what %s uses: it is down", p.Name)
 	}
 	return nil
+}
+
+// readStat returns the fields that follow the name in the stat of a process or a thread, given its directory in /proc.
+func readStat(dir string) ([]string, error) {
+	text, err := os.ReadFile(dir + "/stat")
+	return strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])), err // the name may contain anything
 }
 
 // StopAll stops processes at once and waits for all.

@@ -204,7 +204,7 @@ func (w *Workload) move(ctx context.Context, p plan) {
 	w.History.Add(e)
 }
 
-func (w *Workload) get(ctx context.Context, p plan) {
+func (w *Workload) get(ctx context.Context, p plan) (answer string) {
 	e := judge.Event{Kind: judge.Get, ID: p.id, Start: time.Now().UnixNano()}
 	status, err := p.client.Get(ctx, p.id)
 	e.End = time.Now().UnixNano()
@@ -216,6 +216,7 @@ func (w *Workload) get(ctx context.Context, p plan) {
 		e.Outcome, e.Answer, e.Error = judge.OK, "not found", ""
 	}
 	w.History.Add(e)
+	return e.Answer
 }
 
 // OutcomeOf tells what a caller knows after err.
