@@ -14,7 +14,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -47,7 +46,7 @@ func makeCerts(t *testing.T, nodes ...string) string {
 	a := must(certs.OpenAuthority(dir, time.Now()))
 	err := cmp.Or(a.IssueClient("app", year), a.IssueClient("old", time.Now().Add(-time.Minute)))
 	for _, node := range nodes {
-		err = cmp.Or(err, a.IssueNode(node, nil, year))
+		err = cmp.Or(err, a.IssueNode(node, []string{firstHost}, year))
 	}
 	return must(dir, err)
 }
@@ -56,8 +55,8 @@ func makeCerts(t *testing.T, nodes ...string) string {
 type securedNode struct {
 	*testNode
 	t            *testing.T
+	cluster      *testCluster
 	certs, first string
-	provider     ed25519.PrivateKey
 	secrets      []string
 	mu           sync.Mutex
 	log          bytes.Buffer
@@ -69,16 +68,25 @@ func (l *securedNode) Write(b []byte) (int, error) {
 	return l.log.Write(b)
 }
 
-func startSecuredNode(t *testing.T) *securedNode {
-	l := &securedNode{t: t, certs: makeCerts(t, "n1"), provider: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
-	keys := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: l.provider.Public()}}})
-	}))
-	t.Cleanup(keys.Close)
-	c := newTestCluster(t, 2)
+// providerKey is that of the identity provider.
+var providerKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+
+func providerKeySet() []byte {
+	return must(json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: providerKey.Public()}}}))
+}
+
+// writeTemp writes a file that lasts as long as the test, and returns its path.
+func writeTemp(t *testing.T, content []byte) string {
+	path := filepath.Join(t.TempDir(), "file")
+	return must(path, os.WriteFile(path, content, 0o600))
+}
+
+// startSecuredNode takes the keys of the identity provider from a file or a URL.
+func (c *testCluster) startSecuredNode(keys string) *securedNode {
+	l := &securedNode{t: c.t, cluster: c, certs: makeCerts(c.t, "n1")}
 	config := c.config("n1", 1)
 	config.TLS = TLSConfig{Dir: filepath.Join(l.certs, "n1"), Clients: true}
-	config.Auth = AuthConfig{Required: true, JWTKeys: keys.URL, JWTIssuer: "idp", JWTAudience: "carillon", AuditTimers: true}
+	config.Auth = AuthConfig{Required: true, JWTKeys: keys, JWTIssuer: "idp", JWTAudience: "carillon", AuditTimers: true}
 	l.testNode = c.startWith(config, Deps{
 		FirstToken: func(secret string) { l.first = secret },
 		Logger:     slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug})),
@@ -89,13 +97,11 @@ func startSecuredNode(t *testing.T) *securedNode {
 }
 
 func (l *securedNode) client(secret string, change ...func(*client.Config)) *client.Client {
-	config := client.Config{Addrs: []string{l.Addrs().Client}, TLS: filepath.Join(l.certs, "app"), Token: secret, Logger: quiet}
+	config := client.Config{Addrs: []string{l.Addrs().Client}, TLS: filepath.Join(l.certs, "app"), Token: secret}
 	for _, f := range change {
 		f(&config)
 	}
-	cl := must(client.Dial(l.t.Context(), config))
-	l.t.Cleanup(func() { _ = cl.Close() })
-	return cl
+	return l.cluster.dial(config)
 }
 
 func (l *securedNode) token(name, role, namespace, prefix string) string {
@@ -131,10 +137,17 @@ func (l *securedNode) tls(certDir string) *tls.Config {
 	return c
 }
 
+// dialTLS is tls.Dial on the node's network.
+func (l *securedNode) dialTLS(addr string, config *tls.Config) *tls.Conn {
+	config.ServerName = "localhost"
+	conn := tls.Client(must(l.cluster.network.dial(l.t.Context(), addr)), config)
+	return must(conn, conn.HandshakeContext(l.t.Context()))
+}
+
 var reasonInJSON = regexp.MustCompile(`"reason":\s*"(\w+)"`)
 
 // overHTTP is the code and the reason of the answer; headers are keys and values.
-func overHTTP(config *tls.Config, url, body string, headers ...string) string {
+func (c *testCluster) overHTTP(config *tls.Config, url, body string, headers ...string) string {
 	ask := must(http.NewRequest(http.MethodPost, url, strings.NewReader(body)))
 	if ask.Header.Set("Content-Type", "application/json"); body == "" {
 		ask.Method = http.MethodGet
@@ -143,7 +156,8 @@ func overHTTP(config *tls.Config, url, body string, headers ...string) string {
 		ask.Header.Set(headers[i], headers[i+1])
 	}
 	ask.Host = ask.Header.Get("Host")
-	answer, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(ask)
+	transport := &http.Transport{DialContext: c.network.dialContext, TLSClientConfig: config, DisableKeepAlives: true}
+	answer, err := transport.RoundTrip(ask)
 	if err != nil {
 		return err.Error()
 	}
@@ -156,7 +170,7 @@ func overHTTP(config *tls.Config, url, body string, headers ...string) string {
 
 // overGRPC is the reason of the first answer to a request, of a call or a stream.
 func (l *securedNode) overGRPC(secret, method string, request any) string {
-	conn := must(grpc.NewClient(l.Addrs().Client, grpc.WithTransportCredentials(credentials.NewTLS(l.tls(filepath.Join(l.certs, "app"))))))
+	conn := l.cluster.conn("n1", grpc.WithTransportCredentials(credentials.NewTLS(l.tls(filepath.Join(l.certs, "app")))))
 	defer conn.Close()
 	ctx := metadata.AppendToOutgoingContext(l.t.Context(), "authorization", strings.TrimSpace("Bearer "+secret))
 	stream := must(conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/carillon.v1."+method))
@@ -169,23 +183,24 @@ func (l *securedNode) overGRPC(secret, method string, request any) string {
 
 // Each credential is tried on each port. The tables of the manual are what is expected.
 func TestAccessControl(t *testing.T) {
-	t.Parallel()
-	l := startSecuredNode(t)
-	const page, begin, end = "../docs/operations/security.md", "-run AccessControl -update -->\n", "<!-- end of the tables"
-	tables := l.tokenTable() + l.certificateTable()
-	before, rest, _ := strings.Cut(string(must(os.ReadFile(page))), begin)
-	if want, after, _ := strings.Cut(rest, end); *updateTables {
-		must(0, os.WriteFile(page, []byte(before+begin+tables+end+after), 0o644))
-	} else if tables != want {
-		t.Errorf("the ports answer\n%s\nthe manual says\n%s", tables, want)
-	}
-	l.everyCallNeedsAToken()
-	l.prefixes()
-	l.deliveries()
-	l.expiry()
-	l.cancel()
-	<-l.done
-	l.nothingLeaks()
+	inBubble(t, func(t *testing.T) {
+		l := newTestCluster(t, 2).startSecuredNode(writeTemp(t, providerKeySet()))
+		const page, begin, end = "../docs/operations/security.md", "-run AccessControl -update -->\n", "<!-- end of the tables"
+		tables := l.tokenTable() + l.certificateTable()
+		before, rest, _ := strings.Cut(string(must(os.ReadFile(page))), begin)
+		if want, after, _ := strings.Cut(rest, end); *updateTables {
+			must(0, os.WriteFile(page, []byte(before+begin+tables+end+after), 0o644))
+		} else if tables != want {
+			t.Errorf("the ports answer\n%s\nthe manual says\n%s", tables, want)
+		}
+		l.everyCallNeedsAToken()
+		l.prefixes()
+		l.deliveries()
+		l.expiry()
+		l.cancel()
+		<-l.done
+		l.nothingLeaks()
+	})
 }
 
 func (l *securedNode) tokenTable() string {
@@ -195,12 +210,12 @@ func (l *securedNode) tokenTable() string {
 	table := "\n| token | gRPC call | Work stream | HTTP call | `/metrics` | `/readyz` |\n|---|---|---|---|---|---|\n"
 	for _, key := range []struct{ name, secret, forWork string }{
 		{"right", l.first, ""},
-		{"right JWT", l.jwt(l.provider, time.Hour), ""},
+		{"right JWT", l.jwt(providerKey, time.Hour), ""},
 		{"none", "", ""},
 		{"wrong", l.first[:20], ""},
 		{"wrong role", worker, reader},
 		{"other tenant", l.token("other", "admin", "other", ""), ""},
-		{"expired", l.jwt(l.provider, -time.Minute), ""},
+		{"expired", l.jwt(providerKey, -time.Minute), ""},
 		{
 			"JWT of an unknown authority",
 			l.jwt(ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, ed25519.SeedSize)), time.Hour),
@@ -214,9 +229,9 @@ func (l *securedNode) tokenTable() string {
 			l.overGRPC(cmp.Or(key.forWork, key.secret), "Deliveries/Work", &carillonv1.WorkRequest{
 				Start: &carillonv1.WorkStart{Queue: "q"},
 			}),
-			overHTTP(app, url+"/v1/timers/count", "{}", bearer...),
-			overHTTP(app, url+"/metrics", "", bearer...),
-			overHTTP(app, url+"/readyz", "", bearer...))
+			l.cluster.overHTTP(app, url+"/v1/timers/count", "{}", bearer...),
+			l.cluster.overHTTP(app, url+"/metrics", "", bearer...),
+			l.cluster.overHTTP(app, url+"/readyz", "", bearer...))
 	}
 	return table
 }
@@ -224,7 +239,7 @@ func (l *securedNode) tokenTable() string {
 func (l *securedNode) certificateTable() string {
 	a := l.Addrs()
 	knock := func(config *tls.Config, addr string) string { // each port says something to HTTP, or hangs up, once it has let somebody in
-		conn := must(tls.Dial("tcp", addr, config))
+		conn := l.dialTLS(addr, config)
 		defer conn.Close()
 		_, _ = io.WriteString(conn, "GET /metrics HTTP/1.0\r\nAuthorization: Bearer "+l.first+"\r\n\r\n")
 		answer, err := io.ReadAll(conn)
@@ -236,7 +251,9 @@ func (l *securedNode) certificateTable() string {
 		return "let in"
 	}
 	table := fmt.Sprintf("\n| certificate | client port | HTTP port | peer port |\n|---|---|---|---|\n| no TLS | %s | %s | %s |\n",
-		overHTTP(nil, "http://"+a.Client, ""), overHTTP(nil, "http://"+a.HTTP+"/readyz", ""), overHTTP(nil, "http://"+a.Peer, ""))
+		l.cluster.overHTTP(nil, "http://"+a.Client, ""),
+		l.cluster.overHTTP(nil, "http://"+a.HTTP+"/readyz", ""),
+		l.cluster.overHTTP(nil, "http://"+a.Peer, ""))
 	for _, key := range [][2]string{
 		{"none", ""},
 		{"a client's", filepath.Join(l.certs, "app")},
@@ -337,7 +354,7 @@ func (l *securedNode) deliveries() {
 // expiry: a worker whose JWT ends goes on with the next.
 func (l *securedNode) expiry() {
 	worker := l.client("", func(c *client.Config) {
-		c.TokenSource = func(context.Context) (string, error) { return l.jwt(l.provider, 5*time.Second), nil }
+		c.TokenSource = func(context.Context) (string, error) { return l.jwt(providerKey, 5*time.Second), nil }
 	})
 	came := work(l.t, worker, "fresh")
 	must(worker.Schedule(l.t.Context(), client.Timer{ID: "fresh", After: 6 * time.Second, Queue: "fresh"}))

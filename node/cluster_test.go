@@ -6,30 +6,39 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
-// testCluster is a cluster in this process, on loopback, on ports that the system chooses.
+// inBubble runs a test beside the others, in simulated time: a busy machine makes it slower, and changes nothing else.
+func inBubble(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)))
+		t.Cleanup(func() { time.Sleep(testWait) }) // goroutines of memberlist outlive their node, until their time-outs
+		test(t)
+	})
+}
+
+// testCluster is a cluster in this process. Its data directories are real ones.
 type testCluster struct {
-	t      *testing.T
-	dir    string
-	shards int
-	nodes  map[string]*testNode
+	t       *testing.T
+	dir     string
+	shards  int
+	network testNetwork
+	nodes   map[string]*testNode
+	starts  int
 	// old makes the nodes that are started say what those say that know no feature levels.
 	old bool
-	// timeouts is Config.Timeouts: above 1 where a change of leaders that the test did not ask for would corruptLog it.
-	timeouts float64
-	// ports of a stopped node go to no other test: it may come back to them, and its cluster goes on calling there.
-	ports local.Ports
 }
 
 // testNode is one run of a node.
@@ -40,10 +49,17 @@ type testNode struct {
 	err    error // set before done is closed
 }
 
+// newTestCluster is called in a bubble. The cluster has a network of its own, in memory.
 func newTestCluster(t *testing.T, shards int) *testCluster {
-	c := &testCluster{t: t, dir: t.TempDir(), shards: shards, nodes: map[string]*testNode{}, timeouts: 1}
-	t.Cleanup(c.ports.Release)
+	c := newRealCluster(t, shards)
+	c.network = newTestNetwork()
 	return c
+}
+
+// newRealCluster runs in real time on real sockets, for code that takes no dialer, such as that which calls a key
+// server or a collector. Give it one node: among more, a busy machine causes elections.
+func newRealCluster(t *testing.T, shards int) *testCluster {
+	return &testCluster{t: t, dir: t.TempDir(), shards: shards, nodes: map[string]*testNode{}}
 }
 
 const testWait = time.Minute // far beyond what anything here takes
@@ -51,11 +67,11 @@ const testWait = time.Minute // far beyond what anything here takes
 func (c *testCluster) config(id string, expect int) Config {
 	config := DefaultConfig()
 	config.ID, config.Dir = id, filepath.Join(c.dir, id)
-	config.ClientAddr, config.PeerAddr, config.GossipAddr, config.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	hosts := c.network.hostsOf(id)
+	config.ClientAddr, config.PeerAddr, config.HTTPAddr = hosts.main+":0", hosts.main+":0", hosts.main+":0"
+	config.GossipAddr = hosts.gossip + ":0"
 	config.BootstrapExpect, config.Shards = expect, c.shards
-	// A busy machine holds a process up for long; what is tested here is not how fast a failover is.
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaseTimeout = time.Second, time.Second, 900*time.Millisecond
-	config.Timeouts, config.BalanceAfter = c.timeouts, 2*time.Second
+	config.BalanceAfter = 2 * time.Second
 	for _, n := range c.nodes {
 		config.Join = append(config.Join, n.Addrs().Gossip)
 	}
@@ -73,12 +89,11 @@ func (c *testCluster) startWith(config Config, deps Deps) *testNode {
 	if deps.Logger == nil {
 		deps.Logger = testLogger(c.t)
 	}
-	for _, addr := range []*string{&config.ClientAddr, &config.PeerAddr, &config.GossipAddr, &config.HTTPAddr} {
-		if *addr == "127.0.0.1:0" {
-			*addr = fmt.Sprint("127.0.0.1:", must(c.ports.Reserve()))
-		}
+	if host, free := strings.CutSuffix(config.GossipAddr, ":0"); free && c.network.Network != nil {
+		c.starts++ // memberlist learns the number of a free port only from its own transport
+		config.GossipAddr = fmt.Sprint(host, ":", 7000+c.starts)
 	}
-	n, err := New(config, deps)
+	n, err := New(config, c.network.connect(config.ID, deps))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -177,12 +192,7 @@ func (c *testCluster) client(ids ...string) *client.Client {
 			addrs = append(addrs, n.Addrs().Client)
 		}
 	}
-	cl, err := client.Dial(c.t.Context(), client.Config{Addrs: addrs})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = cl.Close() })
-	return cl
+	return c.dial(client.Config{Addrs: addrs})
 }
 
 // eventually waits until ok is nil; the last error is told when it never is.
@@ -212,7 +222,7 @@ func testLogger(t *testing.T) *slog.Logger {
 
 func (c *testCluster) httpGet(id, path string) (int, string) {
 	c.t.Helper()
-	response, err := http.Get("http://" + c.nodes[id].Addrs().HTTP + path)
+	response, err := c.httpClient().Get("http://" + c.nodes[id].Addrs().HTTP + path)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -30,19 +28,19 @@ import (
 // What the contract promises beyond schedule, work and ack, at a cluster of three: asked at a node that leads a part of
 // the shards only, so that most calls go on to another.
 func TestWholeContract(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, clusterShards)
-	c.timeouts = 2
-	c.startAll(3)
-	k := newContract(t, c)
-	t.Run("repeat to its end", k.repeat)
-	t.Run("pause, resume, fire now", k.pause)
-	t.Run("dead letters", k.dead)
-	t.Run("at most once, expiry", k.onceAndExpiry)
-	t.Run("atomic batches", k.atomic)
-	t.Run("filters, counts, forecast", k.filters)
-	t.Run("explain", k.explain)
-	t.Run("HTTP", k.http)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, clusterShards)
+		c.startAll(3)
+		k := newContract(t, c)
+		k.repeat(t)
+		k.pause(t)
+		k.dead(t)
+		k.onceAndExpiry(t)
+		k.atomic(t)
+		k.filters(t)
+		k.explain(t)
+		k.http(t)
+	})
 }
 
 // contract is a client of node n2, and a worker of the queue "c" whose handler fails what is named "bad".
@@ -55,10 +53,7 @@ type contract struct {
 }
 
 func newContract(t *testing.T, c *testCluster) *contract {
-	conn, err := grpc.NewClient(c.nodes["n2"].Addrs().Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := c.conn("n2")
 	k := &contract{
 		cluster: c, timers: carillonv1.NewTimersClient(conn), deliveries: carillonv1.NewDeliveriesClient(conn),
 		views: carillonv1.NewClusterClient(conn), worker: &collector{},
@@ -69,7 +64,7 @@ func newContract(t *testing.T, c *testCluster) *contract {
 	working.Go(func() {
 		_ = cl.Work(ctx, "c", k.handle, client.WorkOptions{Concurrency: 8}) // it ends with ctx; what it lacks the tests miss
 	})
-	t.Cleanup(func() { cancel(); working.Wait(); _ = conn.Close() })
+	t.Cleanup(func() { cancel(); working.Wait() })
 	return k
 }
 
@@ -162,7 +157,7 @@ func (k *contract) repeat(t *testing.T) {
 	}
 	children := everyMillis(200)
 	children.MaxCount, children.Overlap = 2, carillonv1.Overlap_OVERLAP_ALLOW
-	children.Misfire, children.MaxCatchUp = carillonv1.Misfire_MISFIRE_ALL, 10 // a busy machine misses due times
+	children.Misfire, children.MaxCatchUp = carillonv1.Misfire_MISFIRE_ALL, 10
 	first = k.schedule(t, &carillonv1.Timer{Id: "parent", Repeat: children})
 	k.await(t, "parent", carillonv1.State_STATE_FIRED)
 	child := k.await(t, fmt.Sprintf("{parent}@%d", first.Due.AsTime().UnixMilli()), carillonv1.State_STATE_FIRED)
@@ -422,7 +417,7 @@ func (k *contract) http(t *testing.T) {
 		{"POST", "/v1/cluster/status", ``, `"clusterId"`, 200},
 	} {
 		url := "http://" + k.cluster.nodes["n3"].Addrs().HTTP + c.path
-		resp, err := http.DefaultClient.Do(must(http.NewRequest(c.method, url, bytes.NewBufferString(c.body))))
+		resp, err := k.cluster.httpClient().Do(must(http.NewRequest(c.method, url, bytes.NewBufferString(c.body))))
 		if err != nil {
 			t.Fatal(err)
 		}

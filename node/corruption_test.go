@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,154 +23,153 @@ import (
 
 // A shard whose log is damaged stays closed and says so everywhere; the process and the other shard go on.
 func TestDamagedShard(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	config := c.config("n1", 1)
-	config.Join, config.LogStore = nil, LogStoreBolt
-	c.start(config)
-	c.waitReady()
-	c.stop("n1")
-	path := filepath.Join(config.Dir, datadir.ShardsDir, "0", datadir.BoltFile)
-	if err := os.WriteFile(path, []byte(strings.Repeat("not a log ", 2000)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c.start(config)
-	eventually(t, func() error {
-		if code, body := c.httpGet("n1", "/readyz"); code != 503 || !strings.Contains(body, "shard 0 has failed") {
-			return fmt.Errorf("readyz: %d, %s", code, body)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		config := c.config("n1", 1)
+		config.Join, config.LogStore = nil, LogStoreBolt
+		c.start(config)
+		c.waitReady()
+		c.stop("n1")
+		path := filepath.Join(config.Dir, datadir.ShardsDir, "0", datadir.BoltFile)
+		if err := os.WriteFile(path, []byte(strings.Repeat("not a log ", 2000)), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		c.start(config)
+		eventually(t, func() error {
+			if code, body := c.httpGet("n1", "/readyz"); code != 503 || !strings.Contains(body, "shard 0 has failed") {
+				return fmt.Errorf("readyz: %d, %s", code, body)
+			}
+			return nil
+		})
+		if code, _ := c.httpGet("n1", "/healthz"); code != 200 {
+			t.Errorf("healthz: %d", code)
+		}
+		_, body := c.httpGet("n1", "/metrics")
+		for _, line := range []string{`carillon_shard_failed{shard="0"} 1`, `carillon_shard_failed{shard="1"} 0`, "carillon_ready 0"} {
+			if !strings.Contains(body, line) {
+				t.Errorf("metrics lack %q", line)
+			}
+		}
+		var status client.ClusterStatus
+		eventually(t, func() (err error) { // the other shard needs a moment
+			if status, err = c.client().Status(t.Context()); err == nil && len(status.Troubles) != 1 {
+				err = fmt.Errorf("problems: %+v", status.Troubles)
+			}
+			return err
+		})
+		problem := status.Troubles[0]
+		if !strings.Contains(problem.Reason, "damaged") ||
+			problem != (client.ReplicaTrouble{Node: "n1", Shard: 0, Failed: true, Reason: problem.Reason}) {
+			t.Errorf("problem: %+v", problem)
+		}
+		members, err := c.client().Members(t.Context())
+		if err != nil || len(members) != 1 || !slices.Equal(members[0].Troubles, status.Troubles) {
+			t.Errorf("members: %+v, %v", members, err)
+		}
+		shards, err := c.client().Shards(t.Context())
+		if err != nil || len(shards) != 2 || !slices.Equal(shards[0].Troubles, status.Troubles) || len(shards[1].Troubles) > 0 {
+			t.Errorf("shards: %+v, %v", shards, err)
+		}
+		api := c.timers("n1")
+		schedule := func(shard int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), testWait)
+			defer cancel()
+			_, err := api.Schedule(ctx, &carillonv1.ScheduleRequest{Timer: &carillonv1.Timer{
+				Id: idOf(shard, 2), Target: &carillonv1.Timer_Queue{Queue: "q"}, When: inAnHour,
+			}})
+			return err
+		}
+		eventually(t, func() error { return schedule(1) })
+		began := time.Now()
+		if err := schedule(0); err == nil {
+			t.Error("the damaged shard took a timer")
+		}
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("the damaged shard was waited for, for %v", took)
+		}
 	})
-	if code, _ := c.httpGet("n1", "/healthz"); code != 200 {
-		t.Errorf("healthz: %d", code)
-	}
-	_, body := c.httpGet("n1", "/metrics")
-	for _, line := range []string{`carillon_shard_failed{shard="0"} 1`, `carillon_shard_failed{shard="1"} 0`, "carillon_ready 0"} {
-		if !strings.Contains(body, line) {
-			t.Errorf("metrics lack %q", line)
-		}
-	}
-	var status client.ClusterStatus
-	eventually(t, func() (err error) { // the other shard needs a moment
-		if status, err = c.client().Status(t.Context()); err == nil && len(status.Troubles) != 1 {
-			err = fmt.Errorf("problems: %+v", status.Troubles)
-		}
-		return err
-	})
-	problem := status.Troubles[0]
-	if !strings.Contains(problem.Reason, "damaged") ||
-		problem != (client.ReplicaTrouble{Node: "n1", Shard: 0, Failed: true, Reason: problem.Reason}) {
-		t.Errorf("problem: %+v", problem)
-	}
-	members, err := c.client().Members(t.Context())
-	if err != nil || len(members) != 1 || !slices.Equal(members[0].Troubles, status.Troubles) {
-		t.Errorf("members: %+v, %v", members, err)
-	}
-	shards, err := c.client().Shards(t.Context())
-	if err != nil || len(shards) != 2 || !slices.Equal(shards[0].Troubles, status.Troubles) || len(shards[1].Troubles) > 0 {
-		t.Errorf("shards: %+v, %v", shards, err)
-	}
-	api := c.timers(t, "n1")
-	schedule := func(shard int) error {
-		ctx, cancel := context.WithTimeout(t.Context(), testWait)
-		defer cancel()
-		_, err := api.Schedule(ctx, &carillonv1.ScheduleRequest{Timer: &carillonv1.Timer{
-			Id: idOf(shard, 2), Target: &carillonv1.Timer_Queue{Queue: "q"}, When: inAnHour,
-		}})
-		return err
-	}
-	eventually(t, func() error { return schedule(1) })
-	began := time.Now()
-	if err := schedule(0); err == nil {
-		t.Error("the damaged shard took a timer")
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("the damaged shard was waited for, for %v", took)
-	}
 }
 
 // A replica none of whose snapshots could be read was opened again and again, and no more was said than that. It is damaged: it stays
 // closed and says what helps, and with a snapshot that can be read it has all its timers.
 func TestDamagedSnapshots(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	config := c.config("n1", 1)
-	config.Join, config.SnapshotEntries = nil, 100
-	c.start(config)
-	c.waitReady()
-	const timers = 130
-	cl := c.client()
-	for i := range timers {
-		if _, err := cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint(i), After: time.Hour, Queue: "q"}); err != nil {
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		config := c.config("n1", 1)
+		config.Join, config.SnapshotEntries = nil, 100
+		c.start(config)
+		c.waitReady()
+		const timers = 130
+		cl := c.client()
+		for i := range timers {
+			if _, err := cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint(i), After: time.Hour, Queue: "q"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.stopWithSnapshots("n1")
+		snapshotDir := filepath.Join(config.Dir, datadir.ShardsDir, "0", "snapshots")
+		kept := filepath.Join(t.TempDir(), "kept")
+		if err := os.CopyFS(kept, os.DirFS(snapshotDir)); err != nil {
 			t.Fatal(err)
 		}
-	}
-	c.stopWithSnapshots("n1")
-	snapshotDir := filepath.Join(config.Dir, datadir.ShardsDir, "0", "snapshots")
-	kept := filepath.Join(t.TempDir(), "kept")
-	if err := os.CopyFS(kept, os.DirFS(snapshotDir)); err != nil {
-		t.Fatal(err)
-	}
-	files, err := filepath.Glob(filepath.Join(snapshotDir, "*", "state.bin"))
-	if err != nil || len(files) == 0 {
-		t.Fatal(files, err)
-	}
-	for _, file := range files {
-		if err := os.Truncate(file, 1000); err != nil {
+		files, err := filepath.Glob(filepath.Join(snapshotDir, "*", "state.bin"))
+		if err != nil || len(files) == 0 {
+			t.Fatal(files, err)
+		}
+		for _, file := range files {
+			if err := os.Truncate(file, 1000); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n := c.start(config)
+		eventually(t, func() error {
+			if err := n.readiness(); err == nil || !strings.Contains(err.Error(), "shard 0 has failed: "+snapshotDir+" is damaged: ") {
+				return fmt.Errorf("readiness: %v", err)
+			}
+			return nil
+		})
+		err = n.readiness()
+		if !strings.Contains(err.Error(), filepath.Base(filepath.Dir(files[0]))) ||
+			!strings.Contains(err.Error(), "another node") {
+			t.Errorf("neither what is damaged nor what helps: %v", err)
+		}
+		if again := n.replicas.Replica(0).Reopened(); again != 0 {
+			t.Errorf("opened again %d times", again)
+		}
+		c.stop("n1")
+		if err := errors.Join(os.RemoveAll(snapshotDir), os.CopyFS(snapshotDir, os.DirFS(kept))); err != nil {
 			t.Fatal(err)
 		}
-	}
-	n := c.start(config)
-	eventually(t, func() error {
-		if err := n.readiness(); err == nil || !strings.Contains(err.Error(), "shard 0 has failed: "+snapshotDir+" is damaged: ") {
-			return fmt.Errorf("readiness: %v", err)
+		c.start(config)
+		c.waitReady()
+		if count, err := c.client().Count(t.Context(), client.CountQuery{}); err != nil || count != timers {
+			t.Errorf("%d timers, %v", count, err)
 		}
-		return nil
 	})
-	err = n.readiness()
-	if !strings.Contains(err.Error(), filepath.Base(filepath.Dir(files[0]))) ||
-		!strings.Contains(err.Error(), "another node") {
-		t.Errorf("neither what is damaged nor what helps: %v", err)
-	}
-	if again := n.replicas.Replica(0).Reopened(); again != 0 {
-		t.Errorf("opened again %d times", again)
-	}
-	c.stop("n1")
-	if err := errors.Join(os.RemoveAll(snapshotDir), os.CopyFS(snapshotDir, os.DirFS(kept))); err != nil {
-		t.Fatal(err)
-	}
-	c.start(config)
-	c.waitReady()
-	if count, err := c.client().Count(t.Context(), client.CountQuery{}); err != nil || count != timers {
-		t.Errorf("%d timers, %v", count, err)
-	}
 }
 
 // A damaged file of the directory ended the process at its start, in a goroutine of the database.
 func TestDamagedDirectory(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	config := c.config("n1", 1)
-	config.Join, config.LogStore = nil, LogStoreBolt
-	c.start(config)
-	c.waitReady()
-	c.stop("n1")
-	path := filepath.Join(config.Dir, datadir.MetadataDir, datadir.BoltFile)
-	file, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = file.WriteAt(make([]byte, 3*4096), 2*4096)
-	if err := errors.Join(err, file.Close()); err != nil {
-		t.Fatal(err)
-	}
-	n, err := New(config, Deps{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Run(t.Context()); err == nil || !strings.Contains(err.Error(), path+" is damaged") {
-		t.Errorf("got %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		config := c.config("n1", 1)
+		config.Join, config.LogStore = nil, LogStoreBolt
+		c.start(config)
+		c.waitReady()
+		c.stop("n1")
+		path := filepath.Join(config.Dir, datadir.MetadataDir, datadir.BoltFile)
+		file, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = file.WriteAt(make([]byte, 3*4096), 2*4096)
+		if err := errors.Join(err, file.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.start(config).mustEnd(t); !strings.Contains(err.Error(), path+" is damaged") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // startWithEarlySnapshots starts three nodes that take snapshots often, and returns how the first is configured.
@@ -203,8 +201,7 @@ func TestDamagedSnapshotsHeal(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			testDamagedSnapshotsHeal(t, damage)
+			inBubble(t, func(t *testing.T) { testDamagedSnapshotsHeal(t, damage) })
 		})
 	}
 }
@@ -250,37 +247,38 @@ func testDamagedSnapshotsHeal(t *testing.T, damage func(state string) error) {
 // The snapshots of the others do not help a replica whose log goes on far behind them, as one that is far behind may
 // send it: it asks them in turn, and takes its time.
 func TestSnapshotsThatDoNotHeal(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	first := c.startWithEarlySnapshots()
-	c.stop("n1")
-	log, err := segment.Open(filepath.Join(first.Dir, datadir.SegmentsDir), segment.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() { _ = log.Run(ctx) })
-	err = log.Group(0).StoreLog(&raft.Log{Index: 5000, Term: 1, Type: raft.LogNoop})
-	cancel()
-	running.Wait()
-	if err := errors.Join(err, log.Close()); err != nil {
-		t.Fatal(err)
-	}
-	began := time.Now()
-	n := c.start(first)
-	eventually(t, func() error {
-		if again := n.replicas.Replica(0); again == nil || again.Reopened() < 4 {
-			return errors.New("it is not opened again")
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		first := c.startWithEarlySnapshots()
+		c.stop("n1")
+		log, err := segment.Open(filepath.Join(first.Dir, datadir.SegmentsDir), segment.Options{})
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { _ = log.Run(ctx) })
+		err = log.Group(0).StoreLog(&raft.Log{Index: 5000, Term: 1, Type: raft.LogNoop})
+		cancel()
+		running.Wait()
+		if err := errors.Join(err, log.Close()); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		n := c.start(first)
+		eventually(t, func() error {
+			if again := n.replicas.Replica(0); again == nil || again.Reopened() < 4 {
+				return errors.New("it is not opened again")
+			}
+			return nil
+		})
+		if took := time.Since(began); took < (1+2+4)*200*time.Millisecond { // the back-off doubles
+			t.Errorf("it was opened again four times in %v", took)
+		}
+		for _, id := range []string{"n2", "n3"} {
+			if c.nodes[id].replicas.Shard(0).Status().Snapshot.Taken == 0 {
+				t.Errorf("%s was not asked", id)
+			}
+		}
 	})
-	if took := time.Since(began); took < (1+2+4)*200*time.Millisecond { // the back-off doubles
-		t.Errorf("it was opened again four times in %v", took)
-	}
-	for _, id := range []string{"n2", "n3"} {
-		if c.nodes[id].replicas.Shard(0).Status().Snapshot.Taken == 0 {
-			t.Errorf("%s was not asked", id)
-		}
-	}
 }

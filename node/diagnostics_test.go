@@ -52,24 +52,21 @@ func TestNoSettingShowsASecret(t *testing.T) {
 
 // A node that restarts alone has no metadata, so a client could not even connect to ask what is wrong.
 func TestDiagnosticsNeedNoMajority(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	c.startAll(3)
-	for _, id := range []string{"n3", "n2", "n1"} {
-		c.stop(id)
-	}
-	alone := c.start(c.config("n1", 3))
-	cl, err := client.Dial(t.Context(), client.Config{Addrs: []string{alone.Addrs().Client}, Lazy: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
-	checkup, err := cl.Checkup(t.Context())
-	if err != nil || len(checkup.Nodes) != 1 || checkup.Nodes[0].NotReady == "" || !slices.Equal(checkup.Silent, []string{"n2", "n3"}) {
-		t.Errorf("checkup: %+v, %v", checkup, err)
-	}
-	files, err := cl.Diagnostics(t.Context(), "n1", 0)
-	if err != nil || len(files) != 4 || !strings.Contains(string(files[1].Data), `carillon_member_up{node="n3"} 0`) {
-		t.Errorf("%d files, %v", len(files), err)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		c.startAll(3)
+		for _, id := range []string{"n3", "n2", "n1"} {
+			c.stop(id)
+		}
+		alone := c.start(c.config("n1", 3))
+		cl := c.dial(client.Config{Addrs: []string{alone.Addrs().Client}, Lazy: true})
+		checkup, err := cl.Checkup(t.Context())
+		if err != nil || len(checkup.Nodes) != 1 || checkup.Nodes[0].NotReady == "" || !slices.Equal(checkup.Silent, []string{"n2", "n3"}) {
+			t.Errorf("checkup: %+v, %v", checkup, err)
+		}
+		files, err := cl.Diagnostics(t.Context(), "n1", 0)
+		if err != nil || len(files) != 4 || !strings.Contains(string(files[1].Data), `carillon_member_up{node="n3"} 0`) {
+			t.Errorf("%d files, %v", len(files), err)
+		}
+	})
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/carillon-timers/carillon/client"
@@ -23,10 +21,8 @@ type puller struct {
 	carillonv1.DeliveriesClient
 }
 
-func pullerAt(t *testing.T, n *Node) puller {
-	conn := must(grpc.NewClient(n.Addrs().Client, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	t.Cleanup(func() { _ = conn.Close() })
-	return puller{t, carillonv1.NewDeliveriesClient(conn)}
+func (c *testCluster) puller(id string) puller {
+	return puller{c.t, carillonv1.NewDeliveriesClient(c.conn(id))}
 }
 
 func (p puller) receive(ctx context.Context, most int, wait time.Duration) []*carillonv1.Delivery {
@@ -83,80 +79,83 @@ func addUnsent(n *Node) {
 // One Receive of one timer completed a timer on each shard, and a restart lost all but one. A timer whose consumer has left during
 // the commit is kept over the restart, too.
 func TestAtMostOnceTimersOutliveARestart(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 4)
-	config := c.config("n1", 1)
-	n := c.start(config)
-	c.waitReady()
-	var timers []client.Timer
-	for i := range 40 {
-		timers = append(timers, client.Timer{ID: fmt.Sprint("once", i), Queue: "q", AtMostOnce: true})
-	}
-	must(c.client().ScheduleBatch(t.Context(), timers))
-	if got := pullerAt(t, c.nodes["n1"].Node).receive(t.Context(), 1, 20*time.Second); len(got) != 1 {
-		t.Fatalf("got %v", got)
-	}
-	addUnsent(n.Node)
-	c.stop("n1")
-	c.start(config)
-	c.waitReady()
-	pullerAt(t, c.nodes["n1"].Node).exactly(len(timers))
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 4)
+		config := c.config("n1", 1)
+		n := c.start(config)
+		c.waitReady()
+		var timers []client.Timer
+		for i := range 40 {
+			timers = append(timers, client.Timer{ID: fmt.Sprint("once", i), Queue: "q", AtMostOnce: true})
+		}
+		must(c.client().ScheduleBatch(t.Context(), timers))
+		if got := c.puller("n1").receive(t.Context(), 1, 20*time.Second); len(got) != 1 {
+			t.Fatalf("got %v", got)
+		}
+		addUnsent(n.Node)
+		c.stop("n1")
+		c.start(config)
+		c.waitReady()
+		c.puller("n1").exactly(len(timers))
+	})
 }
 
 // A split delivered again what was in flight, so keys ran twice at once, and the parent kept the permits after the acks. A node that
 // stops gives away its deliveries in flight, too, and its unsent at-most-once timers.
 func TestKeyConcurrencyAcrossSplitAndStop(t *testing.T) {
-	t.Parallel()
-	const keys = 16
-	c, ctx := newTestCluster(t, 2), t.Context()
-	c.startAll(3)
-	cl, p := c.client(), pullerAt(t, c.nodes["n1"].Node)
-	must(cl.SetQueue(ctx, "q", client.QueueSettings{PerKeyConcurrency: new(1)}))
-	eventually(t, func() error {
-		for id, n := range c.nodes {
-			if len(n.state().Tenancy.Queues) == 0 {
-				return fmt.Errorf("%s does not know the limit", id)
+	inBubble(t, func(t *testing.T) {
+		const keys = 16
+		c, ctx := newTestCluster(t, 2), t.Context()
+		c.startAll(3)
+		cl, p := c.client(), c.puller("n1")
+		must(cl.SetQueue(ctx, "q", client.QueueSettings{PerKeyConcurrency: new(1)}))
+		eventually(t, func() error {
+			for id, n := range c.nodes {
+				if len(n.state().Tenancy.Queues) == 0 {
+					return fmt.Errorf("%s does not know the limit", id)
+				}
+			}
+			return nil
+		})
+		must(cl.ScheduleBatch(ctx, keyedTimers(keys)))
+		first := p.exactly(keys)
+		c.await(cl.Split(ctx, 4))
+		p.exactly(0)
+		addUnsent(c.nodes["n2"].Node)
+		c.stop("n2")
+		if got := p.exactly(1); got[0].Id != "left" {
+			t.Errorf("%s came while its key was in use", got[0].Id)
+		}
+		for _, d := range first {
+			extend := &carillonv1.ExtendLeaseRequest{Items: []*carillonv1.Extend{{Token: d.Token}}}
+			if must(p.ExtendLease(ctx, extend)).Results[0].LeaseEnd == nil {
+				t.Errorf("the lease of %s cannot be extended", d.Id)
 			}
 		}
-		return nil
+		p.ack(first)
+		p.exactly(keys)
 	})
-	must(cl.ScheduleBatch(ctx, keyedTimers(keys)))
-	first := p.exactly(keys)
-	c.await(cl.Split(ctx, 4))
-	p.exactly(0)
-	addUnsent(c.nodes["n2"].Node)
-	c.stop("n2")
-	if got := p.exactly(1); got[0].Id != "left" {
-		t.Errorf("%s came while its key was in use", got[0].Id)
-	}
-	for _, d := range first {
-		extend := &carillonv1.ExtendLeaseRequest{Items: []*carillonv1.Extend{{Token: d.Token}}}
-		if must(p.ExtendLease(ctx, extend)).Results[0].LeaseEnd == nil {
-			t.Errorf("the lease of %s cannot be extended", d.Id)
-		}
-	}
-	p.ack(first)
-	p.exactly(keys)
 }
 
 // At 1/10m each new leader let another delivery through.
 func TestSlowKeyRateAcrossSplitAndRestart(t *testing.T) {
-	t.Parallel()
-	const keys = 8
-	c, ctx := newTestCluster(t, 1), t.Context()
-	config := c.config("n1", 1)
-	c.start(config)
-	c.waitReady()
-	cl, p := c.client(), pullerAt(t, c.nodes["n1"].Node)
-	must(cl.SetQueue(ctx, "q", client.QueueSettings{PerKeyRate: new("1/10m")}))
-	must(cl.ScheduleBatch(ctx, keyedTimers(keys)))
-	p.ack(p.exactly(keys))
-	c.await(cl.Split(ctx, 2))
-	c.stop("n1")
-	c.start(config)
-	c.waitReady()
-	must(c.client().Schedule(ctx, client.Timer{ID: "without-key", Queue: "q"}))
-	if got := pullerAt(t, c.nodes["n1"].Node).exactly(1); got[0].Id != "without-key" {
-		t.Errorf("%s has passed its rate", got[0].Id)
-	}
+	inBubble(t, func(t *testing.T) {
+		const keys = 8
+		c, ctx := newTestCluster(t, 1), t.Context()
+		config := c.config("n1", 1)
+		c.start(config)
+		c.waitReady()
+		cl, p := c.client(), c.puller("n1")
+		must(cl.SetQueue(ctx, "q", client.QueueSettings{PerKeyRate: new("1/10m")}))
+		must(cl.ScheduleBatch(ctx, keyedTimers(keys)))
+		p.ack(p.exactly(keys))
+		c.await(cl.Split(ctx, 2))
+		c.stop("n1")
+		c.start(config)
+		c.waitReady()
+		must(c.client().Schedule(ctx, client.Timer{ID: "without-key", Queue: "q"}))
+		if got := c.puller("n1").exactly(1); got[0].Id != "without-key" {
+			t.Errorf("%s has passed its rate", got[0].Id)
+		}
+	})
 }

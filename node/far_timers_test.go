@@ -130,145 +130,149 @@ func expectFar(t *testing.T, cl *client.Client, from, to int) {
 // No client can tell that a timer is on disk: it is read, cancelled, backed up and restored as any other, and outlives
 // a restart.
 func TestFarTimersOnDisk(t *testing.T) {
-	t.Parallel()
-	const timers, cancelled = 200, 10
-	c, ctx := newTestCluster(t, farShards), t.Context()
-	config := c.farConfig()
-	cl := c.run(config, Deps{})
-	c.scheduleFar(cl, 0, timers)
-	c.awaitStorage(cl, 0, timers)
-	expectFar(t, cl, 0, timers)
-	saysEventually(t, func() any {
-		_, metrics := c.httpGet("n1", "/metrics")
-		return metrics
-	}, fmt.Sprintf("\ncarillon_cold_timers %d\n", timers))
-	eventually(t, func() error {
-		if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled < timers {
-			return fmt.Errorf("%v timers were counted as spilled, want %d or more", spilled, timers)
+	inBubble(t, func(t *testing.T) {
+		const timers, cancelled = 200, 10
+		c, ctx := newTestCluster(t, farShards), t.Context()
+		config := c.farConfig()
+		cl := c.run(config, Deps{})
+		c.scheduleFar(cl, 0, timers)
+		c.awaitStorage(cl, 0, timers)
+		expectFar(t, cl, 0, timers)
+		saysEventually(t, func() any {
+			_, metrics := c.httpGet("n1", "/metrics")
+			return metrics
+		}, fmt.Sprintf("\ncarillon_cold_timers %d\n", timers))
+		eventually(t, func() error {
+			if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled < timers {
+				return fmt.Errorf("%v timers were counted as spilled, want %d or more", spilled, timers)
+			}
+			return nil
+		})
+
+		c.awaitSnapshots(cl)
+		for i := range cancelled { // the snapshots still have these
+			if !must(cl.Cancel(ctx, farID(i))) {
+				t.Errorf("%s was not cancelled", farID(i))
+			}
 		}
-		return nil
-	})
+		cl = c.run(config, Deps{})
+		expectFar(t, cl, cancelled, timers)
+		c.awaitStorage(cl, 0, timers-cancelled)
 
-	c.awaitSnapshots(cl)
-	for i := range cancelled { // the snapshots still have these
-		if !must(cl.Cancel(ctx, farID(i))) {
-			t.Errorf("%s was not cancelled", farID(i))
+		var backup bytes.Buffer
+		eventually(t, func() error {
+			backup.Reset()
+			return cl.Backup(ctx, &backup, nil)
+		})
+		c.stopAll()
+		if left := must(filepath.Glob(filepath.Join(config.Dir, "shards", "*", "cold", "*"))); len(left) > 0 {
+			t.Errorf("the node has stopped, and left %q", left)
 		}
-	}
-	cl = c.run(config, Deps{})
-	expectFar(t, cl, cancelled, timers)
-	c.awaitStorage(cl, 0, timers-cancelled)
 
-	var backup bytes.Buffer
-	eventually(t, func() error {
-		backup.Reset()
-		return cl.Backup(ctx, &backup, nil)
+		other := newTestCluster(t, farShards+1)
+		cl = other.run(other.farConfig(), Deps{})
+		other.awaitInSync(0)
+		must(cl.Restore(ctx, &backup, client.RestoreOptions{}))
+		other.awaitStorage(cl, 0, timers-cancelled)
+		expectFar(t, cl, cancelled, timers)
 	})
-	c.stopAll()
-	if left := must(filepath.Glob(filepath.Join(config.Dir, "shards", "*", "cold", "*"))); len(left) > 0 {
-		t.Errorf("the node has stopped, and left %q", left)
-	}
-
-	other := newTestCluster(t, farShards+1)
-	cl = other.run(other.farConfig(), Deps{})
-	other.awaitInSync(0)
-	must(cl.Restore(ctx, &backup, client.RestoreOptions{}))
-	other.awaitStorage(cl, 0, timers-cancelled)
-	expectFar(t, cl, cancelled, timers)
 }
 
 // A backup that another node has begun holds a view of the store for a minute after its last step. A stop must not wait
 // for that.
 func TestStopEndsABackupOfTimersOnDisk(t *testing.T) {
-	t.Parallel()
-	const holdStep = 1
-	c := newTestCluster(t, 1)
-	cl := c.run(c.farConfig(), Deps{})
-	c.scheduleFar(cl, 0, 3)
-	c.awaitStorage(cl, 0, 3)
-	tries := 0
-	eventually(t, func() error {
-		tries++
-		hold := &logv1.BackupStep{Id: fmt.Sprint("abandoned-", tries), Step: holdStep, Shards: []uint32{0}}
-		_, err := peerrpc.Backup.Call(t.Context(), c.nodes["n1"].peers, "n1", hold)
-		return err
+	inBubble(t, func(t *testing.T) {
+		const holdStep = 1
+		c := newTestCluster(t, 1)
+		cl := c.run(c.farConfig(), Deps{})
+		c.scheduleFar(cl, 0, 3)
+		c.awaitStorage(cl, 0, 3)
+		tries := 0
+		eventually(t, func() error {
+			tries++
+			hold := &logv1.BackupStep{Id: fmt.Sprint("abandoned-", tries), Step: holdStep, Shards: []uint32{0}}
+			_, err := peerrpc.Backup.Call(t.Context(), c.nodes["n1"].peers, "n1", hold)
+			return err
+		})
+		c.stop("n1") // fails if the shards do not stop in time
 	})
-	c.stop("n1") // fails if the shards do not stop in time
 }
 
 // Timers come back from disk before they are due, and fire in their order and not early. While memory is nearly gone
 // a backlog stays there, and the node says so.
 func TestFarTimersComeBackToFire(t *testing.T) {
-	t.Parallel()
-	const timers, limit = 20, 1 << 40
-	const backlog = 1000 // several steps of the loader
-	c, ctx := newTestCluster(t, 1), t.Context()
-	config := c.farConfig()
-	config.FarHorizon = time.Hour
-	config.MemoryLimit = limit
-	var ahead, used atomic.Int64
-	deps := Deps{
-		Now:         func() time.Time { return time.Now().Round(0).Add(time.Duration(ahead.Load())) },
-		MemoryInUse: used.Load,
-	}
-	cl := c.run(config, deps)
-	due := time.Now().Add(24 * time.Hour).Truncate(time.Millisecond)
-	for i := range timers {
-		at := due.Add(time.Duration(i) * time.Millisecond)
-		must(cl.Schedule(ctx, client.Timer{ID: farID(i), Due: at, Queue: "q", Payload: farPayload(i)}))
-	}
-	var later []client.Timer
-	for i := range backlog {
-		later = append(later, client.Timer{ID: fmt.Sprint("later/", i), Due: due.Add(24 * time.Hour), Queue: "no-worker"})
-	}
-	must(cl.ScheduleBatch(ctx, later))
-	c.awaitStorage(cl, 0, timers+backlog)
-
-	ahead.Store(int64(time.Until(due) - 20*time.Minute))
-	c.awaitStorage(cl, timers, backlog)
-	worker := work(t, cl, "q")
-	ahead.Store(int64(time.Until(due) - 100*time.Millisecond))
-	fired := worker.wait(t, "far/", timers)
-	slices.SortFunc(fired, func(a, b client.Delivery) int { return a.Due.Compare(b.Due) })
-	for i, d := range fired {
-		if d.ID != farID(i) || d.HandedOut.Before(d.Due) || i > 0 && d.HandedOut.Before(fired[i-1].HandedOut) {
-			t.Errorf("delivery %d is %s, which is due at %v and came at %v", i, d.ID, d.Due, d.HandedOut)
+	inBubble(t, func(t *testing.T) {
+		const timers, limit = 20, 1 << 40
+		const backlog = 1000 // several steps of the loader
+		c, ctx := newTestCluster(t, 1), t.Context()
+		config := c.farConfig()
+		config.FarHorizon = time.Hour
+		config.MemoryLimit = limit
+		var ahead, used atomic.Int64
+		deps := Deps{
+			Now:         func() time.Time { return time.Now().Round(0).Add(time.Duration(ahead.Load())) },
+			MemoryInUse: used.Load,
 		}
-	}
+		cl := c.run(config, deps)
+		due := time.Now().Add(24 * time.Hour).Truncate(time.Millisecond)
+		for i := range timers {
+			at := due.Add(time.Duration(i) * time.Millisecond)
+			must(cl.Schedule(ctx, client.Timer{ID: farID(i), Due: at, Queue: "q", Payload: farPayload(i)}))
+		}
+		var later []client.Timer
+		for i := range backlog {
+			later = append(later, client.Timer{ID: fmt.Sprint("later/", i), Due: due.Add(24 * time.Hour), Queue: "no-worker"})
+		}
+		must(cl.ScheduleBatch(ctx, later))
+		c.awaitStorage(cl, 0, timers+backlog)
 
-	used.Store(limit / 100 * 80)
-	saysEventually(t, c.nodes["n1"].status, "memory is nearly full")
-	ahead.Add(int64(25 * time.Hour))
-	saysEventually(t, c.nodes["n1"].status, "has no memory to load far timers", "has timers on disk that were due")
-	saysEventually(t, func() any { return must(cl.Checkup(ctx)) }, "LoadLag:1h", "LoadStalled:true")
-	used.Store(0)
-	c.awaitStorage(cl, backlog, 0)
+		ahead.Store(int64(time.Until(due) - 20*time.Minute))
+		c.awaitStorage(cl, timers, backlog)
+		worker := work(t, cl, "q")
+		ahead.Store(int64(time.Until(due) - 100*time.Millisecond))
+		fired := worker.wait(t, "far/", timers)
+		slices.SortFunc(fired, func(a, b client.Delivery) int { return a.Due.Compare(b.Due) })
+		for i, d := range fired {
+			if d.ID != farID(i) || d.HandedOut.Before(d.Due) || i > 0 && d.HandedOut.Before(fired[i-1].HandedOut) {
+				t.Errorf("delivery %d is %s, which is due at %v and came at %v", i, d.ID, d.Due, d.HandedOut)
+			}
+		}
+
+		used.Store(limit / 100 * 80)
+		saysEventually(t, c.nodes["n1"].status, "memory is nearly full")
+		ahead.Add(int64(25 * time.Hour))
+		saysEventually(t, c.nodes["n1"].status, "has no memory to load far timers", "has timers on disk that were due")
+		saysEventually(t, func() any { return must(cl.Checkup(ctx)) }, "LoadLag:1h", "LoadStalled:true")
+		used.Store(0)
+		c.awaitStorage(cl, backlog, 0)
+	})
 }
 
 // A data directory that has never had a timer on disk moves over by itself, and back again when the tier is turned off.
 func TestDataDirectoryMovesToDiskAndBack(t *testing.T) {
-	t.Parallel()
-	const timers = 150
-	c := newTestCluster(t, 1)
-	on, off := c.farConfig(), c.farConfig()
-	off.FarTimerMemory = FarTimerMemoryOff
-	cl := c.run(off, Deps{})
-	c.scheduleFar(cl, 0, timers)
-	c.awaitStorage(cl, timers, 0)
-	c.stopWithSnapshots("n1")
-	if _, err := os.Stat(filepath.Join(off.Dir, "shards", "0", "cold")); !os.IsNotExist(err) {
-		t.Errorf("with the tier off, the directory of the stores: %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		const timers = 150
+		c := newTestCluster(t, 1)
+		on, off := c.farConfig(), c.farConfig()
+		off.FarTimerMemory = FarTimerMemoryOff
+		cl := c.run(off, Deps{})
+		c.scheduleFar(cl, 0, timers)
+		c.awaitStorage(cl, timers, 0)
+		c.stopWithSnapshots("n1")
+		if _, err := os.Stat(filepath.Join(off.Dir, "shards", "0", "cold")); !os.IsNotExist(err) {
+			t.Errorf("with the tier off, the directory of the stores: %v", err)
+		}
 
-	cl = c.run(on, Deps{})
-	c.awaitStorage(cl, 0, timers)
-	c.awaitSnapshots(cl)
-	c.stopAll()
-	inspectFindsTimerOnDisk(t, filepath.Join(on.Dir, "shards", "0"))
+		cl = c.run(on, Deps{})
+		c.awaitStorage(cl, 0, timers)
+		c.awaitSnapshots(cl)
+		c.stopAll()
+		inspectFindsTimerOnDisk(t, filepath.Join(on.Dir, "shards", "0"))
 
-	cl = c.run(off, Deps{})
-	c.awaitStorage(cl, timers, 0)
-	expectFar(t, cl, 0, timers)
+		cl = c.run(off, Deps{})
+		c.awaitStorage(cl, timers, 0)
+		expectFar(t, cl, 0, timers)
+	})
 }
 
 func inspectFindsTimerOnDisk(t *testing.T, shardDir string) {

@@ -1,12 +1,9 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -32,186 +29,128 @@ var inAnHour = &carillonv1.Timer_Delay{Delay: durationpb.New(time.Hour)}
 
 // A replica that ends by itself is opened again, with all that it had; nothing else takes notice.
 func TestReplicaIsOpenedAgain(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	c.startAll(1)
-	cl := c.client()
-	if _, err := cl.Schedule(t.Context(), client.Timer{ID: "kept", After: time.Hour, Queue: "q"}); err != nil {
-		t.Fatal(err)
-	}
-	r := c.nodes["n1"].replicas.Replica(0)
-	if err := r.Shard().Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, func() error {
-		if n := r.Reopened(); n != 1 {
-			return fmt.Errorf("opened again %d times", n)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		c.startAll(1)
+		cl := c.client()
+		if _, err := cl.Schedule(t.Context(), client.Timer{ID: "kept", After: time.Hour, Queue: "q"}); err != nil {
+			t.Fatal(err)
 		}
-		return c.nodes["n1"].readiness()
+		r := c.nodes["n1"].replicas.Replica(0)
+		if err := r.Shard().Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, func() error {
+			if n := r.Reopened(); n != 1 {
+				return fmt.Errorf("opened again %d times", n)
+			}
+			return c.nodes["n1"].readiness()
+		})
+		if s, err := cl.Get(t.Context(), "kept"); err != nil || s.State != client.Pending {
+			t.Errorf("kept: state %v, %v", s.State, err)
+		}
 	})
-	if s, err := cl.Get(t.Context(), "kept"); err != nil || s.State != client.Pending {
-		t.Errorf("kept: state %v, %v", s.State, err)
-	}
 }
 
 // A replica that does not stop in time is not there any more: the node is not ready and its metrics say so, however long it runs on. It is
 // opened again once it has ended.
 func TestReplicaThatStopsSlowlyIsNotOpen(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	config := c.config("n1", 1)
-	config.StopTimeout = time.Second
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaseTimeout = 200*time.Millisecond, 200*time.Millisecond, 150*time.Millisecond
-	n := c.start(config)
-	c.waitReady()
-	r := n.replicas.Replica(0)
-	applied, release := make(chan struct{}), make(chan struct{})
-	hung := &logv1.Schedule{Id: "kept", IsDelay: true, DelayMs: time.Hour.Milliseconds(), Queue: "q"}
-	_, err := r.Shard().Submit([]*raftfsm.Command{{Kind: &logv1.Command_Schedule{Schedule: hung}}}, func([]raftfsm.Result, error) {
-		close(applied)
-		<-release // what applies goes no further
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	<-applied
-	if err := r.Shard().Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, func() error {
-		err := n.readiness()
-		if err == nil ||
-			!strings.HasPrefix(err.Error(), "shard 0 is not open again since it stopped: "+group.ErrSlowStop.Error()) {
-			return fmt.Errorf("readiness: %v", err)
-		}
-		if _, body := c.httpGet("n1", "/metrics"); !strings.Contains(body, `carillon_shard_open{shard="0"} 0`) {
-			return errors.New("the metrics say that it is open")
-		}
-		return nil
-	})
-	if again := r.Reopened(); again != 0 {
-		t.Errorf("opened again %d times while it ran on", again)
-	}
-	close(release)
-	eventually(t, n.readiness)
-	if s, err := c.client().Get(t.Context(), "kept"); err != nil || s.State != client.Pending {
-		t.Errorf("kept: state %v, %v", s.State, err)
-	}
-}
-
-// cuttableNetwork is the network of one node, but for gossip; it can be cut and mended.
-type cuttableNetwork struct {
-	mu    sync.Mutex
-	cut   bool                  // guarded by mu
-	conns map[net.Conn]struct{} // guarded by mu; all that were made and not cut
-}
-
-func (c *cuttableNetwork) take(conn net.Conn, err error) (net.Conn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err != nil {
-		return nil, err
-	}
-	if c.cut {
-		return nil, errors.Join(errors.New("the network is cut"), conn.Close())
-	}
-	c.conns[conn] = struct{}{}
-	return conn, nil
-}
-
-func (c *cuttableNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return c.take((&net.Dialer{}).DialContext(ctx, "tcp", addr))
-}
-
-func (c *cuttableNetwork) listen(network, addr string) (net.Listener, error) {
-	ln, err := net.Listen(network, addr)
-	return &cuttableListener{ln, c}, err
-}
-
-func (c *cuttableNetwork) set(cut bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cut = cut; cut {
-		for conn := range c.conns {
-			_ = conn.Close() // it may be closed already
-		}
-		clear(c.conns)
-	}
-}
-
-type cuttableListener struct {
-	net.Listener
-	network *cuttableNetwork
-}
-
-func (l *cuttableListener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		config := c.config("n1", 1)
+		config.StopTimeout = time.Second
+		config.HeartbeatTimeout, config.ElectionTimeout, config.LeaseTimeout = 200*time.Millisecond, 200*time.Millisecond, 150*time.Millisecond
+		n := c.start(config)
+		c.waitReady()
+		r := n.replicas.Replica(0)
+		applied, release := make(chan struct{}), make(chan struct{})
+		hung := &logv1.Schedule{Id: "kept", IsDelay: true, DelayMs: time.Hour.Milliseconds(), Queue: "q"}
+		_, err := r.Shard().Submit([]*raftfsm.Command{{Kind: &logv1.Command_Schedule{Schedule: hung}}}, func([]raftfsm.Result, error) {
+			close(applied)
+			<-release // what applies goes no further
+		})
 		if err != nil {
-			return nil, err
+			t.Fatal(err)
 		}
-		if conn, err := l.network.take(conn, nil); err == nil {
-			return conn, nil
+		<-applied
+		if err := r.Shard().Close(); err != nil {
+			t.Fatal(err)
 		}
-	}
+		eventually(t, func() error {
+			err := n.readiness()
+			if err == nil ||
+				!strings.HasPrefix(err.Error(), "shard 0 is not open again since it stopped: "+group.ErrSlowStop.Error()) {
+				return fmt.Errorf("readiness: %v", err)
+			}
+			if _, body := c.httpGet("n1", "/metrics"); !strings.Contains(body, `carillon_shard_open{shard="0"} 0`) {
+				return errors.New("the metrics say that it is open")
+			}
+			return nil
+		})
+		if again := r.Reopened(); again != 0 {
+			t.Errorf("opened again %d times while it ran on", again)
+		}
+		close(release)
+		eventually(t, n.readiness)
+		if s, err := c.client().Get(t.Context(), "kept"); err != nil || s.State != client.Pending {
+			t.Errorf("kept: state %v, %v", s.State, err)
+		}
+	})
 }
 
 // The node that leads most is cut off while timers fall due, though gossip still sees it: the others take over, nothing is
 // lost or early, and it is a good member again once it is back.
 func TestNodeCutOff(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, clusterShards)
-	wire := &cuttableNetwork{conns: map[net.Conn]struct{}{}}
-	c.startWith(c.config("n1", 3), Deps{Listen: wire.listen, Dial: wire.dial})
-	c.start(c.config("n2", 3))
-	c.start(c.config("n3", 3))
-	c.waitReady()
-	cl := c.client()
-	const count = 60
-	for i := range count {
-		_, err := cl.Schedule(t.Context(), client.Timer{
-			ID:    fmt.Sprint("cut-", i),
-			After: time.Duration(300+30*i) * time.Millisecond,
-			Queue: "cut",
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, clusterShards)
+		c.startAll(3)
+		cl := c.client()
+		const count = 60
+		for i := range count {
+			_, err := cl.Schedule(t.Context(), client.Timer{
+				ID:    fmt.Sprint("cut-", i),
+				After: time.Duration(300+30*i) * time.Millisecond,
+				Queue: "cut",
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		worker := work(t, cl, "cut")
+		c.network.Part(c.network.hostsOf("n1").main)
+		for _, d := range worker.wait(t, "cut-", count) { // what was on its way when the network was cut comes again
+			if d.HandedOut.Before(d.Due) {
+				t.Errorf("%s was early", d.ID)
+			}
+		}
+		leads := func() (map[string]int, error) {
+			shards, err := c.client("n2", "n3").Shards(t.Context())
+			leads := map[string]int{}
+			for _, s := range shards {
+				leads[s.Leader]++
+			}
+			return leads, err
+		}
+		eventually(t, func() error {
+			if leads, err := leads(); err != nil || leads["n2"]+leads["n3"] != clusterShards {
+				return fmt.Errorf("leaders %v, %v", leads, err)
+			}
+			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
+		c.network.HealAll()
+		state, _ := c.nodes["n2"].directory.Watch()
+		want := 0
+		for s := range state.Shards {
+			if state.ReplicasOf(s)[0] == "n1" {
+				want++
+			}
 		}
-	}
-	worker := work(t, cl, "cut")
-	wire.set(true)
-	for _, d := range worker.wait(t, "cut-", count) { // what was on its way when the network was cut comes again
-		if d.HandedOut.Before(d.Due) {
-			t.Errorf("%s was early", d.ID)
-		}
-	}
-	leads := func() (map[string]int, error) {
-		shards, err := c.client("n2", "n3").Shards(t.Context())
-		leads := map[string]int{}
-		for _, s := range shards {
-			leads[s.Leader]++
-		}
-		return leads, err
-	}
-	eventually(t, func() error {
-		if leads, err := leads(); err != nil || leads["n2"]+leads["n3"] != clusterShards {
-			return fmt.Errorf("leaders %v, %v", leads, err)
-		}
-		return nil
-	})
-	wire.set(false)
-	state, _ := c.nodes["n2"].directory.Watch()
-	want := 0
-	for s := range state.Shards {
-		if state.ReplicasOf(s)[0] == "n1" {
-			want++
-		}
-	}
-	eventually(t, func() error {
-		leads, err := leads()
-		if err != nil || leads["n1"] != want {
-			return fmt.Errorf("leaders %v, want %d of n1; %w", leads, want, err)
-		}
-		return nil
+		eventually(t, func() error {
+			leads, err := leads()
+			if err != nil || leads["n1"] != want {
+				return fmt.Errorf("leaders %v, want %d of n1; %w", leads, want, err)
+			}
+			return nil
+		})
 	})
 }

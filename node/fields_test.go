@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -26,15 +24,15 @@ import (
 // are: one that is added is set, and looked for, everywhere. A field whose value has to be another than fieldValue
 // makes is named in fixedValues.
 func TestEveryFieldOfATimer(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	c.timeouts = 2
-	c.startAll(3)
-	w := newFieldWalk(t, c)
-	w.scheduled()
-	w.delivered()
-	w.childOfRepeat()
-	w.restored()
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		c.startAll(3)
+		w := newFieldWalk(t, c)
+		w.scheduled()
+		w.delivered()
+		w.childOfRepeat()
+		w.restored()
+	})
 }
 
 // fixedValues are those of fields that cannot have any value of their kind: they are unset, or the value is the one given here.
@@ -106,15 +104,6 @@ func newFieldWalk(t *testing.T, c *testCluster) *fieldWalk {
 	return w
 }
 
-func (w *fieldWalk) conn(id string) *grpc.ClientConn {
-	conn, err := grpc.NewClient(w.c.nodes[id].Addrs().Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		w.Fatal(err)
-	}
-	w.Cleanup(func() { _ = conn.Close() })
-	return conn
-}
-
 // same compares the fields that a place has in common with a timer, but for those that are named.
 func (w *fieldWalk) same(place string, want *carillonv1.Timer, got proto.Message, but ...protoreflect.Name) {
 	w.Helper()
@@ -143,14 +132,14 @@ func (w *fieldWalk) named(t *carillonv1.Timer, id string) *carillonv1.Timer {
 
 func (w *fieldWalk) schedule(node string, r *carillonv1.ScheduleRequest) {
 	w.Helper()
-	if _, err := carillonv1.NewTimersClient(w.conn(node)).Schedule(w.Context(), r); err != nil {
+	if _, err := carillonv1.NewTimersClient(w.c.conn(node)).Schedule(w.Context(), r); err != nil {
 		w.Fatalf("schedule %s: %v", r.Timer.Id, err)
 	}
 }
 
 func (w *fieldWalk) get(node, id string) *carillonv1.Timer {
 	w.Helper()
-	r, err := carillonv1.NewTimersClient(w.conn(node)).Get(w.Context(), &carillonv1.GetRequest{Id: id})
+	r, err := carillonv1.NewTimersClient(w.c.conn(node)).Get(w.Context(), &carillonv1.GetRequest{Id: id})
 	if err != nil {
 		w.Fatalf("get %s: %v", id, err)
 	}
@@ -166,7 +155,7 @@ func (w *fieldWalk) scheduled() {
 	for id := range w.c.nodes {
 		w.same("get", w.once, w.get("n1", "once-"+id))
 		w.same("get of a repeat", w.again, w.get(id, "again-n1"))
-		page, err := carillonv1.NewTimersClient(w.conn(id)).List(w.Context(), &carillonv1.ListRequest{Prefix: "once-"})
+		page, err := carillonv1.NewTimersClient(w.c.conn(id)).List(w.Context(), &carillonv1.ListRequest{Prefix: "once-"})
 		if err != nil || len(page.Timers) != 3 {
 			w.Fatalf("list: %v, %v", page, err)
 		}
@@ -177,7 +166,7 @@ func (w *fieldWalk) scheduled() {
 	w.same("replace", w.once, w.get("n1", "replaced"))
 
 	both := []*carillonv1.ScheduleRequest{{Timer: w.named(w.once, "{both}1")}, {Timer: w.named(w.again, "{both}2")}}
-	_, err := carillonv1.NewTimersClient(w.conn("n2")).ScheduleBatch(w.Context(), &carillonv1.ScheduleBatchRequest{
+	_, err := carillonv1.NewTimersClient(w.c.conn("n2")).ScheduleBatch(w.Context(), &carillonv1.ScheduleBatchRequest{
 		Items:  both,
 		Atomic: true,
 	})
@@ -212,7 +201,8 @@ func (w *fieldWalk) overHTTP(call string, request, response proto.Message) {
 	if err != nil {
 		w.Fatal(err)
 	}
-	answer, err := http.Post("http://"+w.c.nodes["n3"].Addrs().HTTP+"/v1/timers/"+call, "application/json", strings.NewReader(string(body)))
+	url := "http://" + w.c.nodes["n3"].Addrs().HTTP + "/v1/timers/" + call
+	answer, err := w.c.httpClient().Post(url, "application/json", strings.NewReader(string(body)))
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -234,7 +224,7 @@ func (w *fieldWalk) delivered() {
 		}
 		return nil
 	})
-	conn := w.conn(leader)
+	conn := w.c.conn(leader)
 	deliveries := carillonv1.NewDeliveriesClient(conn)
 	ctx, leave := context.WithTimeout(w.Context(), testWait)
 	defer leave()
@@ -287,7 +277,7 @@ func (w *fieldWalk) delivered() {
 
 // childOfRepeat: with overlap ALLOW each due time becomes a timer, which repeats no more and has used up its window.
 func (w *fieldWalk) childOfRepeat() {
-	timers := carillonv1.NewTimersClient(w.conn("n1"))
+	timers := carillonv1.NewTimersClient(w.c.conn("n1"))
 	if _, err := timers.FireNow(w.Context(), &carillonv1.FireNowRequest{Id: "again-n1"}); err != nil {
 		w.Fatal(err)
 	}

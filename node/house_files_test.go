@@ -54,7 +54,7 @@ var mayNotFlush = map[string]string{
 // A simulated disk can lose only what goes through it.
 func TestHouseReachesFilesOnlyThroughDisk(t *testing.T) {
 	t.Parallel()
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		isStored := slices.ContainsFunc(stored, func(tree string) bool { return strings.HasPrefix(f.path, tree) })
 		if !isStored || f.test() || f.generator() || allowed(mayBypassDisk, f.path) {
 			continue
@@ -68,7 +68,7 @@ func TestHouseReachesFilesOnlyThroughDisk(t *testing.T) {
 // Most file systems hide a missing flush of a directory, even in a power cut.
 func TestHouseFlushesNames(t *testing.T) {
 	t.Parallel()
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		if f.test() || f.generator() || allowed(mayNotFlush, f.path) {
 			continue
 		}

@@ -35,7 +35,7 @@ func layerOf(name string) (component string, layer int) {
 
 func TestComponentsImportOnlyLowerLayers(t *testing.T) {
 	t.Parallel()
-	for _, p := range listPackages(t) {
+	for _, p := range listPackages() {
 		name := strings.TrimPrefix(p.ImportPath, module+"/")
 		if name != "node" && !strings.HasPrefix(name, componentsDir) {
 			continue

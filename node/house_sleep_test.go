@@ -24,7 +24,7 @@ type testCode map[string][]ast.Node
 func TestSleepsInBubblesOnly(t *testing.T) {
 	t.Parallel()
 	packages := map[string]testCode{}
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		if !f.test() {
 			continue
 		}

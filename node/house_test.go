@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -256,27 +257,20 @@ type listed struct {
 	GoFiles         []string
 }
 
-func listPackages(t *testing.T) []listed {
-	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,Deps,GoFiles", module+"/...")
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
-	var all []listed
+// listPackages runs go list once for all tests.
+var listPackages = sync.OnceValue(func() (all []listed) {
+	out := must(exec.Command("go", "list", "-json=ImportPath,Dir,Imports,Deps,GoFiles", module+"/...").Output())
 	for dec := json.NewDecoder(bytes.NewReader(out)); dec.More(); {
 		var p listed
-		if err := dec.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
+		must(0, dec.Decode(&p))
 		all = append(all, p)
 	}
 	return all
-}
+})
 
 func TestImportsOnlyGoDown(t *testing.T) {
 	t.Parallel()
-	for _, p := range listPackages(t) {
+	for _, p := range listPackages() {
 		name := strings.TrimPrefix(p.ImportPath, module+"/")
 		if len(p.GoFiles) == 0 {
 			continue
@@ -326,9 +320,8 @@ func (f file) at(n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.path, f.set.Position(n.Pos()).Line)
 }
 
-func parseAll(t *testing.T) []file {
-	t.Helper()
-	var files []file
+// parseAll parses the module once for all tests.
+var parseAll = sync.OnceValue(func() (files []file) {
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -340,18 +333,15 @@ func parseAll(t *testing.T) []file {
 			return nil
 		}
 		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, path, nil, parser.ParseComments)
+		parsed, err := parser.ParseFile(set, path, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}
 		files = append(files, file{filepath.ToSlash(strings.TrimPrefix(path, "../")), set, parsed})
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
+	return must(files, err)
+})
 
 // hasOwnModule tells whether a directory is a module of its own: the product does not depend on it.
 func hasOwnModule(dir string) bool {
@@ -366,7 +356,7 @@ const (
 
 func TestFilesAndFunctionsAreShort(t *testing.T) {
 	t.Parallel()
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		if lines := f.set.Position(f.ast.FileEnd).Line; lines > maxFileLines {
 			t.Errorf("%s has %d lines, at most %d: find the second job in it", f.path, lines, maxFileLines)
 		}
@@ -385,7 +375,7 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 
 func TestEveryPackageHasAComment(t *testing.T) {
 	t.Parallel()
-	for _, dir := range undocumented(parseAll(t)) {
+	for _, dir := range undocumented(parseAll()) {
 		t.Errorf("package %s has no package comment", dir)
 	}
 }
@@ -406,7 +396,7 @@ func undocumented(files []file) []string {
 
 func TestOnlyListedFilesReadTheClock(t *testing.T) {
 	t.Parallel()
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		if f.test() || f.generator() || allowed(mayReadClock, f.path) || filepath.Dir(f.path) == "node" {
 			continue // package node makes the clocks that all below it are given
 		}
@@ -434,7 +424,7 @@ func clockReads(f file) (places []string) {
 
 func TestNoBareGoStatements(t *testing.T) {
 	t.Parallel()
-	for _, f := range parseAll(t) {
+	for _, f := range parseAll() {
 		if f.test() || allowed(mayStart, f.path) {
 			continue
 		}

@@ -21,55 +21,56 @@ func collectAll[T any](items iter.Seq2[T, error]) (all []T) {
 
 // The lists by time, on three nodes, so that the queries and their pages travel between them.
 func TestListsByTime(t *testing.T) {
-	t.Parallel()
-	c, ctx := newTestCluster(t, 6), t.Context()
-	c.startAll(3)
-	shop := c.tenant("shop", client.NamespaceSettings{Retention: new(time.Hour)})
+	inBubble(t, func(t *testing.T) {
+		c, ctx := newTestCluster(t, 6), t.Context()
+		c.startAll(3)
+		shop := c.tenant("shop", client.NamespaceSettings{Retention: new(time.Hour)})
 
-	// Of 90 timers, a third succeeds, and the others die of one of two causes.
-	var timers []client.Timer
-	for i := range 90 {
-		timers = append(timers, client.Timer{
-			ID:      fmt.Sprintf("{order-%d}/pay", i),
-			Queue:   "pay",
-			Payload: []byte{byte(i % 3)},
-			Retry:   client.RetryPolicy{MaxAttempts: 1},
+		// Of 90 timers, a third succeeds, and the others die of one of two causes.
+		var timers []client.Timer
+		for i := range 90 {
+			timers = append(timers, client.Timer{
+				ID:      fmt.Sprintf("{order-%d}/pay", i),
+				Queue:   "pay",
+				Payload: []byte{byte(i % 3)},
+				Retry:   client.RetryPolicy{MaxAttempts: 1},
+			})
+		}
+		must(shop.ScheduleBatch(ctx, timers))
+		handler := func(_ context.Context, d client.Delivery) error {
+			return []error{nil, fmt.Errorf("no card for %s", d.ID), errors.New("HTTP 503 Service Unavailable")}[d.Payload[0]]
+		}
+		stop := workUntil(t, shop, "pay", handler, func() error {
+			if n := must(shop.Count(ctx, client.CountQuery{})); n > 0 {
+				return fmt.Errorf("%d timers are left", n)
+			}
+			return nil
 		})
-	}
-	must(shop.ScheduleBatch(ctx, timers))
-	handler := func(_ context.Context, d client.Delivery) error {
-		return []error{nil, fmt.Errorf("no card for %s", d.ID), errors.New("HTTP 503 Service Unavailable")}[d.Payload[0]]
-	}
-	stop := workUntil(t, shop, "pay", handler, func() error {
-		if n := must(shop.Count(ctx, client.CountQuery{})); n > 0 {
-			return fmt.Errorf("%d timers are left", n)
+		stop()
+
+		testFinishedList(t, shop)
+		testLetterList(t, shop)
+
+		// The redriven timers are due already, so they come before these.
+		must(shop.Schedule(ctx, client.Timer{ID: "a-later", After: 2 * time.Hour, Queue: "q"}))
+		must(shop.Schedule(ctx, client.Timer{ID: "b-sooner", After: time.Hour, Queue: "q"}))
+		byDue := collectAll(shop.List(ctx, client.ListQuery{Sort: client.SortByDue, Limit: 7}))
+		if len(byDue) != 32 || byDue[30].ID != "b-sooner" || byDue[31].ID != "a-later" {
+			t.Errorf("by due time: %d timers, ending with %v", len(byDue), byDue[len(byDue)-1].ID)
 		}
-		return nil
+		search := client.Filter{Search: "ORDER-"}
+		if n := must(shop.Count(ctx, client.CountQuery{Filter: search})); n != 30 {
+			t.Errorf("the search finds %d timers, want 30", n)
+		}
+		cursor := must(shop.ListPage(ctx, client.ListQuery{Sort: client.SortByDue, Limit: 1})).Next
+		for _, other := range []client.ListQuery{{}, {Sort: client.SortByDue, Filter: search}} {
+			other.Cursor = cursor
+			_, err := shop.ListPage(ctx, other)
+			if refused, ok := errors.AsType[*client.InvalidError](err); !ok || refused.Field != "cursor" {
+				t.Errorf("the cursor of another query: %v", err)
+			}
+		}
 	})
-	stop()
-
-	testFinishedList(t, shop)
-	testLetterList(t, shop)
-
-	// The redriven timers are due already, so they come before these.
-	must(shop.Schedule(ctx, client.Timer{ID: "a-later", After: 2 * time.Hour, Queue: "q"}))
-	must(shop.Schedule(ctx, client.Timer{ID: "b-sooner", After: time.Hour, Queue: "q"}))
-	byDue := collectAll(shop.List(ctx, client.ListQuery{Sort: client.SortByDue, Limit: 7}))
-	if len(byDue) != 32 || byDue[30].ID != "b-sooner" || byDue[31].ID != "a-later" {
-		t.Errorf("by due time: %d timers, ending with %v", len(byDue), byDue[len(byDue)-1].ID)
-	}
-	search := client.Filter{Search: "ORDER-"}
-	if n := must(shop.Count(ctx, client.CountQuery{Filter: search})); n != 30 {
-		t.Errorf("the search finds %d timers, want 30", n)
-	}
-	cursor := must(shop.ListPage(ctx, client.ListQuery{Sort: client.SortByDue, Limit: 1})).Next
-	for _, other := range []client.ListQuery{{}, {Sort: client.SortByDue, Filter: search}} {
-		other.Cursor = cursor
-		_, err := shop.ListPage(ctx, other)
-		if refused, ok := errors.AsType[*client.InvalidError](err); !ok || refused.Field != "cursor" {
-			t.Errorf("the cursor of another query: %v", err)
-		}
-	}
 }
 
 func testFinishedList(t *testing.T, shop *client.Client) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -44,87 +43,87 @@ func counted(t *testing.T, n *testNode) map[string]float64 {
 // TestCountersOnlyGrow: four histograms, and all counters of a shard, fell when its replica was closed and opened again, which is a
 // false peak in every rate; and series came with their first event, which no rate shows.
 func TestCountersOnlyGrow(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2)
-	config := c.config("n1", 1)
-	config.Webhooks.Allow = []string{"127.0.0.1"}
-	n := c.start(config)
-	c.waitReady()
-	last := counted(t, n)
-	for _, m := range Metrics() {
-		if _, ok := last[m.Name]; !ok && len(m.Labels) == 0 && strings.HasSuffix(m.Name, "_total") {
-			t.Errorf("%s is not there at the start", m.Name)
-		}
-	}
-	c.makeEvents(n)
-	look := func() {
-		now := counted(t, n)
-		for name, was := range last {
-			if value, ok := now[name]; !ok || value < was {
-				t.Errorf("%s fell from %v to %v (there: %v)", name, was, value, ok)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		config := c.config("n1", 1)
+		config.Webhooks.Allow = []string{"127.0.0.1"}
+		n := c.start(config)
+		c.waitReady()
+		last := counted(t, n)
+		for _, m := range Metrics() {
+			if _, ok := last[m.Name]; !ok && len(m.Labels) == 0 && strings.HasSuffix(m.Name, "_total") {
+				t.Errorf("%s is not there at the start", m.Name)
 			}
 		}
-		for name, value := range now {
-			if _, ok := last[name]; !ok && (value != 0 || !strings.Contains(name, " queue=")) { // nobody knows a queue's name before
-				t.Errorf("%s came with its first event, at %v", name, value)
+		c.makeEvents(n)
+		look := func() {
+			now := counted(t, n)
+			for name, was := range last {
+				if value, ok := now[name]; !ok || value < was {
+					t.Errorf("%s fell from %v to %v (there: %v)", name, was, value, ok)
+				}
 			}
+			for name, value := range now {
+				if _, ok := last[name]; !ok && (value != 0 || !strings.Contains(name, " queue=")) { // nobody knows a queue's name before
+					t.Errorf("%s came with its first event, at %v", name, value)
+				}
+			}
+			last = now
 		}
-		last = now
-	}
-	look()
-	look()
-	all, err := n.metrics.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range Metrics() {
-		i := slices.IndexFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == m.Name })
-		if i < 0 {
-			t.Errorf("%s is described and was never there", m.Name)
-		} else if kind := strings.ToLower(all[i].GetType().String()); (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
-			t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
-		}
-	}
-	for _, name := range []string{
-		"carillon_lateness_seconds",
-		"carillon_queue_fired_total namespace=default queue=q",
-		"carillon_log_append_seconds",
-		"carillon_grpc_calls_total code=NotFound method=/carillon.v1.Timers/Get",
-	} {
-		if last[name] == 0 {
-			t.Errorf("%s is 0: nothing was tested", name)
-		}
-	}
-	for _, r := range n.replicas.All() {
-		if err := r.Shard().Close(); err != nil {
+		look()
+		look()
+		all, err := n.metrics.Gather()
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	eventually(t, func() error {
-		look()
-		for _, r := range n.replicas.All() {
-			if r.Reopened() == 0 {
-				return errors.New("not opened again")
+		for _, m := range Metrics() {
+			i := slices.IndexFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == m.Name })
+			if i < 0 {
+				t.Errorf("%s is described and was never there", m.Name)
+			} else if kind := strings.ToLower(all[i].GetType().String()); (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
+				t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
 			}
 		}
-		return n.readiness()
+		for _, name := range []string{
+			"carillon_lateness_seconds",
+			"carillon_queue_fired_total namespace=default queue=q",
+			"carillon_log_append_seconds",
+			"carillon_grpc_calls_total code=NotFound method=/carillon.v1.Timers/Get",
+		} {
+			if last[name] == 0 {
+				t.Errorf("%s is 0: nothing was tested", name)
+			}
+		}
+		for _, r := range n.replicas.All() {
+			if err := r.Shard().Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		eventually(t, func() error {
+			look()
+			for _, r := range n.replicas.All() {
+				if r.Reopened() == 0 {
+					return errors.New("not opened again")
+				}
+			}
+			return n.readiness()
+		})
+		look()
 	})
-	look()
 }
 
 // makeEvents has timers fire, at a worker and at a webhook, and a call fail.
 func (c *testCluster) makeEvents(n *testNode) {
 	t := c.t
 	posted := make(chan bool, 1)
-	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { posted <- true }))
-	defer hook.Close()
+	hook := c.serve(func(http.ResponseWriter, *http.Request) { posted <- true })
 	cl := c.client()
 	for i := range 8 {
 		if _, err := cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint("t", i), Queue: "q"}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := cl.Schedule(t.Context(), client.Timer{ID: "hook", Webhook: hook.URL}); err != nil {
+	if _, err := cl.Schedule(t.Context(), client.Timer{ID: "hook", Webhook: hook}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := cl.Get(t.Context(), "none"); !errors.Is(err, client.ErrNotFound) {

@@ -13,25 +13,26 @@ import (
 
 // The log, the snapshots and the far timers are all on Deps.Disk, and flushed there.
 func TestNodeKeepsEverythingOnItsDisk(t *testing.T) {
-	t.Parallel()
-	const timers = 50
-	c, simulated := newTestCluster(t, farShards), simdisk.New(1)
-	config := c.farConfig()
-	config.Dir = filepath.Join(t.TempDir(), "data")
-	cl := c.run(config, Deps{Disk: simulated.Mount()})
-	c.scheduleFar(cl, 0, timers)
-	c.awaitStorage(cl, 0, timers)
-	c.awaitSnapshots(cl)
-	if missing := c.nodes["n1"].dataDir.MissingFile(); missing != "" {
-		t.Errorf("%s counts as missing", missing)
-	}
-	c.stopAll()
-	simulated.CutPower(0)
+	inBubble(t, func(t *testing.T) {
+		const timers = 50
+		c, simulated := newTestCluster(t, farShards), simdisk.New(1)
+		config := c.farConfig()
+		config.Dir = filepath.Join(t.TempDir(), "data")
+		cl := c.run(config, Deps{Disk: simulated.Mount()})
+		c.scheduleFar(cl, 0, timers)
+		c.awaitStorage(cl, 0, timers)
+		c.awaitSnapshots(cl)
+		if missing := c.nodes["n1"].dataDir.MissingFile(); missing != "" {
+			t.Errorf("%s counts as missing", missing)
+		}
+		c.stopAll()
+		simulated.CutPower(0)
 
-	expectFar(t, c.run(config, Deps{Disk: simulated.Mount()}), 0, timers)
-	if _, err := os.Stat(config.Dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the operating system has the data directory too: %v", err)
-	}
+		expectFar(t, c.run(config, Deps{Disk: simulated.Mount()}), 0, timers)
+		if _, err := os.Stat(config.Dir); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the operating system has the data directory too: %v", err)
+		}
+	})
 }
 
 func TestBoltIsRefusedOnAnotherDisk(t *testing.T) {

@@ -16,12 +16,7 @@ import (
 
 // tenant is a client of a namespace, which is created with the settings.
 func (c *testCluster) tenant(namespace string, s client.NamespaceSettings) *client.Client {
-	cl := must(client.Dial(c.t.Context(), client.Config{
-		Addrs:     []string{c.nodes["n1"].Addrs().Client},
-		Namespace: namespace,
-		Logger:    quiet,
-	}))
-	c.t.Cleanup(func() { _ = cl.Close() })
+	cl := c.dial(client.Config{Addrs: []string{c.nodes["n1"].Addrs().Client}, Namespace: namespace})
 	must(cl.CreateNamespace(c.t.Context(), namespace, s))
 	return cl
 }
@@ -34,15 +29,15 @@ func timersIn(after time.Duration, count int) (timers []client.Timer) {
 }
 
 func TestNamespaces(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 4)
-	c.timeouts = 2
-	c.startAll(3)
-	t.Run("quotas are the cluster's", func(t *testing.T) { testQuotas(t, c) })
-	t.Run("undo", func(t *testing.T) { testUndoKeepsTheQuota(t, c) })
-	t.Run("undo of what is back", func(t *testing.T) { testUndoBooksNothingTwice(t, c) })
-	t.Run("rates", func(t *testing.T) { testRates(t, c) })
-	t.Run("delete", func(t *testing.T) { testDelete(t, c) })
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 4)
+		c.startAll(3)
+		testQuotas(t, c)
+		testUndoKeepsTheQuota(t, c)
+		testUndoBooksNothingTwice(t, c)
+		testRates(t, c)
+		testDelete(t, c)
+	})
 }
 
 func testQuotas(t *testing.T, c *testCluster) {
@@ -57,7 +52,7 @@ func testQuotas(t *testing.T, c *testCluster) {
 			strings.Repeat("x", bytes),
 		)
 		eventually(t, func() error {
-			if answer := overHTTP(nil, "http://"+c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP+"/v1/timers/schedule", body); answer != want {
+			if answer := c.overHTTP(nil, "http://"+c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP+"/v1/timers/schedule", body); answer != want {
 				return fmt.Errorf("timer %d: %s", i, answer)
 			}
 			return nil
@@ -209,23 +204,24 @@ func testDelete(t *testing.T, c *testCluster) {
 
 // Did it fire last night? A namespace with a retention knows, also after a restart.
 func TestRetention(t *testing.T) {
-	t.Parallel()
-	c, ctx := newTestCluster(t, 1), t.Context()
-	c.startAll(1)
-	settings := map[string]client.NamespaceSettings{"keeps": {Retention: new(48 * time.Hour)}, "forgets": {}}
-	for name, s := range settings {
-		cl := c.tenant(name, s)
-		must(cl.ScheduleBatch(ctx, timersIn(time.Millisecond, 1)))
-		working, stop := context.WithCancel(ctx)
-		must(0, cl.Work(working, "q", func(context.Context, client.Delivery) error { stop(); return nil }, client.WorkOptions{}))
-	}
-	c.stop("n1")
-	c.startWith(c.config("n1", 1), Deps{Now: func() time.Time { return time.Now().Add(12 * time.Hour) }})
-	c.waitReady()
-	for name, s := range settings {
-		story, err := c.tenant(name, s).Explain(ctx, "0")
-		if name == "keeps" && story.Timer.State.String() != "fired" || name == "forgets" && !errors.Is(err, client.ErrNotFound) {
-			t.Errorf("%s: %+v, %v", name, story, err)
+	inBubble(t, func(t *testing.T) {
+		c, ctx := newTestCluster(t, 1), t.Context()
+		c.startAll(1)
+		settings := map[string]client.NamespaceSettings{"keeps": {Retention: new(48 * time.Hour)}, "forgets": {}}
+		for name, s := range settings {
+			cl := c.tenant(name, s)
+			must(cl.ScheduleBatch(ctx, timersIn(time.Millisecond, 1)))
+			working, stop := context.WithCancel(ctx)
+			must(0, cl.Work(working, "q", func(context.Context, client.Delivery) error { stop(); return nil }, client.WorkOptions{}))
 		}
-	}
+		c.stop("n1")
+		c.startWith(c.config("n1", 1), Deps{Now: func() time.Time { return time.Now().Add(12 * time.Hour) }})
+		c.waitReady()
+		for name, s := range settings {
+			story, err := c.tenant(name, s).Explain(ctx, "0")
+			if name == "keeps" && story.Timer.State.String() != "fired" || name == "forgets" && !errors.Is(err, client.ErrNotFound) {
+				t.Errorf("%s: %+v, %v", name, story, err)
+			}
+		}
+	})
 }

@@ -6,9 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,7 +14,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -168,14 +164,9 @@ func (w *secretWalk) ServeHTTP(response http.ResponseWriter, r *http.Request) {
 }
 
 func startSecretWalk(t *testing.T) *secretWalk {
-	w := &secretWalk{t: t, cluster: newTestCluster(t, 2), tokens: map[string]string{"admin": inAdminToken}}
-	receiver := httptest.NewServer(w)
-	t.Cleanup(receiver.Close)
-	w.receiver = receiver.URL
-	write := func(text string) string {
-		path := filepath.Join(t.TempDir(), "file")
-		return must(path, os.WriteFile(path, []byte(text), 0o600))
-	}
+	w := &secretWalk{t: t, cluster: newRealCluster(t, 2), tokens: map[string]string{"admin": inAdminToken}}
+	w.receiver = w.cluster.serve(w.ServeHTTP)
+	write := func(text string) string { return writeTemp(t, []byte(text)) }
 	config := w.cluster.config("n1", 1)
 	config.Webhooks.Allow = []string{"127.0.0.1"}
 	config.Webhooks.SecretsFile = write("shop-1 whsec_" + inSigningKey)
@@ -193,8 +184,7 @@ func startSecretWalk(t *testing.T) *secretWalk {
 	logger := slog.New(slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	w.node = w.cluster.startWith(config, Deps{Logger: logger, LogLevel: new(slog.LevelVar)})
 	w.cluster.waitReady()
-	w.conn = must(grpc.NewClient(w.node.Addrs().Client, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	t.Cleanup(func() { _ = w.conn.Close() })
+	w.conn = w.cluster.conn("n1")
 
 	admin := w.admin("")
 	defer admin.Close()

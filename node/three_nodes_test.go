@@ -9,9 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/carillon-timers/carillon/client"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -21,16 +18,17 @@ const clusterShards = 4
 // The life of a cluster of three: it forms, keeps and fires timers, answers through any node, loses a node and gets it
 // back, and is found whole after all three came back on other ports.
 func TestThreeNodes(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, clusterShards)
-	c.startAll(3)
-	t.Run("schedule, work, ack", c.scheduleWorkAck)
-	t.Run("tutorial order", c.tutorialOrder)
-	t.Run("any node answers", c.anyNodeAnswers)
-	t.Run("views", c.views)
-	t.Run("HTTP", c.serveHTTP)
-	t.Run("a node stops and comes back", c.stopAndBack)
-	t.Run("all restart on new ports", c.restartAll)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, clusterShards)
+		c.startAll(3)
+		c.scheduleWorkAck(t)
+		c.tutorialOrder(t)
+		c.anyNodeAnswers(t)
+		c.views(t)
+		c.serveHTTP(t)
+		c.stopAndBack(t)
+		c.restartAll(t)
+	})
 }
 
 // collector works a queue.
@@ -124,9 +122,7 @@ func (c *testCluster) scheduleWorkAck(t *testing.T) {
 	})
 }
 
-// The order test of the small wheel in the field's tutorials, scaled down, over all shards. Order over shards is a matter of
-// time alone, so a run in which a leader changed, or in which the machine was late by more than the gap, tells nothing and
-// is repeated.
+// The order test of the small wheel in the field's tutorials, scaled down, over all shards.
 func (c *testCluster) tutorialOrder(t *testing.T) {
 	const unit = 20 * time.Millisecond // the smallest gap is two of them
 	cl := c.client()
@@ -137,21 +133,13 @@ func (c *testCluster) tutorialOrder(t *testing.T) {
 		}
 	}
 	worker.wait(t, "warm-", clusterShards)
-	for attempt := 0; ; attempt++ {
-		before := c.epochs(t, cl)
-		prefix := fmt.Sprintf("order-%d/", attempt)
-		scheduleOrder(t, cl, prefix, unit)
-		var got []string
-		var late time.Duration
-		for _, d := range worker.wait(t, prefix, 6) {
-			got = append(got, strings.TrimPrefix(d.ID, prefix))
-			late = max(late, d.HandedOut.Sub(d.Due))
-		}
-		if want := []string{"1", "3", "5", "9", "12", "25"}; slices.Equal(got, want) {
-			return
-		} else if late < 2*unit && slices.Equal(before, c.epochs(t, cl)) {
-			t.Fatalf("order %v, want %v", got, want)
-		}
+	scheduleOrder(t, cl, "order/", unit)
+	var got []string
+	for _, d := range worker.wait(t, "order/", 6) {
+		got = append(got, strings.TrimPrefix(d.ID, "order/"))
+	}
+	if want := []string{"1", "3", "5", "9", "12", "25"}; !slices.Equal(got, want) {
+		t.Errorf("order %v, want %v", got, want)
 	}
 }
 
@@ -191,20 +179,14 @@ func (c *testCluster) epochs(t *testing.T, cl *client.Client) []int64 {
 	return epochs
 }
 
-func (c *testCluster) timers(t *testing.T, id string) carillonv1.TimersClient {
-	t.Helper()
-	conn, err := grpc.NewClient(c.nodes[id].Addrs().Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return carillonv1.NewTimersClient(conn)
+func (c *testCluster) timers(id string) carillonv1.TimersClient {
+	return carillonv1.NewTimersClient(c.conn(id))
 }
 
 // Every node takes every call: batches over all shards, reads, cancels and lists, whoever leads.
 func (c *testCluster) anyNodeAnswers(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
-		api := c.timers(t, id)
+		api := c.timers(id)
 		batch := &carillonv1.ScheduleBatchRequest{}
 		for i := range 20 {
 			batch.Items = append(batch.Items, &carillonv1.ScheduleRequest{
@@ -233,7 +215,7 @@ func (c *testCluster) anyNodeAnswers(t *testing.T) {
 	}
 	var listed []string
 	for cursor, more := "", true; more; more = cursor != "" {
-		page, err := c.timers(t, "n2").List(t.Context(), &carillonv1.ListRequest{Prefix: "any-", Limit: 7, Cursor: cursor})
+		page, err := c.timers("n2").List(t.Context(), &carillonv1.ListRequest{Prefix: "any-", Limit: 7, Cursor: cursor})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,7 +227,7 @@ func (c *testCluster) anyNodeAnswers(t *testing.T) {
 	if len(listed) != 60 || !slices.IsSorted(listed) {
 		t.Errorf("listed %d: %v", len(listed), listed)
 	}
-	cancelled, err := c.timers(t, "n3").Cancel(t.Context(), &carillonv1.CancelRequest{Id: "any-n1-07"})
+	cancelled, err := c.timers("n3").Cancel(t.Context(), &carillonv1.CancelRequest{Id: "any-n1-07"})
 	if err != nil || cancelled.Outcome != carillonv1.CancelOutcome_CANCEL_OUTCOME_CANCELLED {
 		t.Errorf("cancel: %v, %v", cancelled, err)
 	}

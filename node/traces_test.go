@@ -44,13 +44,11 @@ func TestATraceLeadsFromTheCallerToTheConsumer(t *testing.T) {
 	const caller = "00-11111111111111111111111111111111-2222222222222222-01"
 	var spans spanSink
 	posted := make(chan string, 1)
-	sink := httptest.NewServer(&spans)
-	defer sink.Close()
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { posted <- r.Header.Get("Traceparent") }))
-	defer hook.Close()
-	c := newTestCluster(t, 2)
+	c := newRealCluster(t, 2)
+	sink := c.serve(spans.ServeHTTP)
+	hook := c.serve(func(_ http.ResponseWriter, r *http.Request) { posted <- r.Header.Get("Traceparent") })
 	config := c.config("n1", 1)
-	config.Traces, config.Webhooks.Allow = sink.URL, []string{"127.0.0.1"}
+	config.Traces, config.Webhooks.Allow = sink, []string{"127.0.0.1"}
 	n := c.start(config)
 	c.waitReady()
 	overHTTP := func(method, path, body string) string {
@@ -61,7 +59,7 @@ func TestATraceLeadsFromTheCallerToTheConsumer(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	overHTTP("PUT", "/v1/timers/hook", `{"in":0,"webhook":"`+hook.URL+`"}`)
+	overHTTP("PUT", "/v1/timers/hook", `{"in":0,"webhook":"`+hook+`"}`)
 	cl := c.client()
 	for range 2 { // each has another span, and is the same write all the same
 		must(cl.Schedule(t.Context(), client.Timer{

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -20,16 +18,15 @@ import (
 
 // hook is a receiver of webhooks.
 type hook struct {
-	*httptest.Server
+	URL  string
 	mu   sync.Mutex
 	got  map[string][]http.Header // by timer ID; guarded by mu
 	hold chan struct{}            // posts to /hold wait until it is closed
 }
 
-func newHook(t *testing.T) *hook {
+func (c *testCluster) newHook() *hook {
 	h := &hook{got: map[string][]http.Header{}, hold: make(chan struct{})}
-	h.Server = httptest.NewServer(h)
-	t.Cleanup(h.Close)
+	h.URL = c.serve(h.ServeHTTP)
 	return h
 }
 
@@ -88,52 +85,52 @@ func (c *testCluster) startWithHooks(count int, secrets string) {
 // Webhooks in a real cluster: acked, dead at once, tried again when the receiver says so, refused, and given on to the next
 // leader.
 func TestWebhooks(t *testing.T) {
-	t.Parallel()
-	secrets := filepath.Join(t.TempDir(), "secrets")
-	if err := os.WriteFile(secrets, []byte("default whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c := newTestCluster(t, clusterShards)
-	c.timeouts = 2
-	c.startWithHooks(3, secrets)
-	h := newHook(t)
-	cl := c.client()
-	schedule := func(id, url string) {
-		t.Helper()
-		timer := client.Timer{
-			ID:      id,
-			After:   50 * time.Millisecond,
-			Webhook: url,
-			Payload: []byte(id),
-			Headers: map[string]string{"X-Own": "yes"},
-		}
-		if _, err := cl.Schedule(t.Context(), timer); err != nil {
+	inBubble(t, func(t *testing.T) {
+		secrets := filepath.Join(t.TempDir(), "secrets")
+		if err := os.WriteFile(secrets, []byte("default whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-	}
-	for i := range 20 {
-		schedule(fmt.Sprint("ok-", i), h.URL+"/ok")
-	}
-	schedule("gone", h.URL+"/gone")
-	schedule("busy", h.URL+"/busy")
-	for i := range 20 {
-		id := fmt.Sprint("ok-", i)
-		c.awaitState(cl, id, client.Fired)
-		if got := h.of(id); len(got) == 0 || got[0].Get("X-Own") != "yes" || !strings.HasPrefix(got[0].Get("Webhook-Signature"), "v1,") {
-			t.Errorf("%s came with %v", id, got)
+		c := newTestCluster(t, clusterShards)
+		c.startWithHooks(3, secrets)
+		h := c.newHook()
+		cl := c.client()
+		schedule := func(id, url string) {
+			t.Helper()
+			timer := client.Timer{
+				ID:      id,
+				After:   50 * time.Millisecond,
+				Webhook: url,
+				Payload: []byte(id),
+				Headers: map[string]string{"X-Own": "yes"},
+			}
+			if _, err := cl.Schedule(t.Context(), timer); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	c.awaitState(cl, "gone", client.Dead)
-	c.awaitState(cl, "busy", client.Fired)
-	if got := h.of("busy"); len(got) != 2 || got[0].Get("Ce-Id") != got[1].Get("Ce-Id") || got[1].Get("Ce-Attempt") != "1" {
-		t.Errorf("a receiver that was busy once got %v", got)
-	}
-	c.refusedHooks(cl)
-	c.hookAcrossLeaders(cl, h)
-	_, page := c.httpGet("n2", "/metrics")
-	if !strings.Contains(page, `carillon_webhook_seconds_count{outcome="`) {
-		t.Error("no metric of webhooks")
-	}
+		for i := range 20 {
+			schedule(fmt.Sprint("ok-", i), h.URL+"/ok")
+		}
+		schedule("gone", h.URL+"/gone")
+		schedule("busy", h.URL+"/busy")
+		for i := range 20 {
+			id := fmt.Sprint("ok-", i)
+			c.awaitState(cl, id, client.Fired)
+			if got := h.of(id); len(got) == 0 || got[0].Get("X-Own") != "yes" || !strings.HasPrefix(got[0].Get("Webhook-Signature"), "v1,") {
+				t.Errorf("%s came with %v", id, got)
+			}
+		}
+		c.awaitState(cl, "gone", client.Dead)
+		c.awaitState(cl, "busy", client.Fired)
+		if got := h.of("busy"); len(got) != 2 || got[0].Get("Ce-Id") != got[1].Get("Ce-Id") || got[1].Get("Ce-Attempt") != "1" {
+			t.Errorf("a receiver that was busy once got %v", got)
+		}
+		c.refusedHooks(cl)
+		c.hookAcrossLeaders(cl, h)
+		_, page := c.httpGet("n2", "/metrics")
+		if !strings.Contains(page, `carillon_webhook_seconds_count{outcome="`) {
+			t.Error("no metric of webhooks")
+		}
+	})
 }
 
 func (c *testCluster) awaitState(cl *client.Client, id string, want client.State) {
@@ -210,62 +207,59 @@ func (c *testCluster) hookAcrossLeaders(cl *client.Client, h *hook) {
 // The leader is cut off while a receiver holds its posts: the next leader posts again under a later epoch, and when both posts
 // are answered and the node is back, each timer has fired once and for all.
 func TestWebhooksOfNodeCutOff(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, clusterShards)
-	wire := &cuttableNetwork{conns: map[net.Conn]struct{}{}}
-	for i := range 3 {
-		config, deps := c.config(fmt.Sprint("n", i+1), 3), Deps{}
-		config.Webhooks.Allow, config.Webhooks.Concurrency = []string{"127.0.0.1"}, 64
-		if i == 0 {
-			deps = Deps{Listen: wire.listen, Dial: wire.dial}
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, clusterShards)
+		for i := range 3 {
+			config := c.config(fmt.Sprint("n", i+1), 3)
+			config.Webhooks.Allow, config.Webhooks.Concurrency = []string{"127.0.0.1"}, 64
+			c.start(config)
 		}
-		c.startWith(config, deps)
-	}
-	c.waitReady()
-	h := newHook(t)
-	cl := c.client("n2", "n3")
-	var ids []string
-	for i := range 40 {
-		ids = append(ids, fmt.Sprint("hold-", i))
-		timer := client.Timer{ID: ids[i], Webhook: h.URL + "/hold"}
-		if _, err := cl.Schedule(t.Context(), timer); err != nil {
-			t.Fatal(err)
-		}
-	}
-	eventually(t, func() error {
-		if n := h.posts("hold-"); n < len(ids) {
-			return fmt.Errorf("%d of %d posts have come", n, len(ids))
-		}
-		return nil
-	})
-	wire.set(true)
-	again := func() (n int) {
-		for _, id := range ids {
-			if got := h.of(id); len(got) > 1 {
-				n++
-				if last := got[len(got)-1]; last.Get("Ce-Id") != got[0].Get("Ce-Id") || epoch(last) <= epoch(got[0]) {
-					t.Errorf("%s came as %v, then as %v", id, got[0], last)
-				}
+		c.waitReady()
+		h := c.newHook()
+		cl := c.client("n2", "n3")
+		var ids []string
+		for i := range 40 {
+			ids = append(ids, fmt.Sprint("hold-", i))
+			timer := client.Timer{ID: ids[i], Webhook: h.URL + "/hold"}
+			if _, err := cl.Schedule(t.Context(), timer); err != nil {
+				t.Fatal(err)
 			}
 		}
-		return n
-	}
-	eventually(t, func() error {
-		if again() == 0 {
-			return errors.New("the next leader has not posted")
+		eventually(t, func() error {
+			if n := h.posts("hold-"); n < len(ids) {
+				return fmt.Errorf("%d of %d posts have come", n, len(ids))
+			}
+			return nil
+		})
+		c.network.Part(c.network.hostsOf("n1").main)
+		again := func() (n int) {
+			for _, id := range ids {
+				if got := h.of(id); len(got) > 1 {
+					n++
+					if last := got[len(got)-1]; last.Get("Ce-Id") != got[0].Get("Ce-Id") || epoch(last) <= epoch(got[0]) {
+						t.Errorf("%s came as %v, then as %v", id, got[0], last)
+					}
+				}
+			}
+			return n
 		}
-		return nil
+		eventually(t, func() error {
+			if again() == 0 {
+				return errors.New("the next leader has not posted")
+			}
+			return nil
+		})
+		close(h.hold)
+		for _, id := range ids {
+			c.awaitState(cl, id, client.Fired)
+		}
+		c.network.HealAll()
+		total := h.posts("hold-")
+		c.awaitHealed()
+		if again(); h.posts("hold-") != total {
+			t.Errorf("%d posts after all had fired", h.posts("hold-")-total)
+		}
 	})
-	close(h.hold)
-	for _, id := range ids {
-		c.awaitState(cl, id, client.Fired)
-	}
-	wire.set(false)
-	total := h.posts("hold-")
-	c.awaitHealed()
-	if again(); h.posts("hold-") != total {
-		t.Errorf("%d posts after all had fired", h.posts("hold-")-total)
-	}
 }
 
 // awaitHealed waits until n1 has no delivery to settle and leads again.
@@ -288,46 +282,47 @@ func (c *testCluster) awaitHealed() {
 
 // Repeats, at-most-once timers and dead letters of webhooks.
 func TestWebhookKinds(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	c.startWithHooks(1, "")
-	h := newHook(t)
-	cl := c.client()
-	for _, timer := range []client.Timer{
-		{ID: "repeat", Webhook: h.URL + "/ok", Repeat: client.Repeat{Every: 50 * time.Millisecond, MaxCount: 5}},
-		{ID: "once", Webhook: h.URL + "/fail", AtMostOnce: true},
-		{ID: "dead", Webhook: h.URL + "/fail", Retry: client.RetryPolicy{MaxAttempts: 2, InitialBackoff: time.Millisecond}},
-	} {
-		if _, err := cl.Schedule(t.Context(), timer); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		c.startWithHooks(1, "")
+		h := c.newHook()
+		cl := c.client()
+		for _, timer := range []client.Timer{
+			{ID: "repeat", Webhook: h.URL + "/ok", Repeat: client.Repeat{Every: 50 * time.Millisecond, MaxCount: 5}},
+			{ID: "once", Webhook: h.URL + "/fail", AtMostOnce: true},
+			{ID: "dead", Webhook: h.URL + "/fail", Retry: client.RetryPolicy{MaxAttempts: 2, InitialBackoff: time.Millisecond}},
+		} {
+			if _, err := cl.Schedule(t.Context(), timer); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	c.awaitState(cl, "repeat", client.Fired)
-	c.awaitState(cl, "once", client.Fired)
-	c.awaitState(cl, "dead", client.Dead)
-	seen := map[string]bool{}
-	for _, header := range h.of("repeat") {
-		seen[header.Get("Ce-Id")+header.Get("Ce-Time")] = true
-	}
-	if len(seen) != 5 {
-		t.Errorf("%d due times of the recurring timer came, want 5: %v", len(seen), h.of("repeat"))
-	}
-	eventually(t, func() error { // it is settled before it is posted
-		if n := len(h.of("once")); n != 1 {
-			return fmt.Errorf("the at-most-once timer came %d times", n)
+		c.awaitState(cl, "repeat", client.Fired)
+		c.awaitState(cl, "once", client.Fired)
+		c.awaitState(cl, "dead", client.Dead)
+		seen := map[string]bool{}
+		for _, header := range h.of("repeat") {
+			seen[header.Get("Ce-Id")+header.Get("Ce-Time")] = true
 		}
-		return nil
+		if len(seen) != 5 {
+			t.Errorf("%d due times of the recurring timer came, want 5: %v", len(seen), h.of("repeat"))
+		}
+		eventually(t, func() error { // it is settled before it is posted
+			if n := len(h.of("once")); n != 1 {
+				return fmt.Errorf("the at-most-once timer came %d times", n)
+			}
+			return nil
+		})
+		page, err := cl.DeadLetterPage(t.Context(), client.DeadQuery{})
+		if err != nil ||
+			len(page.Letters) != 1 ||
+			page.Letters[0].LastError != "HTTP 500 Internal Server Error: no" ||
+			page.Letters[0].Timer.Webhook != h.URL+"/fail" {
+			t.Errorf("dead letters %+v, %v", page, err)
+		}
+		if n := len(h.of("dead")); n != 2 {
+			t.Errorf("%d attempts, want 2", n)
+		}
 	})
-	page, err := cl.DeadLetterPage(t.Context(), client.DeadQuery{})
-	if err != nil ||
-		len(page.Letters) != 1 ||
-		page.Letters[0].LastError != "HTTP 500 Internal Server Error: no" ||
-		page.Letters[0].Timer.Webhook != h.URL+"/fail" {
-		t.Errorf("dead letters %+v, %v", page, err)
-	}
-	if n := len(h.of("dead")); n != 2 {
-		t.Errorf("%d attempts, want 2", n)
-	}
 }
 
 func epoch(h http.Header) int {
