@@ -33,3 +33,11 @@ func (s *Shard) Hold(limit time.Duration) (_ *raftfsm.Snapshot, resume func(cont
 		return s.NotLeader()
 	}, err
 }
+
+// longLock is a mutex that may be held while time passes. Waiting for a sync.Mutex would stop simulated time.
+type longLock chan struct{}
+
+func newLongLock() longLock { return make(longLock, 1) }
+
+func (l longLock) Lock()   { l <- struct{}{} }
+func (l longLock) Unlock() { <-l }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -69,7 +68,7 @@ type Shard struct {
 	member *tier.Member
 
 	// applying is held while an entry is applied, and by Hold.
-	applying    sync.Mutex
+	applying    longLock
 	checkpoints checkpoints
 	exports     exports
 	// kept is how many timers are not finished. Written by the goroutine that applies.
@@ -98,7 +97,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		d.Resources = ample{}
 	}
 	d.Logger = d.Logger.With("shard", c.ID)
-	s := &Shard{c: c, d: d, log: d.Logger, exports: exports{waiting: map[string]*openExport{}}}
+	s := &Shard{c: c, d: d, log: d.Logger, exports: exports{waiting: map[string]*openExport{}}, applying: newLongLock()}
 	var err error
 	s.Group, err = group.Open(c.Config, d.Deps, machine{s})
 	if err != nil {
