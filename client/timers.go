@@ -167,7 +167,7 @@ type CancelOutcome int32
 const (
 	// CancelCancelled means that no delivery starts afterwards.
 	CancelCancelled = CancelOutcome(carillonv1.CancelOutcome_CANCEL_OUTCOME_CANCELLED)
-	// CancelFiring means that a delivery had started, or may have under a leader that died. It may still complete, but
+	// CancelFiring means that a delivery had started, or may have under an earlier leader. It may still complete, but
 	// no further attempt starts.
 	CancelFiring = CancelOutcome(carillonv1.CancelOutcome_CANCEL_OUTCOME_FIRING)
 	// CancelFired means that the delivery had been acked. The cancel changed nothing.

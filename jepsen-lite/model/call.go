@@ -117,10 +117,12 @@ func reasonOf(err error) string {
 }
 
 // eventually repeats a check until it passes, and returns its last error when the run's patience is over.
-func eventually(ctx context.Context, check func() error) error {
-	deadline := time.Now().Add(patience)
-	for {
-		err := check()
+func eventually(ctx context.Context, check func() error) error { return within(ctx, patience, check) }
+
+// within is eventually with a limit of its own, which counts from the end of the first check.
+func within(ctx context.Context, limit time.Duration, check func() error) error {
+	err := check()
+	for deadline := time.Now().Add(limit); ; err = check() {
 		if _, isFinal := errors.AsType[finalError](err); isFinal {
 			return err
 		}

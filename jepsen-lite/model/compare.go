@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -38,8 +39,16 @@ func (r *run) deadLetters(ctx context.Context, t *tenant) ([]*carillonv1.DeadLet
 	return page.GetLetters(), err
 }
 
+// comparePatience is how long a tenant may differ from the model. Its timers change by themselves, too, and a comparison
+// takes several calls.
+const comparePatience = time.Second
+
 // compare holds all timers and dead letters of a tenant against the model, and adopts what the model did not know exactly.
 func (r *run) compare(ctx context.Context, t *tenant) error {
+	return within(ctx, comparePatience, func() error { return r.compareOnce(ctx, t) })
+}
+
+func (r *run) compareOnce(ctx context.Context, t *tenant) error {
 	start := now()
 	listed, err := r.list(ctx, t, nil)
 	if err != nil {

@@ -57,7 +57,7 @@ func mergeAfterCancels(ctx context.Context, r *run, t *tenant) error {
 		if err := pick(r, steps...)(ctx, r, t); err != nil {
 			return err
 		}
-		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
+		if err := r.compare(ctx, t); err != nil {
 			return err
 		}
 	}

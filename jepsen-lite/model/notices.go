@@ -216,7 +216,7 @@ func outage(ctx context.Context, r *run, t *tenant) error {
 				return err
 			}
 		}
-		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
+		if err := r.compare(ctx, t); err != nil {
 			return err
 		}
 	}
@@ -236,7 +236,7 @@ func takeNotices(ctx context.Context, r *run, t *tenant) error {
 		if err != nil {
 			return final(err)
 		}
-		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil { // some may be new
+		if err := r.compare(ctx, t); err != nil { // some may be new
 			return final(err)
 		}
 		for _, d := range response.Deliveries {

@@ -57,7 +57,7 @@ var faults = []fault{
 // race is the step in which calls race with each other.
 func race(ctx context.Context, r *run, _ *tenant) error {
 	const races = 3
-	return r.runRaces(ctx, r.newName("race"), races, func([]*contest) error { return nil })
+	return r.runRaces(ctx, races, nil)
 }
 
 // raceWithFaults is the event in which calls race with each of the faults in turn.
@@ -65,20 +65,22 @@ func raceWithFaults(ctx context.Context, r *run, _ *tenant) error {
 	const races = 6
 	r.doubtDeliveries()
 	for _, f := range faults {
-		tag := r.newName("race")
-		leader, err := r.leaderOf(ctx, carillonv1.ShardOf(raceNamespace, "{"+tag+"}", r.cluster.shards))
-		if err != nil {
-			return err
-		}
-		err = r.runRaces(ctx, tag, races, func(contests []*contest) error { return r.disturb(ctx, contests, f, leader) })
-		if err != nil {
-			return fmt.Errorf("while %s %s: %w", leader.Name, f.name, err)
+		if err := r.runRaces(ctx, races, &f); err != nil {
+			return fmt.Errorf("while the leader %s: %w", f.name, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) leaderOf(ctx context.Context, shard int) (leader *bubble.Node, err error) {
+// leadership is one term of a shard's leader.
+type leadership struct {
+	leader *bubble.Node
+	epoch  int64
+}
+
+// leadershipOf waits until the shard of a hash tag has a leader.
+func (r *run) leadershipOf(ctx context.Context, tag string) (found leadership, err error) {
+	shard := carillonv1.ShardOf(raceNamespace, tag, r.cluster.shards)
 	err = eventually(ctx, func() error {
 		list, _, err := ask(ctx, r, carillonv1.ClusterClient.Shards, &carillonv1.ShardsRequest{})
 		if err != nil {
@@ -86,17 +88,17 @@ func (r *run) leaderOf(ctx context.Context, shard int) (leader *bubble.Node, err
 		}
 		for _, node := range r.cluster.Nodes {
 			if node.Name == list.Shards[shard].Leader {
-				leader = node
+				found = leadership{leader: node, epoch: list.Shards[shard].Epoch}
 				return nil
 			}
 		}
 		return fmt.Errorf("shard %d has no leader", shard)
 	})
-	return leader, err
+	return found, err
 }
 
 // disturb lets a fault strike in the middle of some races, and mends it before or after the others have elected a leader.
-func (r *run) disturb(ctx context.Context, contests []*contest, f fault, leader *bubble.Node) error {
+func (r *run) disturb(ctx context.Context, contests []*contest, f *fault, leader *bubble.Node) error {
 	time.Sleep(time.Duration(r.random.Int64N(int64(raceLatencies * r.latency))))
 	for _, c := range contests {
 		c.disturbed.Store(true)
@@ -111,12 +113,17 @@ func (r *run) disturb(ctx context.Context, contests []*contest, f fault, leader 
 	return r.cluster.startAll(ctx)
 }
 
-// runRaces runs some races side by side, on timers with one hash tag. It calls meanwhile as the racers start.
-func (r *run) runRaces(ctx context.Context, tag string, count int, meanwhile func([]*contest) error) error {
+// runRaces runs some races side by side, on timers with one hash tag. The fault may be nil.
+func (r *run) runRaces(ctx context.Context, count int, f *fault) error {
+	tag := "{" + r.newName("race") + "}"
+	before, err := r.leadershipOf(ctx, tag)
+	if err != nil {
+		return err
+	}
 	contests := make([]*contest, count)
 	openers := make([]*racer, count)
 	for i := range contests {
-		contests[i] = &contest{id: fmt.Sprintf("{%s}/%d", tag, i), cluster: r.cluster, latency: r.latency}
+		contests[i] = &contest{id: fmt.Sprintf("%s/%d", tag, i), cluster: r.cluster, latency: r.latency}
 		openers[i] = &racer{contest: contests[i], random: r.newRandom()}
 	}
 	var running sync.WaitGroup
@@ -132,7 +139,9 @@ func (r *run) runRaces(ctx context.Context, tag string, count int, meanwhile fun
 			running.Go(func() { racer.race(ctx) })
 		}
 	}
-	err := meanwhile(contests)
+	if f != nil {
+		err = r.disturb(ctx, contests, f, before.leader)
+	}
 	running.Wait()
 	if err != nil {
 		return err
@@ -142,9 +151,11 @@ func (r *run) runRaces(ctx context.Context, tag string, count int, meanwhile fun
 		running.Go(func() { opener.close(ctx) })
 	}
 	running.Wait()
-	var differences []error
+	after, err := r.leadershipOf(ctx, tag)
+	differences := []error{err}
 	for _, c := range contests {
 		r.note("%d calls on %s", len(c.operations), c.id)
+		c.newLeader = after != before
 		differences = append(differences, c.check())
 	}
 	return errors.Join(differences...)

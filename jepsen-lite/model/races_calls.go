@@ -24,6 +24,8 @@ type contest struct {
 	// disturbed says that a fault has struck.
 	disturbed atomic.Bool
 	names     atomic.Int64
+	// newLeader says that the shard has changed its leader, by a fault or by plan. Set when all calls have ended.
+	newLeader bool
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -55,7 +57,7 @@ func (c *contest) fail(err error) {
 
 // check is called when all calls have ended.
 func (c *contest) check() error {
-	if err := errors.Join(append(c.wrong, findOrder(c.operations))...); err != nil {
+	if err := errors.Join(append(c.wrong, c.findOrder())...); err != nil {
 		return fmt.Errorf("in the race on %s: %w\n%s", c.id, err, listOperations(c.operations))
 	}
 	return nil

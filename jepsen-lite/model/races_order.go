@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// clocksApart is by how much a new leader takes its predecessor's clock to have been ahead, at most.
-const clocksApart = 2 * second
-
 // operation is a call of a race with its answer. It has taken effect at one instant between its start and its end.
 type operation struct {
 	text       string
@@ -32,6 +29,7 @@ func (o *operation) precedes(other *operation) bool { return !o.end.After(other.
 
 // search looks for a serial order of operations, depth first.
 type search struct {
+	newLeader bool
 	// failed has the operations that were left, with the state of the model, wherever the search has had to turn back.
 	failed map[string]bool
 	// longest is the longest order that the model allows, and after the state that it leads to.
@@ -40,14 +38,14 @@ type search struct {
 }
 
 // findOrder fails unless the model gives all answers in some order in which no operation comes after one that it precedes.
-func findOrder(operations []*operation) error {
-	s := &search{failed: map[string]bool{}}
-	if s.extend(nil, operations, contested{}) {
+func (c *contest) findOrder() error {
+	s := &search{newLeader: c.newLeader, failed: map[string]bool{}}
+	if s.extend(nil, c.operations, contested{}) {
 		return nil
 	}
 	var numbers []int
 	for _, o := range s.longest {
-		numbers = append(numbers, slices.Index(operations, o))
+		numbers = append(numbers, slices.Index(c.operations, o))
 	}
 	return fmt.Errorf("no order of the calls explains their answers; the longest is %v, after which the timer is %v", numbers, &s.after)
 }
@@ -69,7 +67,7 @@ func (s *search) extend(order, left []*operation, m contested) bool {
 			continue
 		}
 		next := m
-		if o.disturbed && m.live() && m.due.from <= now()+clocksApart {
+		if s.newLeader && m.live() && m.due.from <= now()+failoverMargin {
 			next.mayHaveBegun = true // it has been due by the end of the race
 		}
 		if o.rule(&next, o) && s.extend(append(order, o), slices.Delete(slices.Clone(left), i, i+1), next) {

@@ -50,7 +50,8 @@ func TestOnlySomeHistoriesHaveAnOrder(t *testing.T) {
 		{"a timer is delivered twice without a fault", []*operation{delivered(5), delivered(15)}, false},
 	} {
 		scheduled := written(0, 1, scheduling(settings{}, 0, ifExistsFail, 0), reply{revision: 1, due: start})
-		if err := findOrder(append(c.history, scheduled)); (err == nil) != c.hasOrder {
+		race := &contest{operations: append(c.history, scheduled)}
+		if err := race.findOrder(); (err == nil) != c.hasOrder {
 			t.Errorf("%s: got %v, want an order: %v", c.name, err, c.hasOrder)
 		}
 	}

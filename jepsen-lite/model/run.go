@@ -221,7 +221,7 @@ func (r *run) take(ctx context.Context, number int, s step, t *tenant) error {
 		return fmt.Errorf("by the end of step %s: %w", r.current, err)
 	}
 	for _, t := range r.tenants {
-		if err := eventually(ctx, func() error { return r.compare(ctx, t) }); err != nil {
+		if err := r.compare(ctx, t); err != nil {
 			return fmt.Errorf("after step %s, in %s: %w", r.current, t.namespace, err)
 		}
 	}

@@ -142,7 +142,7 @@ func (t *tenant) undo(j *job, c change, at interval) {
 		t.putBack(c.before, at)
 		// A calendar may have re-armed the timer, which is a change, and the list does not show a paused timer's next run.
 		t.timer(tm.id).mayHaveChanged = left.state == paused && left.rule.skipHolidays || left.mayHaveChanged
-		if left.rule.recurs() || left.mayHaveChanged || left.nextDue().from <= at.to+2*second {
+		if left.rule.recurs() || left.mayHaveChanged || left.nextDue().from <= at.to+failoverMargin {
 			t.timer(tm.id).mayBeJudgedAs(left)
 			onHoliday := func(chosen interval) bool { return t.holidays.has(chosen.from) }
 			if left.rule.skipHolidays && slices.ContainsFunc(left.chosen, onHoliday) { // both can show the run after that day

@@ -224,7 +224,7 @@ func (r *run) cancelTimer(ctx context.Context, t *tenant, tm *timer) error {
 		return err
 	}
 	// After a change of leader, a timer that has been due may have been delivered, as far as the cluster knows.
-	mayBeFiring := tm.state == paused || tm.lapsed || tm.nextDue().from <= at.to+2*second || tm.atMostOnce && tm.rule.recurs()
+	mayBeFiring := tm.state == paused || tm.lapsed || tm.nextDue().from <= at.to+failoverMargin || tm.atMostOnce && tm.rule.recurs()
 	fits := response.Outcome == saysFiring && mayBeFiring || response.Outcome == saysCancelled && tm.delivery == nil
 	if !fits {
 		return fmt.Errorf("the answer is %v, and the timer was %v", response.Outcome, tm)

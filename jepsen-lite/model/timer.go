@@ -19,6 +19,9 @@ const (
 	expired   = carillonv1.State_STATE_EXPIRED
 )
 
+// failoverMargin is how far ahead of its start a new leader takes timers for delivered by its predecessor, at most.
+const failoverMargin = 2 * second
+
 // settings are what a client says about a timer, besides when it is due.
 type settings struct {
 	queue, key, payload string
