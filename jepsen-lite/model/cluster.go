@@ -2,7 +2,9 @@ package model
 
 import (
 	"context"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,6 +29,8 @@ type cluster struct {
 	world  *bubble.World
 	shards int
 	conns  map[*bubble.Node]*grpc.ClientConn
+	// lastElection is when a node last became a leader.
+	lastElection atomic.Int64
 }
 
 // startCluster returns the cluster with an error, too: the caller has to close it.
@@ -37,6 +41,7 @@ func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
 		n.Config.Webhooks.AutoConcurrency = r.Seed%2 == 1
 		n.Simulation.SegmentBytes = segmentBytes
 		n.Simulation.TrailingBytes = trailingBytes
+		n.OnLog = c.noteElection
 	})
 	r.setTiers(c.Nodes)
 	options := []grpc.DialOption{
@@ -59,6 +64,12 @@ func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
 		c.conns[node] = conn
 	}
 	return c, c.startAll(ctx)
+}
+
+func (c *cluster) noteElection(line string) {
+	if strings.Contains(line, "leadership acquired") {
+		c.lastElection.Store(now())
+	}
 }
 
 // startAll starts the nodes that are down, and waits until all are ready.
