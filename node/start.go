@@ -110,12 +110,14 @@ func (n *Node) start(name string, run func(ctx context.Context) error) *task {
 	return t
 }
 
+var errStillRunning = errors.New("did not stop in time")
+
 // wait waits for a task that has been cancelled, for as long as ctx lasts.
 func (t *task) wait(ctx context.Context) error {
 	select {
 	case <-t.done:
 		return t.err
 	case <-ctx.Done():
-		return fmt.Errorf("%s did not stop in time", t.name)
+		return fmt.Errorf("%s %w", t.name, errStillRunning)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
+	"github.com/carillon-timers/carillon/shard/group"
 )
 
 const (
@@ -29,11 +30,11 @@ func (n *Node) stop(t tasks) error {
 	defer cancel()
 	began := n.mono()
 	var failed error
-	stop := func(group ...*task) {
-		for _, one := range group {
+	stop := func(together ...*task) {
+		for _, one := range together {
 			one.cancel()
 		}
-		for _, one := range group {
+		for _, one := range together {
 			failed = errors.Join(failed, one.wait(ctx))
 			n.log.Debug("task stopped", "task", one.name, "after", n.mono().Sub(began))
 		}
@@ -52,17 +53,18 @@ func (n *Node) stop(t tasks) error {
 
 	stop(t.timerLoops...)
 	stop(t.farTimers, t.shards)
-	if failed == nil { // a shard that has not stopped may still read through the cache
-		n.farTimers.Close()
-	}
+	n.farTimers.Close()
 	stop(t.metadata)
-	// A Raft group that has not stopped may still use the segment log. The log then stays open, and the data directory
-	// locked, until the process ends.
-	if t.segmentLog != nil && failed == nil {
+	logInUse := false
+	if t.segmentLog != nil {
 		stop(t.segmentLog)
-		failed = errors.Join(failed, n.dataDir.CloseLog())
+		// What has not stopped may still use the segment log. Its files then stay open, and the data directory locked,
+		// until the process ends.
+		logInUse = errors.Is(failed, errStillRunning) || errors.Is(failed, group.ErrSlowStop)
+		if !logInUse {
+			failed = errors.Join(failed, n.dataDir.CloseLog())
+		}
 	}
-	logInUse := t.segmentLog != nil && failed != nil
 
 	failed = errors.Join(failed, n.gossip.Close(n.config.StopTimeout/gossipParts))
 	stop(t.seeds) // only now, because a seed that does not answer may have held it up

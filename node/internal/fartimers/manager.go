@@ -174,5 +174,5 @@ func (m *Manager) CacheOutsideHeap() int64 {
 	return m.cache.Stats().Bytes
 }
 
-// Close frees the cache. All shards must have been released.
+// Close frees the cache, as soon as all shards have been released.
 func (m *Manager) Close() { m.cache.Close() }
