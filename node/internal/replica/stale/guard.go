@@ -113,7 +113,7 @@ func (g *Guard) Admit(ctx context.Context, r Replica) (neverFormed bool, err err
 	cause := "its data directory is a copy, or was moved"
 	switch remembered := g.remembered[r.Group]; {
 	case lost:
-		cause = "it has lost its data"
+		cause = "it has started empty, and may have had a predecessor on this node"
 	case own.LastIndex < remembered:
 		cause = fmt.Sprintf("its log ends at entry %d, but other nodes have seen it at entry %d", own.LastIndex, remembered)
 		if err := dir.MarkPossiblyStale(r.Group); err != nil {
