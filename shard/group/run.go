@@ -68,6 +68,7 @@ func (r *replica) start() (err error) {
 	if err != nil {
 		return err
 	}
+	r.logStart()
 	started, err := raft.NewRaft(r.raftConfig(), fsm, r.cache, r.disk, r.stores.Snapshots, r.transport)
 	if err != nil {
 		return r.unreadable(err, fsm.refused)
@@ -77,6 +78,14 @@ func (r *replica) start() (err error) {
 	r.raft.Store(started)
 	close(r.started)
 	return nil
+}
+
+// logStart tells what the replica remembers of elections. The simulation holds that against the votes that it has given.
+func (r *replica) logStart() {
+	// A value that was never stored is 0. Any other error fails the start of Raft.
+	term, _ := r.disk.GetUint64([]byte(termKey))
+	voteTerm, _ := r.disk.GetUint64([]byte(voteTermKey))
+	r.log.Debug("replica starts", "term", term, "vote_term", voteTerm, "last_index", r.kept)
 }
 
 // stop stops all: first what takes work, then what the leader does, then Raft, then what serves it, and the log. It
