@@ -217,11 +217,15 @@ func (s *story) judgeTimes(fail failFunc) {
 		if received := d.Start / int64(time.Millisecond); received < d.Due {
 			fail("P2 never early", "received %d ms before it was due", d.Due-received)
 		}
+		if d.Error != "" {
+			fail("P5 one timer, one state", "was delivered wrong: %s", d.Error)
+		}
 		if !s.wasAsked(d.Due) {
 			fail("P5 one timer, one state", "fired for %s, which nobody asked for", Clock(d.Due))
 		}
 		for _, m := range s.moves {
-			if m.Outcome == OK && d.HandedOut > m.End/int64(time.Millisecond)+1 && d.Due != m.Due && !s.movedAfter(m) {
+			afterwards := m.Outcome == OK && d.HandedOut > m.End/int64(time.Millisecond)+1
+			if afterwards && d.Due != m.Due && !s.movedAfter(m) && !s.overlaps(d, m.End) {
 				fail("P5 one timer, one state", "fired for %s after it was moved to %s", Clock(d.Due), Clock(m.Due))
 			}
 		}
