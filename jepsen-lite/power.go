@@ -69,7 +69,7 @@ func (b blackout) amongAcks() {
 	var all sync.WaitGroup
 	for i := range followers {
 		name := fmt.Sprintf("followed%d-%d", len(b.victims(leader)), i)
-		all.Go(func() { b.workload.Follow(following, name, func() { shown.Add(1) }) })
+		all.Go(func() { b.workload.Follow(following, name, 20*time.Millisecond, func() { shown.Add(1) }) })
 	}
 	b.first("shown acks", func(*local.Node) bool { return shown.Load() >= shownAcks })
 	b.cut(leader, "delivers timers and takes acks")

@@ -33,6 +33,9 @@ type Workload struct {
 	Far int
 	// Horizon is that of the nodes. Far needs it.
 	Horizon time.Duration
+	// Webhooks is how many of a hundred timers are posted to the URL Webhook, which the caller serves with ServeHTTP.
+	Webhooks int
+	Webhook  string
 	// Delays has every other timer scheduled by a delay.
 	Delays bool
 	// Most is how many timers are scheduled in all; 0 means until the context ends.
@@ -51,6 +54,7 @@ type Workload struct {
 type plan struct {
 	id           string
 	client       *client.Client
+	webhook      bool
 	delay        time.Duration // zero: scheduled by its due time
 	due          time.Time
 	cancelAt     time.Time // zero: not
@@ -104,6 +108,7 @@ func (w *Workload) plan(i int) plan {
 	} else {
 		w.planNear(&p)
 	}
+	p.webhook = w.Webhooks > 0 && w.Random.IntN(100) < w.Webhooks
 	if w.Delays && i%2 == 0 {
 		p.delay = time.Until(p.due).Truncate(time.Millisecond)
 	}
@@ -165,10 +170,14 @@ func (w *Workload) schedule(ctx context.Context, p plan) judge.Outcome {
 	if p.delay > 0 {
 		due = time.Time{}
 	}
-	s, err := p.client.Schedule(ctx, client.Timer{
+	timer := client.Timer{
 		ID: p.id, Due: due, After: p.delay, Queue: queue, Payload: []byte(p.id),
 		Retry: client.RetryPolicy{Lease: 2 * time.Second, InitialBackoff: 100 * time.Millisecond, MaxBackoff: time.Second},
-	})
+	}
+	if p.webhook {
+		timer.Queue, timer.Webhook = "", w.Webhook
+	}
+	s, err := p.client.Schedule(ctx, timer)
 	e.End, e.Due = time.Now().UnixNano(), p.due.UnixMilli()
 	e.Outcome, e.Error = OutcomeOf(err)
 	if e.Delay = p.delay.Milliseconds(); e.Delay > 0 {
