@@ -27,6 +27,7 @@ TESTFLAGS  ?=
 BENCHFLAGS ?=
 FOR        ?= 30m
 MODELFLAGS ?=
+SIMFLAGS   ?=
 OUTBOXFLAGS ?=
 ALERTFLAGS ?=
 ZONEINFO   ?= /usr/share/zoneinfo
@@ -51,7 +52,7 @@ wait $$clusters && exit $$failed
 endef
 
 .PHONY: alerts lint docs clients openapi outbox bench-outbox proxies page screenshots dist tools shipping
-.PHONY: help build run test check fmt vet static fresh race race-build sim fuzz bench bench-cluster bench-far bench-sdks bench-compare bench-page model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
+.PHONY: help build run test check fmt vet static fresh race race-build simulate fuzz bench bench-cluster bench-far bench-sdks bench-compare bench-page model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -133,8 +134,8 @@ bin/tools/nfpm: deploy/tools/go.mod
 dist: build bin/tools/nfpm ## build tar.gz, deb, rpm and the image for ARCHES (amd64 arm64) into bin/dist
 	+deploy/package/build.sh $(VERSION) $(ARCHES)
 
-sim: ## only the simulations, clusters and streams in bubbles of fake time, five times
-	CGO_ENABLED=1 go test -race -count=5 ./shard ./shard/executor ./transport ./transport/peer
+simulate: ## break whole clusters in simulated time, on random seeds FOR (30m) so long; SIMFLAGS are in docs/internals/simulation.md
+	cd jepsen-lite/simulate && go test -vet=off -v -timeout 0 -run '^TestSimulation$$' -for $(FOR) -seed 0 $(SIMFLAGS)
 
 fuzz: ## fuzz each decoder and model FUZZTIME (20000x) times; a time, like 60s, can end in a false "deadline exceeded"
 	@set -e; for pkg in $$(go list ./...); do \

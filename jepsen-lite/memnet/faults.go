@@ -75,6 +75,9 @@ func (n *Network) Part(host string) {
 	})
 }
 
+// Rejoin undoes Part.
+func (n *Network) Rejoin(host string) { n.change(func() { delete(n.isolated, host) }) }
+
 // reset resets the connections of a host. Called with mu held.
 func (n *Network) reset(host string) {
 	for c := range n.conns {

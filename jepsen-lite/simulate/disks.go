@@ -1,0 +1,147 @@
+package simulate
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/simdisk"
+)
+
+// diskSize is that of a disk which no fault has filled.
+const diskSize = 64 << 30
+
+// operations are the kinds of file operation at which a trap springs. The log's own writes are so frequent that they
+// need a kind of their own.
+var operations = []func(simdisk.Op) bool{
+	func(op simdisk.Op) bool { return strings.HasSuffix(op.Path, ".seg") && op.Kind == simdisk.Sync },
+	func(op simdisk.Op) bool {
+		return strings.Contains(op.Path, "/log") && !strings.HasSuffix(op.Path, ".seg")
+	},
+	func(op simdisk.Op) bool { return strings.Contains(op.Path, "/snapshots") },
+	func(op simdisk.Op) bool { return strings.Contains(op.Path, "node.json") },
+	func(op simdisk.Op) bool { return op.Kind == simdisk.SyncDir },
+	func(op simdisk.Op) bool { return op.Kind == simdisk.Remove || op.Kind == simdisk.Rename },
+}
+
+// cutPowerAtFile takes the power of the victim, or of all machines, just before one of the victim's file operations.
+func cutPowerAtFile(a *attack) {
+	matches, skip, all := oneOf(a.dice, operations...), a.IntN(oneOf(a.dice, 3, 20)), a.chance(0.3)
+	a.victim.setTrap(func(op simdisk.Op) (bool, error) {
+		if !matches(op) {
+			return false, nil
+		}
+		if skip--; skip >= 0 {
+			return false, nil
+		}
+		a.say("%s is about to %v", a.victim.Name, op)
+		a.reach(powerCutAtFile)
+		if all {
+			cutAllPower(a)
+		} else {
+			cutPower(a)
+		}
+		return true, nil
+	})
+}
+
+func slowDisk(a *attack) {
+	delay := a.between(20*time.Millisecond, 600*time.Millisecond)
+	a.say("slow the flushes of %s by %v", a.victim.Name, delay)
+	a.victim.change(func(s *state) { s.slowFlush = delay })
+	a.wait()
+	a.victim.change(func(s *state) { s.slowFlush = 0 })
+}
+
+func hangDisk(a *attack) {
+	a.say("hang the disk of %s for %v", a.victim.Name, a.lasts)
+	a.victim.change(func(s *state) { s.hangsUntil = time.Now().Add(a.lasts) })
+}
+
+// fillDisk leaves little space, so that the node must refuse new timers, or none, so that its writes fail.
+func fillDisk(a *attack) {
+	var disk *simdisk.Disk
+	a.victim.change(func(s *state) { disk, s.mayExit = a.victim.Disk, true })
+	free, size := disk.Space()
+	left := oneOf(a.dice, 0, (size-free)/4)
+	a.say("fill the disk of %s, but for %d bytes", a.victim.Name, left)
+	disk.SetSize(size - free + left)
+	a.wait()
+	disk.SetSize(diskSize)
+	a.say("make room on the disk of %s", a.victim.Name)
+}
+
+// failFlush fails one flush. Its pages stay readable and are never written, which the power cut then shows.
+func failFlush(a *attack) {
+	file := oneOf(a.dice, ".seg", "/snapshots/", "node.json", "")
+	a.victim.setTrap(func(op simdisk.Op) (bool, error) {
+		if op.Kind != simdisk.Sync || !strings.Contains(op.Path, file) {
+			return false, nil
+		}
+		a.victim.change(func(s *state) { s.damaged, s.mayExit = true, true })
+		a.say("%s fails to %v", a.victim.Name, op)
+		return true, syscall.EIO
+	})
+	if sleep(a.ctx, a.lasts) {
+		a.victim.cutPower(0)
+	}
+}
+
+// damage kills the victim, and does something to its disk before it starts again.
+func (a *attack) damage(harm func()) {
+	a.victim.change(func(s *state) {
+		s.damaged = true
+		s.beforeStart = append(s.beforeStart, harm)
+	})
+	a.victim.kill(a.lasts)
+}
+
+// flipBit changes a file while the node is down, or a table of far timers while it runs.
+func flipBit(a *attack) {
+	pattern := oneOf(a.dice, "*.seg", "*.seg", "manifest", "meta.json", "state.bin", "node.json", "*.sst", "*.sst")
+	flip := func() {
+		files := slices.DeleteFunc(a.victim.Disk.Files(), func(f simdisk.FileSize) bool {
+			matches, _ := path.Match(pattern, path.Base(f.Path)) // the patterns are sound
+			return !matches || f.Size == 0
+		})
+		if len(files) == 0 {
+			return
+		}
+		file := oneOf(a.dice, files...)
+		bit := a.Int64N(8 * file.Size)
+		if a.victim.Disk.FlipBit(file.Path, bit) == nil { // a running node may have removed the file
+			a.say("flip a bit in byte %d of %s on %s", bit/8, file.Path, a.victim.Name)
+		}
+	}
+	if pattern == "*.sst" && a.chance(0.5) {
+		a.victim.change(func(s *state) {
+			s.damaged = true
+			flip()
+		})
+		return
+	}
+	a.damage(flip)
+}
+
+func emptyDisk(a *attack) {
+	a.damage(func() {
+		a.say("give %s an empty disk", a.victim.Name)
+		a.victim.Disk = simdisk.New(a.Uint64())
+	})
+}
+
+// putBackOldDisk sets a machine back to a snapshot of its disk, with which it forgets votes and entries.
+func putBackOldDisk(a *attack) {
+	var old *simdisk.Disk
+	a.victim.change(func(*state) { old = a.victim.Disk.Clone() })
+	a.say("copy the disk of %s", a.victim.Name)
+	if !sleep(a.ctx, a.between(0, 3*time.Second)) {
+		return
+	}
+	a.damage(func() {
+		a.say("put the copy of its disk back into %s", a.victim.Name)
+		a.victim.Disk = old
+	})
+}

@@ -1,0 +1,105 @@
+package simulate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/judge"
+)
+
+// calmLateness is how late a timer may come in a calm run.
+const calmLateness = 3 * time.Second
+
+// say adds a line to the history and to the log.
+func (r *run) say(format string, args ...any) { r.note(judge.Fault, fmt.Sprintf(format, args...)) }
+
+func (r *run) note(kind judge.Kind, text string) {
+	now := time.Now()
+	r.history.Add(judge.Event{Kind: kind, Start: now.UnixNano(), End: now.UnixNano(), Answer: text})
+	fmt.Fprintf(r.options.Log, "time=%s ==== %s\n", now.Format("2006-01-02T15:04:05.000Z07:00"), text)
+}
+
+func (r *run) report(violations ...judge.Violation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.violations = append(r.violations, violations...)
+}
+
+func (r *run) fail(promise, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	r.say("VIOLATION of %q: %s", promise, text)
+	r.report(judge.Violation{Promise: promise, ID: judge.Clock(time.Now().UnixMilli()), Text: text})
+}
+
+// check fails the run for an error, and says whether there was none.
+func (r *run) check(promise string, err error) bool {
+	if err != nil {
+		r.fail(promise, "%v", err)
+	}
+	return err == nil
+}
+
+// compareHashes holds the state hashes of the nodes that answer against all that nodes have shown before.
+func (r *run) compareHashes(ctx context.Context) {
+	for _, m := range r.members() {
+		asking, cancel := context.WithTimeout(ctx, time.Second)
+		metrics, err := m.Metrics(asking)
+		cancel()
+		if err != nil {
+			continue
+		}
+		r.mu.Lock()
+		err = r.hashes.Add(m.Name, metrics)
+		r.mu.Unlock()
+		r.check("replicas agree", err)
+	}
+}
+
+// awaitAgreement waits until all replicas of each shard show their hash for one entry.
+func (r *run) awaitAgreement(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	status, err := r.admin.Status(ctx)
+	if err != nil {
+		return err
+	}
+	clear(r.hashes) // agreement on an early entry says too little
+	return eventually(ctx, func() error {
+		sleep(ctx, time.Second) // an idle leader tells its followers what is committed only so often
+		r.compareHashes(ctx)
+		if agreed := r.hashes.ShardsAgreed(status.Copies / status.Shards); agreed < status.Shards {
+			return fmt.Errorf("the replicas of only %d of %d shards have shown a hash for the same entry", agreed, status.Shards)
+		}
+		return nil
+	})
+}
+
+// judgeHistory judges what the clients saw. A calm run must also have no needless election and no timer very late.
+func (r *run) judgeHistory() {
+	for _, lead := range r.watch.leads() {
+		r.history.Add(lead)
+	}
+	events := r.history.Events()
+	report := judge.Judge(events)
+	r.report(report.Violations...)
+	for path, times := range map[string]int{
+		duplicateDelivery: report.Duplicates, cancelMeetsDelivery: report.Firing, deadLetterRedriven: report.Letters,
+	} {
+		r.reached[path] += times
+	}
+	if !r.calm {
+		return
+	}
+	for _, a := range report.Arrivals {
+		if late := a.Late - time.Duration(max(0, a.Accepted-a.Due)); late > calmLateness {
+			r.report(judge.Violation{
+				Promise: "on time beside one fault",
+				ID:      a.ID,
+				Text:    fmt.Sprintf("came %v late, %v is allowed", late, calmLateness),
+				Story:   slices.DeleteFunc(slices.Clone(events), func(e judge.Event) bool { return e.ID != a.ID }),
+			})
+		}
+	}
+}
