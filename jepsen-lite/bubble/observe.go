@@ -35,13 +35,19 @@ func (n *Node) get(ctx context.Context, path string) (string, error) {
 	return string(text), err
 }
 
+// Ready asks the node once whether it is ready, and says why not.
+func (n *Node) Ready(ctx context.Context) error {
+	_, err := n.get(ctx, "/readyz")
+	return err
+}
+
 // WaitReady waits until the node says that it is ready.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for {
 		if !n.Up() {
 			return errors.Join(fmt.Errorf("%s ended while it was waited for", n.Name), n.Exit())
 		}
-		_, err := n.get(ctx, "/readyz")
+		err := n.Ready(ctx)
 		if err == nil {
 			return nil
 		}

@@ -115,7 +115,7 @@ func (r *run) startStories(ctx, calling, working context.Context) {
 		notices.Kill = func(node, _ string) func(context.Context) error {
 			m := r.machine(node)
 			m.kill(2 * time.Second)
-			return func(ctx context.Context) error { return eventually(ctx, func() error { return m.WaitReady(ctx) }) }
+			return func(ctx context.Context) error { return eventually(ctx, func() error { return m.Ready(ctx) }) }
 		}
 		r.callers.Go(func() { r.report(notices.Run(ctx)...) })
 	}

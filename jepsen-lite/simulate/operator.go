@@ -61,13 +61,19 @@ func split(o *operator) error {
 	if err != nil {
 		return err
 	}
-	return o.awaitStatus(o.ctx, "the shards are doubled", func(s client.ClusterStatus) bool { return s.Shards == want })
+	return eventually(o.ctx, func() error {
+		status, err := o.admin.Status(o.ctx)
+		if err == nil && status.Shards != want {
+			return fmt.Errorf("the shards are not doubled: %+v", status)
+		}
+		return err
+	})
 }
 
 func join(o *operator) error {
 	added := o.addMachine()
 	o.say("operator: add %s", added.Name)
-	return eventually(o.ctx, func() error { return added.WaitReady(o.ctx) })
+	return eventually(o.ctx, func() error { return added.Ready(o.ctx) })
 }
 
 // drain moves replicas away from a node and back, so that some return to where they have just been deleted.
@@ -127,12 +133,13 @@ func replace(o *operator) error {
 	return o.awaitGone(dead)
 }
 
+// awaitGone waits until a removed node has ended. One that has lost its disk meanwhile may join again, as a new node.
 func (o *operator) awaitGone(m *machine) error {
 	return eventually(o.ctx, func() error {
-		if !m.current().gone {
-			return fmt.Errorf("%s is no member, and has not ended", m.Name)
+		if now := m.current(); now.gone || now.damaged && m.Ready(o.ctx) == nil {
+			return nil
 		}
-		return nil
+		return fmt.Errorf("%s is no member, and has not ended", m.Name)
 	})
 }
 

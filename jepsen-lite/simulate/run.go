@@ -2,7 +2,6 @@ package simulate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -220,21 +219,15 @@ func (r *run) heal() {
 func (r *run) awaitHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for _, m := range r.members() {
-		if err := eventually(ctx, func() error { return m.WaitReady(ctx) }); err != nil {
-			return err
-		}
-	}
-	return r.awaitStatus(ctx, "all replicas are in sync", func(s client.ClusterStatus) bool {
-		return s.Ready && len(s.Moves) == 0 && s.Copies > 0 && s.CopiesWhole == s.Copies
-	})
-}
-
-func (r *run) awaitStatus(ctx context.Context, what string, holds func(client.ClusterStatus) bool) error {
 	return eventually(ctx, func() error {
-		status, err := r.admin.Status(ctx)
-		if err == nil && !holds(status) {
-			err = fmt.Errorf("waited in vain until %s: %+v", what, status)
+		for _, m := range r.members() {
+			if err := m.Ready(ctx); err != nil {
+				return err
+			}
+		}
+		s, err := r.admin.Status(ctx)
+		if err == nil && (!s.Ready || len(s.Moves) > 0 || s.Copies == 0 || s.CopiesWhole != s.Copies) {
+			return fmt.Errorf("not all replicas are in sync: %+v", s)
 		}
 		return err
 	})
@@ -251,7 +244,7 @@ func eventually(ctx context.Context, check func() error) (last error) {
 			last = err
 		}
 		if !sleep(ctx, 250*time.Millisecond) {
-			return errors.Join(last, ctx.Err())
+			return last
 		}
 	}
 }

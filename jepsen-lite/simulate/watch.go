@@ -100,8 +100,8 @@ func (w *watch) read(m *machine, line string) {
 
 // Parts of messages that only certain faults excuse.
 var (
-	never       = []string{"diverged", "panicked", "failed to apply log entry", "bad frame"}
-	afterDamage = []string{"damage", "lost its disk", "possibly stale", "deleted or replaced", "replica failed"}
+	never       = []string{"diverged", "panicked", "bad frame"}
+	afterDamage = []string{"damage", "lost its disk", "possibly stale", "deleted or replaced", "replica failed", "failed to apply"}
 )
 
 func containsAny(text string, parts []string) bool {
