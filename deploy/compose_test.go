@@ -28,6 +28,7 @@ type compose struct {
 // newCompose builds the image and starts the project; it is gone, with its data, when the test ends.
 func newCompose(t *testing.T) *compose {
 	t.Helper()
+	image := buildImage(t, "compose")
 	c := &compose{t: t, project: fmt.Sprintf("carillon-test-%d", os.Getpid())}
 	for _, command := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if exec.Command(command[0], append(command[1:], "version")...).Run() == nil {
@@ -35,11 +36,9 @@ func newCompose(t *testing.T) *compose {
 			break
 		}
 	}
-	if c.command == nil || exec.Command("docker", "info").Run() != nil {
-		t.Skip("no Docker engine with Compose runs here: the Compose file was not tried")
+	if c.command == nil {
+		t.Skip("Docker has no Compose here: the Compose file was not tried")
 	}
-	image := c.project + ":test"
-	c.run("./build-image.sh", image)
 	c.env = append(os.Environ(), "CARILLON_IMAGE="+image)
 	ports, err := local.FreePorts(6)
 	if err != nil {
@@ -55,7 +54,6 @@ func newCompose(t *testing.T) *compose {
 			t.Log(c.compose("logs", "--no-color", "--tail", "60"))
 		}
 		c.compose("down", "--volumes", "--timeout", "5")
-		c.run("docker", "rmi", "--force", image)
 	})
 	c.compose("up", "--detach")
 	return c

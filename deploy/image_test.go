@@ -18,15 +18,23 @@ import (
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
+// buildImage builds an image of $CARILLON_BIN, which is removed when the test ends.
+func buildImage(t *testing.T, tag string) string {
+	t.Helper()
+	binary := os.Getenv("CARILLON_BIN")
+	if binary == "" || exec.Command("docker", "info").Run() != nil {
+		t.Skip("make containers runs this test: it needs $CARILLON_BIN and a Docker engine")
+	}
+	image := fmt.Sprintf("carillon-test-%d:%s", os.Getpid(), tag)
+	run(t, nil, "./build-image.sh", image, binary)
+	t.Cleanup(func() { run(t, nil, "docker", "rmi", "--force", image) })
+	return image
+}
+
 // TestImage runs the image's default command as a user does. Nobody could reach it, and every https webhook failed, as the image
 // had no certificate roots.
 func TestImage(t *testing.T) {
-	if exec.Command("docker", "info").Run() != nil {
-		t.Skip("no Docker engine runs here: the image was not tried")
-	}
-	image := fmt.Sprintf("carillon-test-%d:image", os.Getpid())
-	run(t, nil, "./build-image.sh", image)
-	t.Cleanup(func() { run(t, nil, "docker", "rmi", "--force", image) })
+	image := buildImage(t, "image")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	port, err := new(local.Ports).ReserveDev(2) // a node for each container

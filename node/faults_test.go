@@ -59,7 +59,8 @@ func TestReplicaThatStopsSlowlyIsNotOpen(t *testing.T) {
 		c := newTestCluster(t, 1)
 		config := c.config("n1", 1)
 		config.StopTimeout = time.Second
-		config.HeartbeatTimeout, config.ElectionTimeout, config.LeaseTimeout = 200*time.Millisecond, 200*time.Millisecond, 150*time.Millisecond
+		config.HeartbeatTimeout, config.ElectionTimeout = 200*time.Millisecond, 200*time.Millisecond
+		config.LeaseTimeout = 150 * time.Millisecond
 		n := c.start(config)
 		c.waitReady()
 		r := n.replicas.Replica(0)

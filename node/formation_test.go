@@ -31,7 +31,8 @@ func TestOneNode(t *testing.T) {
 			t.Errorf("the stop took %v", took)
 		}
 		again.Shards = 3
-		if err := c.start(again).mustEnd(t); !strings.Contains(err.Error(), "has 2 shards, not counting splits, and this node was given 3") {
+		const refusal = "has 2 shards, not counting splits, and this node was given 3"
+		if err := c.start(again).mustEnd(t); !strings.Contains(err.Error(), refusal) {
 			t.Errorf("another shard count: %v", err)
 		}
 		again.Shards, again.BootstrapExpect = 0, 0
@@ -104,7 +105,8 @@ func TestJoinAndWipedDisk(t *testing.T) {
 		// A shard count that is not the cluster's keeps a node out.
 		wrong := c.config("n6", 0)
 		wrong.Shards = 7
-		if err := c.start(wrong).mustEnd(t); !strings.Contains(err.Error(), "has 2 shards, not counting splits, and this node was given 7") {
+		const refusal = "has 2 shards, not counting splits, and this node was given 7"
+		if err := c.start(wrong).mustEnd(t); !strings.Contains(err.Error(), refusal) {
 			t.Errorf("another shard count: %v", err)
 		}
 		// A node that says it is reached where another is would be a member that nobody can reach.
@@ -116,7 +118,8 @@ func TestJoinAndWipedDisk(t *testing.T) {
 		if state, _ := c.nodes["n1"].directory.Watch(); state.Members["n7"].ID != "" {
 			t.Error("a node that nobody can reach became a member")
 		}
-		// A voter that lost its disk comes back under its ID: it could vote twice in a term, and older versions do not know how to replace it.
+		// A voter that lost its disk comes back under its ID: it could vote twice in a term, and older versions
+		// do not know how to replace it.
 		config := c.config("n2", 2)
 		config.Shards = 0
 		c.stop("n2")

@@ -12,10 +12,9 @@ import (
 // A test sleeps in a bubble of synctest only, where the time is fake. The check follows calls by name within a package: what is
 // handed to synctest.Test, or to a function that calls it, runs in a bubble; from everywhere else no sleep may be reached.
 
-// mayPoll lists the tests that wait for real disks, with the reason.
+// mayPoll lists what sleeps in real time, with the reason.
 var mayPoll = map[string]string{
-	"TestBoltFiles":    "bolt flushes real files, which takes real time",
-	"BenchmarkPropose": "it measures the same",
+	"BenchmarkPropose": "it measures the flushes of real files",
 }
 
 // testCode is what the test files of one package declare: the bodies by name, methods among them.

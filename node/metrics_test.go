@@ -80,7 +80,10 @@ func TestCountersOnlyGrow(t *testing.T) {
 			i := slices.IndexFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == m.Name })
 			if i < 0 {
 				t.Errorf("%s is described and was never there", m.Name)
-			} else if kind := strings.ToLower(all[i].GetType().String()); (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
+				continue
+			}
+			kind := strings.ToLower(all[i].GetType().String())
+			if (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
 				t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
 			}
 		}

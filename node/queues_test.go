@@ -128,7 +128,8 @@ func TestBackupHasSettings(t *testing.T) {
 		must(0, n.backups.Backup(ctx, nil, func(c *carillonv1.BackupChunk) error { _, err := file.Write(c.Data); return err }))
 		n = to.nodes["n1"].Node
 		must(n.backups.Restore(ctx, &file, false))
-		if got := fmt.Sprint(must(to.client().Calendars(ctx))[0].Days, must(to.client().Queues(ctx))[0].Paused); got != "[2030-05-01] true" {
+		days, paused := must(to.client().Calendars(ctx))[0].Days, must(to.client().Queues(ctx))[0].Paused
+		if got := fmt.Sprint(days, paused); got != "[2030-05-01] true" {
 			t.Error(got)
 		}
 		if got := n.state().Tenancy.Namespaces; got["shop"].GetMaxTimers() != 7 || got["both"].GetMaxTimers() != 9 {

@@ -52,7 +52,8 @@ func testQuotas(t *testing.T, c *testCluster) {
 			strings.Repeat("x", bytes),
 		)
 		eventually(t, func() error {
-			if answer := c.overHTTP(nil, "http://"+c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP+"/v1/timers/schedule", body); answer != want {
+			url := "http://" + c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP + "/v1/timers/schedule"
+			if answer := c.overHTTP(nil, url, body); answer != want {
 				return fmt.Errorf("timer %d: %s", i, answer)
 			}
 			return nil

@@ -51,7 +51,8 @@ func TestTLSModes(t *testing.T) {
 				}
 				work(t, cl, "q").wait(t, "", 10)
 				eventually(t, func() error {
-					if problems := fmt.Sprint(must(cl.Status(t.Context())).Troubles); strings.Count(problems, "that of others "+modes[1]) != 1 {
+					problems := fmt.Sprint(must(cl.Status(t.Context())).Troubles)
+					if strings.Count(problems, "that of others "+modes[1]) != 1 {
 						return fmt.Errorf("problems: %s", problems)
 					}
 					return nil

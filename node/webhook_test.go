@@ -115,7 +115,8 @@ func TestWebhooks(t *testing.T) {
 		for i := range 20 {
 			id := fmt.Sprint("ok-", i)
 			c.awaitState(cl, id, client.Fired)
-			if got := h.of(id); len(got) == 0 || got[0].Get("X-Own") != "yes" || !strings.HasPrefix(got[0].Get("Webhook-Signature"), "v1,") {
+			got := h.of(id)
+			if len(got) == 0 || got[0].Get("X-Own") != "yes" || !strings.HasPrefix(got[0].Get("Webhook-Signature"), "v1,") {
 				t.Errorf("%s came with %v", id, got)
 			}
 		}

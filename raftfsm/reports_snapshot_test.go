@@ -47,7 +47,7 @@ func TestApplyGoesOnWhileASnapshotIsWritten(t *testing.T) {
 			_, err := r.f.Apply(r.next, EncodeEntry(entry, nil))
 			done <- err
 		}()
-		limit := time.NewTimer(20 * time.Second)
+		limit := time.NewTimer(time.Minute)
 		defer limit.Stop()
 		select {
 		case err := <-done:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -127,49 +128,50 @@ func TestSnapshots(t *testing.T) {
 // Real files: what was acknowledged is there after all three were stopped and opened again, and is fired by a real clock.
 func TestBoltFiles(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	c := newCluster(t, 3, func(c *cluster) {
-		c.config = func(c *Config) {
-			c.Dir = filepath.Join(dir, c.Node)
-			c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 250*time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := newCluster(t, 3, func(c *cluster) {
+			c.config = func(c *Config) {
+				c.Dir = filepath.Join(dir, c.Node)
+			}
+			c.deps = func(d *Deps) { d.Stores = nil }
+		})
+		c.start()
+		for i := range 20 {
+			c.propose(after(fmt.Sprint(i), time.Hour))
 		}
-		c.deps = func(d *Deps) { d.Stores = nil }
+		c.propose(after("soon", 1500*time.Millisecond))
+		for _, n := range c.nodes {
+			if err := n.stop(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range c.nodes {
+			n.open()
+			if has, err := n.shard.HasState(); !has || err != nil {
+				t.Fatalf("%s has state: %t, %v", n.id, has, err)
+			}
+			if err := n.shard.Bootstrap([]raft.Server{{ID: "n1", Address: "n1"}}); !errors.Is(err, raft.ErrCantBootstrap) {
+				t.Errorf("a replica with state was bootstrapped: %v", err)
+			}
+			n.run()
+		}
+		acked := make(chan raftfsm.Result, 1)
+		c.sink.answer(func(d executor.Delivery) { acked <- c.propose(completeOf(d))[0] })
+		if r := <-acked; r.Code != raftfsm.OK {
+			t.Errorf("ack: %+v", r)
+		}
+		c.inStep()
+		if n := c.leader().shard.Status().Pending; n != 20 {
+			t.Errorf("%d timers", n)
+		}
+		second := DefaultConfig()
+		second.Node, second.Dir = "n1", filepath.Join(dir, "n1")
+		if _, err := Open(second, Deps{Deps: group.Deps{Transport: c.nodes[0].transport}, Loop: c.nodes[0].loop, Deliverer: c.sink}); err == nil {
+			t.Error("the same files were opened twice")
+		} else {
+			t.Log(err)
+		}
+		c.stop()
 	})
-	c.start()
-	for i := range 20 {
-		c.propose(after(fmt.Sprint(i), time.Hour))
-	}
-	c.propose(after("soon", 1500*time.Millisecond))
-	for _, n := range c.nodes {
-		if err := n.stop(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, n := range c.nodes {
-		n.open()
-		if has, err := n.shard.HasState(); !has || err != nil {
-			t.Fatalf("%s has state: %t, %v", n.id, has, err)
-		}
-		if err := n.shard.Bootstrap([]raft.Server{{ID: "n1", Address: "n1"}}); !errors.Is(err, raft.ErrCantBootstrap) {
-			t.Errorf("a replica with state was bootstrapped: %v", err)
-		}
-		n.run()
-	}
-	acked := make(chan raftfsm.Result, 1)
-	c.sink.answer(func(d executor.Delivery) { acked <- c.propose(completeOf(d))[0] })
-	if r := <-acked; r.Code != raftfsm.OK {
-		t.Errorf("ack: %+v", r)
-	}
-	c.inStep()
-	if n := c.leader().shard.Status().Pending; n != 20 {
-		t.Errorf("%d timers", n)
-	}
-	second := DefaultConfig()
-	second.Node, second.Dir = "n1", filepath.Join(dir, "n1")
-	if _, err := Open(second, Deps{Deps: group.Deps{Transport: c.nodes[0].transport}, Loop: c.nodes[0].loop, Deliverer: c.sink}); err == nil {
-		t.Error("the same files were opened twice")
-	} else {
-		t.Log(err)
-	}
-	c.stop()
 }

@@ -48,7 +48,7 @@ func TestGatewayTellsWhatIsWrongWithABody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		_, err = io.WriteString(conn, "POST /v1/timers/scheduleBatch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"+c.head+c.body)

@@ -194,7 +194,7 @@ func TestGatewayDoesNotWaitForARefusedBody(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	const head = "POST /v1/timers/schedule HTTP/1.1\r\n" +

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
+	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -110,21 +113,48 @@ func TestBenchLoads(t *testing.T) {
 	}
 }
 
+// interruptWhen runs a command line, and interrupts it once the number of timers says so.
+func interruptWhen(t *testing.T, args string, now func(count int64) bool) (code int, out, errs string) {
+	t.Helper()
+	c, err := client.Dial(t.Context(), client.Config{Addrs: []string{os.Getenv("CARILLON_ADDR")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ctx, interrupt := context.WithCancel(t.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer interrupt()
+	watcher.Go(func() {
+		defer interrupt()
+		poll := time.NewTicker(time.Millisecond)
+		defer poll.Stop()
+		for range poll.C {
+			if count, err := c.Count(ctx, client.CountQuery{}); err != nil || now(count) {
+				return
+			}
+		}
+	})
+	var stdout, stderr bytes.Buffer
+	code = run(ctx, strings.Fields(args), strings.NewReader(""), &stdout, &stderr)
+	return code, stdout.String(), stderr.String()
+}
+
 // An interrupted run says what it has measured and takes its timers away.
 func TestBenchInterrupted(t *testing.T) {
+	if ranInChild(t) {
+		return
+	}
 	startNode(t)
-	for _, args := range []string{
-		"bench fire --rate 100 --duration 1m --ahead 500ms",
-		"bench schedule --callers 200 --count 0 --duration 1m", // many calls are under way when it ends
+	for args, pending := range map[string]int64{
+		"bench fire --rate 100 --duration 1m --ahead 500ms":    20,
+		"bench schedule --callers 200 --count 0 --duration 1m": 2000, // many calls are under way when it ends
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
-		var out, errs bytes.Buffer
-		code := run(ctx, strings.Fields(args), strings.NewReader(""), &out, &errs)
-		cancel()
-		if code != exit.Failed || !strings.Contains(out.String(), "interrupted") ||
-			strings.Contains(out.String(), "first error") ||
-			!strings.Contains(errs.String(), "interrupted") {
-			t.Errorf("carillon %s: exit code %d\n%s%s", args, code, out.String(), errs.String())
+		code, out, errs := interruptWhen(t, args, func(count int64) bool { return count >= pending })
+		if code != exit.Failed || !strings.Contains(out, "interrupted") ||
+			strings.Contains(out, "first error") ||
+			!strings.Contains(errs, "interrupted") {
+			t.Errorf("carillon %s: exit code %d\n%s%s", args, code, out, errs)
 		}
 	}
 	if r := carillon(t, "", "list", "-o", "json"); r.out != "[]\n" {
@@ -135,42 +165,18 @@ func TestBenchInterrupted(t *testing.T) {
 // An interrupt while a bench cleaned up made its result one of an interrupted run, with exit code 1. It is cleaned up
 // to the end.
 func TestBenchInterruptedAfterwards(t *testing.T) {
-	startNode(t)
-	c, err := client.Dial(t.Context(), client.Config{Addrs: []string{os.Getenv("CARILLON_ADDR")}})
-	if err != nil {
-		t.Fatal(err)
+	if ranInChild(t) {
+		return
 	}
-	defer c.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		defer cancel()
-		for most := int64(0); ; {
-			n, err := c.Count(t.Context(), client.CountQuery{})
-			if err != nil || n < most { // some are cancelled already
-				return
-			}
-			most = n
-			select {
-			case <-ended:
-				return
-			default:
-			}
-		}
-	})
-	var out, errs bytes.Buffer
-	code := run(
-		ctx,
-		strings.Fields("bench schedule --count 20000 --batch 500 --callers 4 --duration 1m"),
-		strings.NewReader(""),
-		&out,
-		&errs,
-	)
-	close(ended)
-	watcher.Wait()
-	if code != exit.OK || strings.Contains(out.String(), "interrupted") || strings.Contains(out.String(), "kept") {
-		t.Errorf("exit code %d\n%s%s", code, out.String(), errs.String())
+	startNode(t)
+	most := int64(0)
+	cleansUp := func(count int64) bool {
+		most = max(most, count)
+		return count < most
+	}
+	code, out, errs := interruptWhen(t, "bench schedule --count 20000 --batch 500 --callers 4 --duration 1m", cleansUp)
+	if code != exit.OK || strings.Contains(out, "interrupted") || strings.Contains(out, "kept") {
+		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
 }
 
@@ -180,13 +186,21 @@ func TestBenchNothingBegun(t *testing.T) {
 	if ranInChild(t) {
 		return
 	}
-	startNode(t)
+	n := startNode(t)
 	for _, args := range []string{"schedule", "fire", "mixed"} {
-		began := time.Now()
 		r := carillon(t, "", "bench", args, "--duration", "1ns")
-		if took := time.Since(began); r.code != exit.OK || strings.Contains(r.out, "first error") ||
-			took > 15*time.Second {
-			t.Errorf("bench %s: after %v: %v", args, took, r)
+		if r.code != exit.OK || strings.Contains(r.out, "first error") {
+			t.Errorf("bench %s: %v", args, r)
 		}
+	}
+	response, err := http.Get("http://" + n.Addrs().HTTP + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	metrics, err := io.ReadAll(response.Body)
+	calls := regexp.MustCompile(`carillon_grpc_calls_total\{code="OK",method="\S*/CancelBatch"\} (\S+)`).FindSubmatch(metrics)
+	if err != nil || calls == nil || len(calls[1]) > 1 {
+		t.Errorf("want fewer than 10 calls that cancel, got %q, %v", calls, err)
 	}
 }

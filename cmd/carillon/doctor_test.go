@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
 	"github.com/carillon-timers/carillon/node"
@@ -116,8 +117,11 @@ func TestABundleHasNoSecretsAndNoPayloads(t *testing.T) {
 	if err := json.Unmarshal([]byte(created), &reader); err != nil || reader.Secret == "" {
 		t.Fatal(created, err)
 	}
+	poll := time.NewTicker(100 * time.Millisecond)
+	defer poll.Stop()
 	for status := ""; !strings.Contains(status, "Problems:"); { // the backups fail, and their error may quote the URL
 		status = mustRun(t, "cluster", "status")
+		<-poll.C
 	}
 	name := filepath.Join(t.TempDir(), "bundle.zip")
 	mustRun(t, "doctor", "--fail-on", "never", "--bundle", name, "--cpu-profile", "50ms")

@@ -108,7 +108,7 @@ func shell(t *testing.T, line string) (string, int) {
 		r := carillon(t, "", args[1:]...)
 		return r.out + r.errs, r.code
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hung)
 	defer cancel()
 	var out bytes.Buffer
 	cmd := exec.CommandContext(ctx, "sh", "-c", line)

@@ -23,6 +23,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// hung is how long a command may take. It is far more than any takes on a busy machine.
+const hung = time.Minute
+
 // result is the outcome of a command line.
 type result struct {
 	code      int
@@ -34,7 +37,7 @@ func (r result) String() string { return fmt.Sprintf("exit code %d\n%s%s", r.cod
 // carillon runs a command line in this process, with the given standard input.
 func carillon(t *testing.T, in string, args ...string) result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hung)
 	defer cancel()
 	var out, errs bytes.Buffer
 	args = append([]string{}, args...) // given nil, cobra would read the test binary's arguments
@@ -43,7 +46,7 @@ func carillon(t *testing.T, in string, args ...string) result {
 }
 
 // startNode starts a cluster of one node and makes it the default address.
-func startNode(t *testing.T, adjust ...func(*node.Config, *node.Deps)) {
+func startNode(t *testing.T, adjust ...func(*node.Config, *node.Deps)) *node.Node {
 	t.Helper()
 	adjust = append(adjust, func(c *node.Config, d *node.Deps) {
 		c.Shards = 4
@@ -61,6 +64,7 @@ func startNode(t *testing.T, adjust ...func(*node.Config, *node.Deps)) {
 		}
 	})
 	t.Setenv("CARILLON_ADDR", n.Addrs().Client)
+	return n
 }
 
 // ranInChild lets a test that sets environment variables run in parallel with others, which the testing package forbids

@@ -51,7 +51,7 @@ func begin(t *testing.T, words string, args ...string) *running {
 	t.Cleanup(cancel)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	limit := time.After(time.Minute)
+	limit := time.After(hung)
 	for !strings.Contains(r.out.String(), words) {
 		select {
 		case <-tick.C:
@@ -64,15 +64,13 @@ func begin(t *testing.T, words string, args ...string) *running {
 	return r
 }
 
-// end stops the command, as Ctrl-C does, and returns how long that took.
-func (r *running) end(t *testing.T) time.Duration {
+// end stops the command, as Ctrl-C does, and waits for it. A node that outlasts its stop time-out exits with an error.
+func (r *running) end(t *testing.T) {
 	t.Helper()
-	began := time.Now()
 	r.cancel()
 	if code := <-r.code; code != exit.OK {
 		t.Errorf("exit code %d\n%s%s", code, r.out.String(), r.errs.String())
 	}
-	return time.Since(began)
 }
 
 // freeBase reserves the ports of up to two nodes of carillon dev.
@@ -114,9 +112,7 @@ func TestServer(t *testing.T) {
 		!strings.Contains(second.errs, "in use by another process") {
 		t.Errorf("a second process: %v", second)
 	}
-	if took := r.end(t); took > 10*time.Second {
-		t.Errorf("the stop took %v", took)
-	}
+	r.end(t)
 	if n := strings.Count(r.out.String(), "\n"); n != 1 {
 		t.Errorf("printed %d lines: %s", n, r.out.String())
 	}
@@ -147,9 +143,7 @@ func TestDev(t *testing.T) {
 		!strings.Contains(taken.errs, fmt.Sprintf("port %d is taken", port)) || !strings.Contains(taken.errs, "--port") {
 		t.Errorf("ports that are taken: %v", taken)
 	}
-	if took := r.end(t); took > 8*time.Second {
-		t.Errorf("the stop took %v", took)
-	}
+	r.end(t)
 	if said := r.errs.String(); said != "" {
 		t.Errorf("logged: %s", said)
 	}

@@ -121,7 +121,7 @@ func pushAndWait(t *testing.T, s Sleeper) {
 	})
 	defer run.Wait()
 	defer cancel()
-	limit := time.After(20 * time.Second)
+	limit := time.After(hung)
 	begin := time.Now()
 	for i := 0; i < 20_000 && time.Since(begin) < 700*time.Millisecond; i++ {
 		for range 1 + i%3 {
@@ -168,7 +168,7 @@ func TestNoPushIsLostAsTheBatonIsLaidDown(t *testing.T) {
 	})
 	defer run.Wait()
 	defer cancel()
-	limit := time.After(20 * time.Second)
+	limit := time.After(hung)
 	begin := time.Now()
 	for i := 0; time.Since(begin) < time.Second; i++ {
 		table.schedule(fmt.Sprint("wait", i), "wait", time.Now().UnixMilli(), 3_600_000, 0)

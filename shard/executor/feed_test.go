@@ -41,17 +41,14 @@ func TestNoHurryIsLost(t *testing.T) {
 					l.pushed(0)
 				})
 			}
+			defer watch(t, "a push that hurries was lost", l.baton.bed.wake)()
 			for left.Load() > 0 {
 				l.baton.kicked.Store(0) // as a turn begins
 				l.soonest.Store(never)
 				for p := range producers {
 					seen[p].Store(published[p].Load())
 				}
-				start := time.Now()
-				l.rest(10 * time.Second)
-				if time.Since(start) > 5*time.Second {
-					t.Error("a push that hurries was lost")
-				}
+				l.rest(time.Hour)
 			}
 			all.Wait()
 		})

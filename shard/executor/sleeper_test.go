@@ -9,6 +9,17 @@ import (
 	"time"
 )
 
+// hung is how long a test in real time waits for what takes microseconds. What it looks for would wait for an hour.
+const hung = time.Minute
+
+// watch fails a test that hangs, and then has it go on. It watches until stop is called.
+func watch(t *testing.T, problem string, goOn func()) (stop func() bool) {
+	return time.AfterFunc(hung, func() {
+		t.Error(problem)
+		goOn()
+	}).Stop
+}
+
 func sleepers(t *testing.T) map[string]*bed {
 	beds := map[string]*bed{}
 	for name, s := range map[string]Sleeper{"native": defaultSleeper, "timer": NewTimerSleeper()} {
@@ -26,8 +37,8 @@ func sleepers(t *testing.T) map[string]*bed {
 	return beds
 }
 
-// Producers publish a number and wake; the sleeper, whose own time is a minute away, must see each of them. A wake-up that
-// is lost leaves both waiting for the minute.
+// Producers publish a number and wake; the sleeper, whose own time is an hour away, must see each of them. A wake-up that
+// is lost leaves both waiting.
 func TestNoWakeUpIsLost(t *testing.T) {
 	for name, s := range sleepers(t) {
 		for _, procs := range []int{1, 2} {
@@ -43,34 +54,23 @@ func pingPong(t *testing.T, s *bed, rounds int64) {
 	const producers = 3
 	var published, seen [producers]atomic.Int64
 	var all sync.WaitGroup
-	limit := time.Now().Add(2 * time.Second)
+	limit := time.Now().Add(time.Second / 2)
 	var stop atomic.Bool
+	defer watch(t, "a wake-up was lost", func() { stop.Store(true); s.wake() })()
 	for p := range producers {
 		all.Go(func() {
 			defer func() { stop.Store(true); s.wake() }()
-			for i := int64(1); i <= rounds && time.Now().Before(limit); i++ {
+			for i := int64(1); i <= rounds && !stop.Load() && time.Now().Before(limit); i++ {
 				published[p].Store(i)
 				s.wake()
-				for spins := 0; seen[p].Load() != i; spins++ {
-					if stop.Load() {
-						return
-					}
-					if spins%64 == 63 {
-						// A lost wake-up shows as a sleeper that sleeps on although something is published.
-						if time.Since(limit) > 10*time.Second {
-							t.Error("a wake-up was lost")
-							stop.Store(true)
-							s.wake()
-							return
-						}
-					}
+				for seen[p].Load() != i && !stop.Load() {
 					runtime.Gosched()
 				}
 			}
 		})
 	}
 	for !stop.Load() {
-		s.sleep(time.Minute)
+		s.sleep(time.Hour)
 		for p := range producers {
 			seen[p].Store(published[p].Load())
 		}
@@ -107,11 +107,8 @@ func TestSleepEnds(t *testing.T) {
 			}
 			s.wake()
 			s.wake()
-			begin = time.Now()
-			s.sleep(time.Minute)
-			if d := time.Since(begin); d > 10*time.Second {
-				t.Fatalf("slept %v though it was woken before", d)
-			}
+			defer watch(t, "it sleeps though it was woken before", s.wake)()
+			s.sleep(time.Hour)
 		})
 	}
 }

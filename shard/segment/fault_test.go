@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -227,31 +228,33 @@ func TestErrorsBetweenSegments(t *testing.T) {
 // What waits behind writes that are not valid any more is written, also if nobody else writes.
 func TestInvalidWritesHoldNobodyUp(t *testing.T) {
 	t.Parallel()
-	l, err := Open("", Options{SegmentBytes: minSegmentBytes, QuietAfter: time.Hour, Logger: quietly, fs: newMemFS()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	written := make(chan error, 1)
-	for i, valid := range []func() error{func() error { return errBroken }, func() error { return errBroken }, nil} {
-		done := func(error) {}
-		if valid == nil {
-			done = func(err error) { written <- err }
-		}
-		// Each fills a batch.
-		if err := l.Group(uint32(i)).Begin([]*raft.Log{entryOf(1, minSegmentBytes/2)}, valid, done); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open("", Options{SegmentBytes: minSegmentBytes, QuietAfter: time.Hour, Logger: quietly, fs: newMemFS()})
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	r := start(l)
-	select {
-	case err := <-written:
-		if err != nil {
+		written := make(chan error, 1)
+		for i, valid := range []func() error{func() error { return errBroken }, func() error { return errBroken }, nil} {
+			done := func(error) {}
+			if valid == nil {
+				done = func(err error) { written <- err }
+			}
+			// Each fills a batch.
+			if err := l.Group(uint32(i)).Begin([]*raft.Log{entryOf(1, minSegmentBytes/2)}, valid, done); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := start(l)
+		select {
+		case err := <-written:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(5 * time.Second):
+			t.Error("it waits for ever")
+		}
+		if err := r.stop(); err != nil {
 			t.Error(err)
 		}
-	case <-time.After(5 * time.Second):
-		t.Error("it waits for ever")
-	}
-	if err := r.stop(); err != nil {
-		t.Error(err)
-	}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -113,51 +114,53 @@ func (n *raftNode) stop(t *testing.T) {
 // sent snapshots, and agree at the end.
 func TestRaft(t *testing.T) {
 	t.Parallel()
-	var nets [][]*raft.InmemTransport
-	var snapshots [][]raft.SnapshotStore
-	var dirs []string
-	for range 3 {
-		var net []*raft.InmemTransport
-		var kept []raft.SnapshotStore
-		for range raftGroups {
-			_, transport := raft.NewInmemTransport("")
-			net, kept = append(net, transport), append(kept, raft.NewInmemSnapshotStore())
-		}
-		nets, snapshots, dirs = append(nets, net), append(snapshots, kept), append(dirs, t.TempDir())
-	}
-	nodes := make([]*raftNode, 3)
-	for i := range nodes {
-		nodes[i] = startRaft(t, dirs[i], i, nets, snapshots[i])
-	}
-	want := make([]string, raftGroups)
-	for round := range 4 {
-		away := round % 3
-		nodes[away].stop(t)
-		nodes[away] = nil
-		for g := range raftGroups {
-			for k := range 60 {
-				word := fmt.Sprintf("%d.%d ", round, k)
-				applyOn(t, nodes, g, word)
-				want[g] += word
+	synctest.Test(t, func(t *testing.T) {
+		var nets [][]*raft.InmemTransport
+		var snapshots [][]raft.SnapshotStore
+		var dirs []string
+		for range 3 {
+			var net []*raft.InmemTransport
+			var kept []raft.SnapshotStore
+			for range raftGroups {
+				_, transport := raft.NewInmemTransport("")
+				net, kept = append(net, transport), append(kept, raft.NewInmemSnapshotStore())
 			}
+			nets, snapshots, dirs = append(nets, net), append(snapshots, kept), append(dirs, t.TempDir())
 		}
-		nodes[away] = startRaft(t, dirs[away], away, nets, snapshots[away])
-	}
-	for g := range raftGroups {
-		for i, n := range nodes {
-			deadline := time.After(20 * time.Second)
-			for n.fsms[g].String() != want[g] {
-				select {
-				case <-time.After(5 * time.Millisecond):
-				case <-deadline:
-					t.Fatalf("node %d, group %d holds %d bytes, not %d", i, g, len(n.fsms[g].String()), len(want[g]))
+		nodes := make([]*raftNode, 3)
+		for i := range nodes {
+			nodes[i] = startRaft(t, dirs[i], i, nets, snapshots[i])
+		}
+		want := make([]string, raftGroups)
+		for round := range 4 {
+			away := round % 3
+			nodes[away].stop(t)
+			nodes[away] = nil
+			for g := range raftGroups {
+				for k := range 60 {
+					word := fmt.Sprintf("%d.%d ", round, k)
+					applyOn(t, nodes, g, word)
+					want[g] += word
+				}
+			}
+			nodes[away] = startRaft(t, dirs[away], away, nets, snapshots[away])
+		}
+		for g := range raftGroups {
+			for i, n := range nodes {
+				deadline := time.After(20 * time.Second)
+				for n.fsms[g].String() != want[g] {
+					select {
+					case <-time.After(5 * time.Millisecond):
+					case <-deadline:
+						t.Fatalf("node %d, group %d holds %d bytes, not %d", i, g, len(n.fsms[g].String()), len(want[g]))
+					}
 				}
 			}
 		}
-	}
-	for _, n := range nodes {
-		n.stop(t)
-	}
+		for _, n := range nodes {
+			n.stop(t)
+		}
+	})
 }
 
 // applyOn has the leader of a group apply a word.
