@@ -12,10 +12,13 @@ VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo d
 LDFLAGS    := -s -w -X main.version=$(VERSION)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME   ?= 20000x
-# Tests of clusters mostly wait, so more of them run at once than a small machine has processors.
+# Some tests wait, so more packages and tests run at once than a small machine has processors.
 PARALLEL   ?= 4
-# The packages whose tests run clusters in real time.
-CLUSTERS   := ./node ./deploy ./jepsen-lite/model ./cmd/carillon
+# The packages whose tests take longest start first.
+LONGEST    := ./cmd/carillon ./jepsen-lite/simulate ./node ./jepsen-lite/model ./shard
+# These start no goroutine, so the race detector runs only their tests that do. node/house_race_test.go checks that.
+SEQUENTIAL := ./raftfsm ./wheel ./shard/recur ./shard/ring ./proto/codec ./proto/input ./cmd/carillon/internal/linesort
+CONCURRENT  = $(filter-out $(shell go list $(SEQUENTIAL)),$(shell go list $(LONGEST) ./...))
 KILLS      ?= 20
 SCENARIO   ?= kills replace wipe
 SCENARIOS  ?= kills terms rolling freezes slow cuts guards notices clock rot disks walls busiest all memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
@@ -40,18 +43,10 @@ SDK_GENERATED := client/python/carillon/_contract.py client/python/carillon/mode
 # Helm brings all types of Kubernetes along: without optimizing they compile much sooner.
 TOOLS      := CGO_ENABLED=0 GOFLAGS="-trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false'"
 
-# test-all runs all tests with the flags $(1). The CLUSTERS mostly wait, so they all start at once. The other packages
-# mostly compute: they run beside them at a lower priority, so that they cause no elections. Their heaps are so small
-# that collecting garbage at the default rate can take half of their time.
-define test-all
-go build $(1) ./...
-go test -vet=off $(1) -p $(words $(CLUSTERS)) -parallel $(PARALLEL) $(TESTFLAGS) $(CLUSTERS) & clusters=$$!; \
-others=$$(go list ./... | grep -vxF "$$(go list $(CLUSTERS))"); \
-GOGC=400 nice -n 10 go test -vet=off $(1) -p 3 -parallel $(PARALLEL) $(TESTFLAGS) $$others; failed=$$?; \
-wait $$clusters && exit $$failed
-endef
+# The heaps of tests are so small that collecting garbage at the default rate can take half of their time.
+GO_TEST    := GOGC=400 go test -vet=off -p $(PARALLEL) -parallel $(PARALLEL)
 
-.PHONY: alerts lint docs clients openapi outbox bench-outbox proxies page screenshots dist tools shipping
+.PHONY: alerts lint docs clients openapi outbox bench-outbox proxies containers page screenshots dist tools shipping
 .PHONY: help build run test check fmt vet static fresh race race-build simulate fuzz bench bench-cluster bench-far bench-sdks bench-compare bench-page model jepsen jepsen-all zones zones-age roots roots-age proto cluster image clean
 
 help: ## show this list
@@ -63,10 +58,10 @@ build: ## build the one binary, bin/carillon (static)
 run: build ## build it and start a three-node cluster in one process
 	$(BIN) dev
 
-test: ## run all tests; vet is left to make check
-	$(call test-all)
+test: ## run the Go tests; vet is left to make check
+	$(GO_TEST) $(TESTFLAGS) $(LONGEST) ./...
 
-check: fmt vet static fresh race ## all that must hold: format, vet, staticcheck, fresh generated code, tests with the race detector
+check: fmt vet static fresh test race ## all that must hold: format, vet, staticcheck, fresh generated code, tests, the race detector
 
 fmt:
 	@bad=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); \
@@ -83,11 +78,15 @@ fresh: proto
 	if [ -n "$$changed" ]; then echo "generated code is not fresh, run make proto and commit:"; echo "$$changed"; exit 1; fi
 
 race race-build: export CGO_ENABLED := 1
-race: ## run all tests with the race detector
-	$(call test-all,-race)
+# By default each process sleeps for a second before it exits, and the tests of the command start hundreds.
+race: export GORACE := atexit_sleep_ms=0
+race: ## run the race detector on the tests in which goroutines meet, with fewer seeds and rounds
+	@echo go test -race -short ./...; $(GO_TEST) -race -short $(TESTFLAGS) $(CONCURRENT)
+	$(GO_TEST) -race -run '^TestConcurrent' $(TESTFLAGS) $$(grep -l '^func TestConcurrent' $(SEQUENTIAL:=/*_test.go) | xargs dirname | uniq)
 
+# It compiles what make race needs, and links nothing.
 race-build:
-	go build -race ./...
+	@go list -race -export -test $(CONCURRENT) >/dev/null
 
 lint: ## lint and type-check the Python, JavaScript and shell; this and the targets up to shipping need what .ci/tools installs
 	tsc -p .ci/tsconfig.json
@@ -111,6 +110,9 @@ openapi: build ## generate clients from /openapi.json with oapi-codegen and ogen
 
 proxies: build ## run the examples for nginx and HAProxy before a real cluster
 	CARILLON_BIN=$(abspath $(BIN)) PATH=$$PATH:/usr/sbin:$(CURDIR)/bin/tools/usr/sbin go test -count=1 ./deploy/proxy
+
+containers: build ## test the image and the Compose file, where a Docker engine runs
+	CARILLON_BIN=$(abspath $(BIN)) go test -vet=off -count=1 ./deploy
 
 page: build ## test the web page in headless Chromium
 	$(BESIDE) timeout 300 $(PYTHON) -m unittest discover node/web

@@ -20,6 +20,14 @@ var mayPoll = map[string]string{
 // testCode is what the test files of one package declare: the bodies by name, methods among them.
 type testCode map[string][]ast.Node
 
+func (c testCode) add(f file) {
+	for _, d := range f.ast.Decls {
+		if fn, ok := d.(*ast.FuncDecl); ok && fn.Body != nil {
+			c[fn.Name.Name] = append(c[fn.Name.Name], fn.Body)
+		}
+	}
+}
+
 func TestSleepsInBubblesOnly(t *testing.T) {
 	t.Parallel()
 	packages := map[string]testCode{}
@@ -31,11 +39,7 @@ func TestSleepsInBubblesOnly(t *testing.T) {
 		if packages[key] == nil {
 			packages[key] = testCode{}
 		}
-		for _, d := range f.ast.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Body != nil {
-				packages[key][fn.Name.Name] = append(packages[key][fn.Name.Name], fn.Body)
-			}
-		}
+		packages[key].add(f)
 	}
 	for _, key := range slices.Sorted(maps.Keys(packages)) {
 		for _, name := range packages[key].sleepers() {

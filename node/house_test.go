@@ -443,27 +443,29 @@ func TestNoBareGoStatements(t *testing.T) {
 // did not count as reading the clock. Both get code here that they must refuse.
 func TestTheChecksCanFail(t *testing.T) {
 	t.Parallel()
-	parse := func(path, source string) file {
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, path, source, parser.ParseComments)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return file{path: path, set: set, ast: parsed}
-	}
 	files := []file{
-		parse("bare/bare.go", "package bare"),
-		parse("bare/bare_test.go", "// Package bare is tested here.\npackage bare"),
-		parse("good/doc.go", "// Package good says what it is for.\npackage good"),
+		parseText(t, "bare/bare.go", "package bare"),
+		parseText(t, "bare/bare_test.go", "// Package bare is tested here.\npackage bare"),
+		parseText(t, "good/doc.go", "// Package good says what it is for.\npackage good"),
 	}
 	if got, want := undocumented(files), []string{"bare"}; !slices.Equal(got, want) {
 		t.Errorf("undocumented packages: got %v, want %v", got, want)
 	}
 	for _, read := range []string{"time.Now", "time.Since(t)", "time.Until(t)", "timestamppb.Now()"} {
-		if got := clockReads(parse("x/x.go", "package x\nvar _ = "+read)); len(got) != 1 {
+		if got := clockReads(parseText(t, "x/x.go", "package x\nvar _ = "+read)); len(got) != 1 {
 			t.Errorf("%s: got the clock reads %v, want one", read, got)
 		}
 	}
+}
+
+func parseText(t *testing.T, path, source string) file {
+	t.Helper()
+	set := token.NewFileSet()
+	parsed, err := parser.ParseFile(set, path, source, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file{path: path, set: set, ast: parsed}
 }
 
 func allowed(list map[string]string, path string) bool {

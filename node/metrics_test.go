@@ -72,21 +72,7 @@ func TestCountersOnlyGrow(t *testing.T) {
 		}
 		look()
 		look()
-		all, err := n.metrics.Gather()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range Metrics() {
-			i := slices.IndexFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == m.Name })
-			if i < 0 {
-				t.Errorf("%s is described and was never there", m.Name)
-				continue
-			}
-			kind := strings.ToLower(all[i].GetType().String())
-			if (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
-				t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
-			}
-		}
+		expectDescribedMetrics(t, must(n.metrics.Gather()))
 		for _, name := range []string{
 			"carillon_lateness_seconds",
 			"carillon_queue_fired_total namespace=default queue=q",
@@ -113,6 +99,21 @@ func TestCountersOnlyGrow(t *testing.T) {
 		})
 		look()
 	})
+}
+
+func expectDescribedMetrics(t *testing.T, all []*dto.MetricFamily) {
+	t.Helper()
+	for _, m := range Metrics() {
+		i := slices.IndexFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == m.Name })
+		if i < 0 {
+			t.Errorf("%s is described and was never there", m.Name)
+			continue
+		}
+		kind := strings.ToLower(all[i].GetType().String())
+		if (kind == "histogram") != m.Histogram || all[i].GetHelp() != m.Help {
+			t.Errorf("%s is a %s, described as %+v", m.Name, kind, m)
+		}
+	}
 }
 
 // makeEvents has timers fire, at a worker and at a webhook, and a call fail.

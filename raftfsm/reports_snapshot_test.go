@@ -22,7 +22,7 @@ func (w *applyingWriter) Write(b []byte) (int, error) {
 
 // A snapshot was written under the lock of the state, so nothing was applied meanwhile and heartbeats timed out
 // (databendlabs/databend #10873, hashicorp/consul #9623). Entries are applied between any two pieces, and are not in it.
-func TestApplyGoesOnWhileASnapshotIsWritten(t *testing.T) {
+func TestConcurrentApplyGoesOnWhileASnapshotIsWritten(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, Options{})
 	for i := range 2000 {

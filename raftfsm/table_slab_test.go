@@ -301,7 +301,7 @@ func heapInUse() int64 {
 }
 
 // Snapshots are written while slabs are compacted below them, and readers keep what they were given; run it with -race.
-func TestSnapshotsDuringCompaction(t *testing.T) {
+func TestConcurrentSnapshotsAndCompaction(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(21, 1))
 	f := New(Options{MaxFinished: 20})
