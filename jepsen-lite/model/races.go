@@ -86,6 +86,9 @@ func (r *run) leadershipOf(ctx context.Context, tag string) (found leadership, e
 		if err != nil {
 			return err
 		}
+		if len(list.Shards) < r.cluster.shards {
+			return errors.New("a node has not heard of the last split")
+		}
 		for _, node := range r.cluster.Nodes {
 			if node.Name == list.Shards[shard].Leader {
 				found = leadership{leader: node, epoch: list.Shards[shard].Epoch}
