@@ -136,8 +136,13 @@ bin/tools/nfpm: deploy/tools/go.mod
 dist: build bin/tools/nfpm ## build tar.gz, deb, rpm and the image for ARCHES (amd64 arm64) into bin/dist
 	+deploy/package/build.sh $(VERSION) $(ARCHES)
 
+# The model test runs beside the simulation, unless SIMFLAGS asks for certain runs. The first failure ends both.
 simulate: ## break whole clusters in simulated time, on random seeds FOR (30m) so long; SIMFLAGS are in docs/internals/simulation.md
-	cd jepsen-lite/simulate && go test -vet=off -v -timeout 0 -run '^TestSimulation$$' -for $(FOR) -seed 0 $(SIMFLAGS)
+	go test -vet=off -c -o bin/ ./jepsen-lite/simulate ./jepsen-lite/model
+	@cd jepsen-lite/simulate; trap 'jobs -p | xargs -r kill' EXIT; \
+	../../bin/simulate.test -test.v -test.run '^TestSimulation$$' -for $(FOR) -seed 0 $(SIMFLAGS) & \
+	$(if $(SIMFLAGS),,GOMAXPROCS=1 GOGC=400 ../../bin/model.test -test.run '^TestClusterAgainstModel$$' -for $(FOR) -seed 0 &) \
+	for _ in $$(jobs -p); do wait -n || exit; done
 
 fuzz: ## fuzz each decoder and model FUZZTIME (20000x) times; a time, like 60s, can end in a false "deadline exceeded"
 	@set -e; for pkg in $$(go list ./...); do \

@@ -16,7 +16,9 @@ const superviseEvery = 50 * time.Millisecond
 // machine is a node with its service manager. Faults take the node down, and only supervise starts it.
 type machine struct {
 	*bubble.Node
-	run *run
+	// These are set before sharing. behind is how far the clock is behind without a fault.
+	run    *run
+	behind time.Duration
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -186,5 +188,5 @@ func (m *machine) heal() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.downUntil, m.slowFlush, m.traps = time.Time{}, 0, nil
-	m.SetClock(0)
+	m.SetClock(-m.behind)
 }

@@ -24,6 +24,8 @@ type plan struct {
 	latency, flush time.Duration
 	// survival is the probability that a power cut keeps what was not flushed.
 	survival float64
+	// skew is how far the clock of a node is behind at most, for the whole run. It stays within the clock guard.
+	skew time.Duration
 
 	// length is how long load and faults go on.
 	length time.Duration
@@ -170,6 +172,10 @@ func (p *plan) drawCalm(d dice) {
 }
 
 func (p *plan) drawLoads(d dice) {
+	if !p.calm && !p.has("clock") && d.chance(0.15) {
+		p.skew = 450 * time.Millisecond
+		return // the other loads count on one clock
+	}
 	for _, name := range []string{specialLoad, webhookLoad, guardsLoad, mixLoad} {
 		// The stories of the mix count on one clock, and take no refusal for an answer.
 		if d.chance(0.4) && !(name == mixLoad && (p.has("clock") || p.has("full-disk"))) {
@@ -201,7 +207,7 @@ func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: nodes %d, shards %d, messages take up to %v and flushes up to %v\n",
 		p.seed, p.nodes, p.shards, p.latency, p.flush)
-	fmt.Fprintf(&b, "a power cut keeps %.0f%% of what was not flushed\n", 100*p.survival)
+	fmt.Fprintf(&b, "a power cut keeps %.0f%% of what was not flushed, and clocks differ by up to %v\n", 100*p.survival, p.skew)
 	fmt.Fprintf(&b, "%v of %d timers a second, and %v\n", p.length, p.rate, p.loads)
 	for _, s := range p.strikes {
 		fmt.Fprintf(&b, "  at %6.3fs %s for %.3fs\n", s.at.Seconds(), s.fault.name, s.lasts.Seconds())

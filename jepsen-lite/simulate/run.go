@@ -107,6 +107,8 @@ func (r *run) adopt(n *bubble.Node) *machine {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := &machine{Node: n, run: r, dice: newDice(r.seed, 100+len(r.machines))}
+	m.behind = m.dice.between(0, r.skew).Truncate(time.Millisecond)
+	n.SetClock(-m.behind)
 	n.OnLog = func(line string) { r.watch.read(m, line) }
 	if r.options.IgnoreFlushes {
 		n.Disk.IgnoreFlushes()

@@ -78,10 +78,12 @@ func (r *run) awaitAgreement(ctx context.Context) error {
 
 // judgeHistory judges what the clients saw. A calm run must also have no needless election and no timer very late.
 func (r *run) judgeHistory() {
-	for _, lead := range r.watch.leads() {
+	leads := r.watch.leads()
+	for _, lead := range leads {
 		r.history.Add(lead)
 	}
 	events := r.history.Events()
+	r.removeSkew(events, leads)
 	report := judge.Judge(events)
 	r.report(report.Violations...)
 	for path, times := range map[string]int{
@@ -100,6 +102,17 @@ func (r *run) judgeHistory() {
 				Text:    fmt.Sprintf("came %v late, %v is allowed", late, calmLateness),
 				Story:   slices.DeleteFunc(slices.Clone(events), func(e judge.Event) bool { return e.ID != a.ID }),
 			})
+		}
+	}
+}
+
+// removeSkew puts the time of each dispatch, which is by its leader's clock, on the clock of the clients.
+func (r *run) removeSkew(events, leads []judge.Event) {
+	for i, e := range events {
+		for _, lead := range leads {
+			if e.Kind == judge.Deliver && e.Shard == lead.Shard && e.Epoch == lead.Epoch {
+				events[i].HandedOut += r.machine(lead.Worker).behind.Milliseconds()
+			}
 		}
 	}
 }

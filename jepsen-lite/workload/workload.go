@@ -272,6 +272,7 @@ func Delivered(worker string, d client.Delivery) judge.Event {
 		Revision:  uint64(d.Revision),
 		Attempt:   d.Attempt,
 		Worker:    worker,
+		Shard:     d.Shard,
 	}
 }
 
