@@ -28,6 +28,9 @@ var operations = []func(simdisk.Op) bool{
 
 // cutPowerAtFile takes the power of the victim, or of all machines, just before one of the victim's file operations.
 func cutPowerAtFile(a *attack) {
+	for _, m := range a.members() {
+		a.cutPowerBetweenFlushes(m)
+	}
 	matches, skip, all := oneOf(a.dice, operations...), a.IntN(oneOf(a.dice, 3, 20)), a.chance(0.3)
 	a.victim.setTrap(func(op simdisk.Op) (bool, error) {
 		if !matches(op) {

@@ -24,6 +24,10 @@ type machine struct {
 	// What follows is guarded by mu.
 	state
 	dice dice
+	// started is when the node was started last, and flushEnds when no flush of the log is under way any more.
+	started, flushEnds time.Time
+	// forgetsFlushes says that checkFlushes has nothing new to tell.
+	forgetsFlushes bool
 }
 
 // state is what the faults have done to a machine.
@@ -62,6 +66,7 @@ func (m *machine) current() state {
 func (m *machine) supervise(ctx context.Context) {
 	for {
 		m.startIfDue()
+		m.checkFlushes()
 		if !sleep(ctx, superviseEvery) {
 			return
 		}
@@ -83,6 +88,7 @@ func (m *machine) startIfDue() {
 	m.beforeStart = nil
 	m.Disk.SetHook(m.beforeFileOperation)
 	m.run.say("start %s", m.Name)
+	m.started = time.Now()
 	if err := m.Start(); err != nil {
 		m.run.fail("a node starts", "%v", err)
 	}
@@ -124,11 +130,13 @@ func (m *machine) kill(down time.Duration) {
 }
 
 // cutPower takes the machine's power for so long.
-func (m *machine) cutPower(down time.Duration) {
+func (m *machine) cutPower(down time.Duration) { m.cutPowerKeeping(m.run.survival, down) }
+
+func (m *machine) cutPowerKeeping(survival float64, down time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.keepDown(down)
-	lost := m.CutPower(m.run.survival)
+	lost := m.CutPower(survival)
 	m.run.say("cut the power of %s, which loses %d sectors and %d names", m.Name, lost.Sectors, lost.Names)
 	if lost.Sectors > 0 {
 		m.run.reach(sectorsLost)
@@ -159,6 +167,9 @@ func (m *machine) beforeFileOperation(op simdisk.Op) error {
 	}
 	m.mu.Lock()
 	takes := m.dice.between(m.run.flush/4, m.run.flush) + m.slowFlush + max(0, time.Until(m.hangsUntil))
+	if ends := time.Now().Add(takes); ends.After(m.flushEnds) {
+		m.flushEnds = ends
+	}
 	m.mu.Unlock()
 	<-time.After(takes)
 	return nil

@@ -112,6 +112,7 @@ func (r *run) adopt(n *bubble.Node) *machine {
 	n.OnLog = func(line string) { r.watch.read(m, line) }
 	if r.options.IgnoreFlushes {
 		n.Disk.IgnoreFlushes()
+		m.forgetsFlushes = true // the other checks must find it
 	}
 	for _, host := range append(hostsOf(r.machines), bubble.ClientHost, bubble.WebhookHost) {
 		r.world.Net.Delay(n.Host, host, m.dice.between(r.latency/4, r.latency))
@@ -168,7 +169,7 @@ func (r *run) strike(ctx context.Context, s strike, d dice) {
 	if special := r.plain.Special; special != nil && s == r.strikes[0] { // one goroutine alone may aim
 		r.callers.Go(func() { r.aimAtStrikes(ctx) })
 	}
-	if !sleep(ctx, s.at) {
+	if !sleep(ctx, s.at) || len(r.members()) == 0 {
 		return
 	}
 	a := &attack{run: r, dice: d, ctx: ctx, lasts: s.lasts, victim: oneOf(d, r.members()...)}
