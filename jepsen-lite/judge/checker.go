@@ -363,6 +363,9 @@ func (s *story) judgeDelay(fail failFunc) {
 	if e.Delay == 0 || e.Outcome != OK {
 		return
 	}
+	if short := time.Duration(e.Start + (e.Delay-e.Due)*int64(time.Millisecond)); e.SameClock && short > 0 {
+		fail("P2 never early", "in %d ms is due %v too early", e.Delay, short)
+	}
 	first, last := e.Start/int64(time.Millisecond)+e.Delay, e.End/int64(time.Millisecond)+e.Delay
 	if e.Due < first-clockBound || e.Due > last+clockBound {
 		fail("delays count from now", "in %d ms is due at %s, not at %s", e.Delay, Clock(e.Due), Clock(first))

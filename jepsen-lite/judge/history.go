@@ -80,6 +80,8 @@ type Event struct {
 	Every int64 `json:"every,omitempty"`
 	Last  int64 `json:"last,omitempty"`
 	Count int   `json:"count,omitempty"`
+	// SameClock says that the leader had the clock of the caller.
+	SameClock bool `json:"sameClock,omitempty"`
 
 	// Of a delivery: the leader's clock at the dispatch in Unix milliseconds, the fence, who got it and what it answered.
 	HandedOut int64  `json:"handedOut,omitempty"`

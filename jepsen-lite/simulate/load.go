@@ -57,7 +57,7 @@ func (r *run) startLoad(ctx, calling context.Context) {
 		Cancels: 25, Moves: 10, Nacks: 5, Silent: 2,
 		Far:         20,
 		Horizon:     horizon,
-		Delays:      r.has("clock"),
+		Delays:      true,
 		Over:        make(chan struct{}),
 		Calls:       1024,
 		Concurrency: 256,

@@ -38,6 +38,8 @@ type Workload struct {
 	Webhook  string
 	// Delays has every other timer scheduled by a delay.
 	Delays bool
+	// SameClock says that the nodes have the clock of the caller, so a delay must not be short by a nanosecond.
+	SameClock bool
 	// Most is how many timers are scheduled in all; 0 means until the context ends.
 	Most int
 	// Over is closed when nothing is judged any more; until then handlers that do not answer wait for it.
@@ -100,7 +102,7 @@ func (w *Workload) plan(i int) plan {
 	p := plan{
 		id:           fmt.Sprintf("%st%06d", w.Prefix, i),
 		client:       w.Clients[i%len(w.Clients)],
-		due:          from.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))).Truncate(time.Millisecond),
+		due:          from.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))),
 		callDeadline: 30 * time.Second,
 	}
 	if w.Random.IntN(100) < w.Far {
@@ -118,7 +120,7 @@ func (w *Workload) plan(i int) plan {
 // planFar has the calls come at any time between the schedule and the load, so that some meet a spill and some the load.
 func (w *Workload) planFar(p *plan, from time.Time) {
 	between := func(first, last time.Time) time.Time {
-		return first.Add(time.Duration(w.Random.Int64N(int64(last.Sub(first))))).Truncate(time.Millisecond)
+		return first.Add(time.Duration(w.Random.Int64N(int64(last.Sub(first)))))
 	}
 	p.due = between(from.Add(2*w.Horizon), from.Add(4*w.Horizon))
 	callAt := between(from, p.due.Add(-w.Horizon/4))
@@ -139,7 +141,7 @@ func (w *Workload) planNear(p *plan) {
 		p.cancelAt = p.due.Add(time.Duration(w.Random.Int64N(int64(60*time.Millisecond))) - 40*time.Millisecond)
 	case roll < w.Cancels+w.Moves:
 		p.moveAt = p.due.Add(-time.Duration(w.Random.Int64N(int64(200 * time.Millisecond))))
-		p.movedDue = p.due.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))).Truncate(time.Millisecond)
+		p.movedDue = p.due.Add(time.Duration(w.Random.Int64N(int64(w.Spread))))
 	}
 }
 
@@ -178,7 +180,7 @@ func (w *Workload) schedule(ctx context.Context, p plan) judge.Outcome {
 		timer.Queue, timer.Webhook = "", w.Webhook
 	}
 	s, err := p.client.Schedule(ctx, timer)
-	e.End, e.Due = time.Now().UnixNano(), p.due.UnixMilli()
+	e.End, e.Due, e.SameClock = time.Now().UnixNano(), tickOf(p.due), w.SameClock
 	e.Outcome, e.Error = OutcomeOf(err)
 	if e.Delay = p.delay.Milliseconds(); e.Delay > 0 {
 		if err == nil {
@@ -190,6 +192,9 @@ func (w *Workload) schedule(ctx context.Context, p plan) judge.Outcome {
 	w.History.Add(e)
 	return e.Outcome
 }
+
+// tickOf is the Unix millisecond at which a timer fires: due times round up.
+func tickOf(due time.Time) int64 { return due.Add(time.Millisecond - 1).UnixMilli() }
 
 func (w *Workload) cancel(ctx context.Context, p plan) {
 	e := judge.Event{Kind: judge.Cancel, ID: p.id, Start: time.Now().UnixNano()}
@@ -206,7 +211,7 @@ func (w *Workload) cancel(ctx context.Context, p plan) {
 }
 
 func (w *Workload) move(ctx context.Context, p plan) {
-	e := judge.Event{Kind: judge.Reschedule, ID: p.id, Start: time.Now().UnixNano(), Due: p.movedDue.UnixMilli()}
+	e := judge.Event{Kind: judge.Reschedule, ID: p.id, Start: time.Now().UnixNano(), Due: tickOf(p.movedDue)}
 	_, err := p.client.Reschedule(ctx, p.id, client.Move{Due: p.movedDue})
 	e.End = time.Now().UnixNano()
 	e.Outcome, e.Error = OutcomeOf(err)
