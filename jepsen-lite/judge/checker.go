@@ -321,13 +321,16 @@ func (s *story) judgeFence(fail failFunc) {
 	slices.SortStableFunc(byToken, func(a, b Event) int { return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), progress(a, b)) })
 	for i, a := range byToken {
 		for _, b := range byToken[i+1:] {
-			sameLeader := a.Epoch == b.Epoch
-			if progress(a, b) > 0 || sameLeader && (progress(a, b) == 0 || a.HandedOut > b.HandedOut) {
+			sameLeader, late := a.Epoch == b.Epoch, a.HandedOut-b.HandedOut
+			if b.Untimed {
+				late = 0
+			}
+			if progress(a, b) > 0 || sameLeader && (progress(a, b) == 0 || late > 0) {
 				fail("P6 fenced", "the fence did not grow between (%d, %d, %d) and (%d, %d, %d)",
 					a.Epoch, a.Revision, a.Attempt, b.Epoch, b.Revision, b.Attempt)
 				return
 			}
-			if late := a.HandedOut - b.HandedOut; late > leaderLease {
+			if late > leaderLease {
 				fail("P6 fenced", "dispatched under epoch %d, %d ms after epoch %d had dispatched it", a.Epoch, late, b.Epoch)
 				return
 			}

@@ -52,6 +52,13 @@ func TestJudge(t *testing.T) {
 		"nacked, never again":    {[]Event{scheduled, delivered(100, 100, 1, func(e *Event) { e.Nacked = true })}, "until it was acked"},
 		"duplicate is allowed":   {[]Event{scheduled, delivered(100, 100, 1, nil), delivered(100, 300, 2, nil)}, ""},
 		"fence stands still":     {[]Event{scheduled, delivered(100, 100, 1, nil), delivered(100, 300, 1, nil)}, "fence did not grow"},
+		"a post tells no time": {
+			events: []Event{
+				scheduled,
+				delivered(100, 300, 1, nil),
+				delivered(100, 100, 1, func(e *Event) { e.Start, e.Attempt, e.Untimed = 400*ms, 2, true }),
+			},
+		},
 		"a delay is short": {
 			events: []Event{at(Schedule, 0, 5, func(e *Event) { e.Start, e.Delay, e.Due, e.SameClock = 1, 100, 100, true })},
 			want:   "1ns too early",

@@ -92,6 +92,8 @@ type Event struct {
 	Nacked    bool   `json:"nacked,omitempty"`
 	// Silent: the worker let the lease end without an answer.
 	Silent bool `json:"silent,omitempty"`
+	// Untimed says that the delivery did not tell when it was dispatched. HandedOut is then its due time.
+	Untimed bool `json:"untimed,omitempty"`
 
 	// Of a lead, by Worker under Epoch: the shard, whether it was transferred (then it starts when the one before led no more), and how
 	// many terms before it had no leader.

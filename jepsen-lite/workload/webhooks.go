@@ -11,6 +11,9 @@ import (
 	"github.com/carillon-timers/carillon/client"
 )
 
+// webhookWorker is the name of the receiver in the history.
+const webhookWorker = "the webhook"
+
 // ServeHTTP receives the webhooks of the workload, and answers them as a worker does.
 func (w *Workload) ServeHTTP(response http.ResponseWriter, request *http.Request) {
 	payload, err := io.ReadAll(request.Body)
@@ -22,7 +25,7 @@ func (w *Workload) ServeHTTP(response http.ResponseWriter, request *http.Request
 		panic(fmt.Errorf("invalid webhook: %w", err)) // the judge then misses the timer
 	}
 	d.Payload = payload
-	if err := w.take("the webhook", d); err != nil {
+	if err := w.take(webhookWorker, d); err != nil {
 		http.Error(response, err.Error(), http.StatusInternalServerError)
 	}
 }

@@ -283,6 +283,7 @@ func Delivered(worker string, d client.Delivery) judge.Event {
 
 func (w *Workload) take(name string, d client.Delivery) error {
 	e := Delivered(name, d)
+	e.Untimed = name == webhookWorker
 	if string(d.Payload) != judge.Parent(d.ID) {
 		e.Error = fmt.Sprintf("payload is %q", d.Payload)
 	}
