@@ -135,7 +135,7 @@ func emptyDisk(a *attack) {
 	})
 }
 
-// putBackOldDisk sets a machine back to a snapshot of its disk, with which it forgets votes and entries.
+// putBackOldDisk gives a node an older copy of its data directory, with which it forgets votes and entries.
 func putBackOldDisk(a *attack) {
 	var old *simdisk.Disk
 	a.victim.change(func(*state) { old = a.victim.Disk.Clone() })

@@ -27,10 +27,15 @@ func (f *fileIdentity) sameAs(recorded *fileIdentity) bool {
 	return f.Inode == recorded.Inode || f.Changed == recorded.Changed
 }
 
-// identifyLock returns nil if the file system does not tell.
+// identifyLock returns nil if the file system does not tell. A simulated one numbers its files.
 func (d *Dir) identifyLock() *fileIdentity {
 	if ofSystem, ok := d.lock.(*os.File); ok {
 		return identify(ofSystem)
+	}
+	if info, err := d.lock.Stat(); err == nil {
+		if number, ok := info.Sys().(uint64); ok {
+			return &fileIdentity{Inode: number, Born: int64(number)}
+		}
 	}
 	return nil
 }
@@ -46,7 +51,7 @@ func (d *Dir) detectCopy(record *Record) (identified bool) {
 		}
 	}
 	// A tool that syncs an older copy over this directory skips files that look unchanged. It must not skip this one.
-	if found != nil {
+	if _, ofSystem := d.lock.(*os.File); ofSystem && found != nil {
 		touch(d.lock.Name())
 	}
 	record.LockFile = d.identifyLock()
