@@ -159,7 +159,17 @@ func hostsOf(machines []*machine) (hosts []string) {
 // isolate leaves a node its clients, so an old leader can still answer them.
 func isolate(a *attack) { a.cutFrom("from the other nodes", a.world.Net.Cut, hostsOf(a.others())...) }
 
-func wall(a *attack) { a.cutFrom("from the clients", a.world.Net.Cut, bubble.ClientHost) }
+// wall drops what the clients send to a node. Outside a calm run it may drop the answers too. The node then takes up to
+// 13 s to give up its workers, and their timers wait that long.
+func wall(a *attack) {
+	if !a.calm && a.chance(0.5) {
+		a.cutFrom("from the clients", a.world.Net.Cut, bubble.ClientHost)
+		return
+	}
+	a.cutFrom("from hearing the clients", a.deafen, bubble.ClientHost)
+}
+
+func (a *attack) deafen(victim, other string) { a.world.Net.CutOneWay(other, victim) }
 
 // cutPair often lasts until the run heals, because a detour through the third node takes seconds to find.
 func cutPair(a *attack) {
@@ -176,7 +186,7 @@ func cutOneWay(a *attack) {
 		a.cutFrom("from sending to the other nodes", a.world.Net.CutOneWay, hosts...)
 		return
 	}
-	a.cutFrom("from hearing the other nodes", func(victim, other string) { a.world.Net.CutOneWay(other, victim) }, hosts...)
+	a.cutFrom("from hearing the other nodes", a.deafen, hosts...)
 }
 
 // reset breaks connections again and again, so that answers get lost and calls are repeated.
