@@ -129,6 +129,8 @@ func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
 		return Dead
 	case slices.Contains(s.goneLetters(purgedNamespace(t.namespace), t.id), first):
 		return Cancelled
+	case end != nil && end.known().firstCreated == first && end.state == Dead:
+		return Cancelled // its letter is gone, and the deletion of its namespace has forgotten the purge
 	case end != nil && end.known().firstCreated == first:
 		return end.state
 	case slices.Contains(s.goneLetters(redrivenNamespace(t.namespace), t.id), first): // another timer has its ID now

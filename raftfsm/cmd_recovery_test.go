@@ -149,6 +149,28 @@ func TestMergeKnowsWhatBecameOfADeadLetter(t *testing.T) {
 	}
 }
 
+// The deletion of a namespace purges its dead letters, and forgets that it has. A letter that had died for the second time
+// then counted as dead since the backup, and no merge brought it back.
+func TestMergeBringsBackARedrivenLetterOfADeletedNamespace(t *testing.T) {
+	t.Parallel()
+	w := newFlight(t, 0)
+	w.do(oneShot(w.now, withAttempts(1)))
+	w.attempt("a", "!broken")
+	w.do(redriveAll())
+	w.attempt("a", "!again")
+	letter := mergesOf(t, w.replica)[0]
+	for _, receipts := range []bool{false, true} {
+		w.do(&Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{Limit: MaxBatchItems, Receipts: receipts}}})
+	}
+	if got := w.do(mergeCommand(letter)); got.Code != NotPending || got.State != Cancelled {
+		t.Errorf("the merge answers %+v", got)
+	}
+	letter.IncludeCancelled = true
+	if got := w.do(mergeCommand(letter)); got.Code != OK {
+		t.Errorf("with the cancelled ones, the merge answers %+v", got)
+	}
+}
+
 // After a total loss, the application may use the ID of a dead letter again before the merge.
 func TestAnotherTimerKeepsNoDeadLetterOut(t *testing.T) {
 	t.Parallel()
