@@ -108,7 +108,7 @@ func TestNoLeaseEndOvertakesAnAck(t *testing.T) {
 // Operations on one timer are linearizable while floods of schedules and of cancels have some overtake others, and the leadership flips.
 func TestLinearizableInAFlood(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(3) {
+	for seed := range scaled(uint64(3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inBubble(t, 3, func(t *testing.T, c *cluster) {

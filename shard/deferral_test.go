@@ -113,7 +113,7 @@ func tell(t *testing.T, seed uint64, ack func(*Shard, context.Context, []*raftfs
 // lease end, cancel or new timer overtakes an ack, and no repeat is late or skipped for one.
 func TestPatienceChangesNothing(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(10) {
+	for seed := range scaled(uint64(10)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			want, got := tell(t, seed, (*Shard).Propose), tell(t, seed, (*Shard).Settle)

@@ -359,7 +359,7 @@ func TestQueuesDelayNoOther(t *testing.T) {
 			}
 		})
 		c.leader()
-		for batch := range 10 {
+		for batch := range scaled(10) {
 			var cmds []*raftfsm.Command
 			for i := range 300 {
 				cmds = append(cmds, with(after(fmt.Sprintf("%d-%d", batch, i), time.Second), func(s *logv1.Schedule) {

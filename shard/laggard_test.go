@@ -60,8 +60,8 @@ func TestFollowerThatWasAwayCatchesUp(t *testing.T) {
 func TestFollowerThatWasAwayForLong(t *testing.T) {
 	t.Parallel()
 	for entries, times := range map[int]int{1: 9, 2100: 3} {
-		for i := range times {
-			away := 20*time.Minute + time.Duration(i)*7*time.Second
+		for i := range scaled(times) {
+			away := scaled(20*time.Minute) + time.Duration(i)*7*time.Second
 			t.Run(fmt.Sprintf("%d entries, %v", entries, away), func(t *testing.T) {
 				t.Parallel()
 				var network *memnet.Network

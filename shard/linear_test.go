@@ -114,7 +114,7 @@ func TestCheckerSaysNo(t *testing.T) {
 // that it leads, also to one that does not know yet that it is deposed.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(8) {
+	for seed := range scaled(uint64(8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inBubble(t, 3, func(t *testing.T, c *cluster) {

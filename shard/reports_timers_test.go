@@ -167,6 +167,7 @@ func TestReportTruncatedLogLeavesNoTimers(t *testing.T) {
 // wheel of each replica has what is pending, at once, when all has passed, and after a restart.
 func TestReportNoStaleEntries(t *testing.T) {
 	t.Parallel()
+	ahead := scaled(time.Hour)
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		c.sink.answer(func(d executor.Delivery) { c.propose(completeOf(d)) })
 		c.leader()
@@ -185,12 +186,12 @@ func TestReportNoStaleEntries(t *testing.T) {
 			var cmds, cancels []*raftfsm.Command
 			for i := range 300 {
 				id := fmt.Sprint(batch, "-", i)
-				cmds = append(cmds, after(id, time.Hour))
+				cmds = append(cmds, after(id, ahead))
 				switch i % 3 {
 				case 0:
 					cancels = append(cancels, cancelOf(id))
 				case 1: // written over, again and again
-					cancels = append(cancels, with(after("same", time.Hour), func(s *logv1.Schedule) { s.IfExists, s.RequestId = 1, nil }))
+					cancels = append(cancels, with(after("same", ahead), func(s *logv1.Schedule) { s.IfExists, s.RequestId = 1, nil }))
 				}
 			}
 			c.propose(cmds...)
@@ -201,7 +202,7 @@ func TestReportNoStaleEntries(t *testing.T) {
 			}
 		}
 		check("before their time", 2001)
-		time.Sleep(time.Hour)
+		time.Sleep(ahead)
 		c.settleAll(t)
 		check("after their time", 0)
 		c.sink.quiet()

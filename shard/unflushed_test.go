@@ -345,7 +345,7 @@ func TestAWriteThatFailsLeavesNoGap(t *testing.T) {
 // flushed, and go on together with one that was cut off, without the third, which may alone have what was sent.
 func TestLinearizableThroughLostFlushes(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(8) {
+	for seed := range scaled(uint64(8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inLazyBubble(t, func(t *testing.T, c *cluster, z *lazies) {

@@ -21,7 +21,7 @@ func (o oneThrottle) Throttle(Queue) *Throttle { return o.throttle }
 
 func inBubbles(t *testing.T, run func(*testing.T, *rand.Rand)) {
 	t.Parallel()
-	for seed := range uint64(30) {
+	for seed := range scaled(uint64(30)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { run(t, rand.New(rand.NewPCG(seed, 19))) })
 		})

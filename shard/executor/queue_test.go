@@ -28,7 +28,7 @@ func (s *countedSource) Take(q Queue, most int) Taken {
 func TestTurnsByPriority(t *testing.T) {
 	t.Parallel()
 	r := seeded(t)
-	for range 200 {
+	for range scaled(200) {
 		var mu sync.Mutex
 		var turns Turns
 		sources := make([]*countedSource, 1+r.IntN(4))

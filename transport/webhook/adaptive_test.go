@@ -58,7 +58,7 @@ func TestAutoGrowsWhileTheHostKeepsUp(t *testing.T) {
 // A receiver with a pool of workers is kept busy, and its queue short, however many nodes adapt to it.
 func TestAutoFindsThePool(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
+	cases := []struct {
 		nodes, workers int
 		work           time.Duration
 		path           string
@@ -69,7 +69,8 @@ func TestAutoFindsThePool(t *testing.T) {
 		{3, 4, 100 * time.Millisecond, "/hook"},
 		{3, 1, time.Second, "/hook"},
 		{3, 20, 5 * time.Second, "/hook"},
-	} {
+	}
+	for _, c := range cases[:scaled(len(cases))] {
 		simulate(t, fmt.Sprint(c), func(t *testing.T, s *simulation) {
 			const rounds = 300
 			s.handle = pool(c.workers, takes(c.work))
