@@ -148,7 +148,7 @@ func TestALostLogWaitsForWhoKnows(t *testing.T) {
 		eventually(t, func() error {
 			err := n3.readiness()
 			if err == nil ||
-				!strings.Contains(err.Error(), "has lost its data; before it votes, it needs the log position of n1") {
+				!strings.Contains(err.Error(), "may have had a predecessor on this node; before it votes, it needs the log position of n1") {
 				return fmt.Errorf("readiness: %v", err)
 			}
 			return nil
