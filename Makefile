@@ -78,10 +78,12 @@ fresh: proto
 	if [ -n "$$changed" ]; then echo "generated code is not fresh, run make proto and commit:"; echo "$$changed"; exit 1; fi
 
 race race-build: export CGO_ENABLED := 1
+# With more than one processor the race detector of Go 1.26 can crash in a synctest bubble, whose timers share one
+# context among threads. It finds races by what is not synchronized, so it needs no second processor.
 # By default each process sleeps for a second before it exits, and the tests of the command start hundreds.
 race: export GORACE := atexit_sleep_ms=0
 race: ## run the race detector on the tests in which goroutines meet, with fewer seeds and rounds
-	@echo go test -race -short ./...; $(GO_TEST) -race -short $(TESTFLAGS) $(CONCURRENT)
+	@echo go test -race -short ./...; GOMAXPROCS=1 $(GO_TEST) -race -short $(TESTFLAGS) $(CONCURRENT)
 	$(GO_TEST) -race -run '^TestConcurrent' $(TESTFLAGS) $$(grep -l '^func TestConcurrent' $(SEQUENTIAL:=/*_test.go) | xargs dirname | uniq)
 
 # It compiles what make race needs, and links nothing.
