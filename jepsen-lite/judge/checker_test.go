@@ -59,6 +59,8 @@ func TestJudge(t *testing.T) {
 				delivered(100, 100, 1, func(e *Event) { e.Start, e.Attempt, e.Untimed = 400*ms, 2, true }),
 			},
 		},
+		"a delay":                 {[]Event{delayed(1000, 1400), delivered(1400, 1400, 1, nil)}, ""},
+		"a delay that is an hour": {[]Event{delayed(1000, 3_601_000), delivered(3_601_000, 3_601_000, 1, nil)}, "in 1000 ms is due at"},
 		"a delay is short": {
 			events: []Event{at(Schedule, 0, 5, func(e *Event) { e.Start, e.Delay, e.Due, e.SameClock = 1, 100, 100, true })},
 			want:   "1ns too early",
@@ -70,6 +72,13 @@ func TestJudge(t *testing.T) {
 			},
 			want: "refused",
 		},
+	})
+}
+
+func TestJudgeChanges(t *testing.T) {
+	t.Parallel()
+	scheduled := at(Schedule, 0, 5, due(100))
+	runJudgeCases(t, map[string]judgeCase{
 		"cancelled":             {[]Event{scheduled, at(Cancel, 20, 25, answer("cancelled"))}, ""},
 		"cancelled, then fired": {[]Event{scheduled, at(Cancel, 20, 25, answer("cancelled")), delivered(100, 100, 1, nil)}, "after CANCELLED"},
 		"cancelled while in flight": {
@@ -109,8 +118,6 @@ func TestJudge(t *testing.T) {
 		"moved":                       {[]Event{scheduled, at(Reschedule, 20, 25, due(200)), delivered(200, 200, 1, nil)}, ""},
 		"moved, fired at the old due": {[]Event{scheduled, at(Reschedule, 20, 25, due(200)), delivered(100, 100, 1, nil)}, "after it was moved"},
 		"fired at a due nobody asked": {[]Event{scheduled, delivered(90, 100, 1, nil)}, "nobody asked"},
-		"a delay":                     {[]Event{delayed(1000, 1400), delivered(1400, 1400, 1, nil)}, ""},
-		"a delay that is an hour":     {[]Event{delayed(1000, 3_601_000), delivered(3_601_000, 3_601_000, 1, nil)}, "in 1000 ms is due at"},
 	})
 }
 
