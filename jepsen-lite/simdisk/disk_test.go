@@ -85,6 +85,24 @@ func TestAKilledProcessLeavesItsWritesInThePageCache(t *testing.T) {
 	wantContents(t, d, nil)
 }
 
+// A killed leader went on with a leadership transfer, and Raft listed its snapshots again and again. The run hung.
+func TestADeadProcessThatRetriesLetsTimePass(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := New(1).Mount()
+		m.Kill()
+		began := time.Now()
+		for range busyLoop {
+			if _, err := m.ReadDir("/"); !errors.Is(err, ErrKilled) {
+				t.Fatalf("got %v, want ErrKilled", err)
+			}
+		}
+		if time.Since(began) == 0 {
+			t.Error("no time has passed")
+		}
+	})
+}
+
 func TestAnOperationThatSleepsThroughTheKillHasNoEffect(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

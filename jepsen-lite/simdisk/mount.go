@@ -1,20 +1,28 @@
 package simdisk
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path"
 	"slices"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
+// busyLoop is how many operations a dead process may try before it has to wait. Its goroutines live on, and one that
+// repeats a failed read without a pause, as Raft does during a leadership transfer, would stop simulated time.
+const busyLoop = 10_000
+
 // Mount is the view that one process has of a Disk. It implements disk.FS, with the errors of package os on Linux.
 type Mount struct {
-	disk      *Disk // set before sharing
-	powerCuts int   // set before sharing: how many the disk had seen when the process started
-	killed    bool  // guarded by disk.mu
+	disk      *Disk        // set before sharing
+	powerCuts int          // set before sharing: how many the disk had seen when the process started
+	killed    bool         // guarded by disk.mu
+	refused   atomic.Int64 // operations since the process has died
 }
 
 // Kill ends the process. Every later operation of the mount and its open files fails with ErrKilled and has no effect,
@@ -32,7 +40,12 @@ func (m *Mount) Space(string) (free, size int64, err error) {
 }
 
 // locked runs an operation under the disk's mutex, unless the process is dead.
-func (m *Mount) locked(operation func() error) error {
+func (m *Mount) locked(operation func() error) (err error) {
+	defer func() { // after the mutex is released
+		if errors.Is(err, ErrKilled) && m.refused.Add(1)%busyLoop == 0 {
+			<-time.After(time.Second)
+		}
+	}()
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	if m.killed || m.powerCuts != m.disk.powerCuts {
