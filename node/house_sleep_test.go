@@ -90,7 +90,7 @@ func (c testCode) reaches(body ast.Node, found func(ast.Node) bool, reached, bub
 			return false
 		}
 		isReached := func(e ast.Expr) bool { return reached[nameOf(e)] }
-		yes = yes || found(n) || isCall && slices.ContainsFunc(append(call.Args, call.Fun), isReached)
+		yes = yes || found(n) || isCall && (isReached(call.Fun) || slices.ContainsFunc(call.Args, isReached))
 		return !yes
 	})
 	return yes

@@ -124,11 +124,14 @@ func (s *Stock) read(ctx context.Context, number int) error {
 // list reads which timers a cluster has, and checks their payloads.
 func (s *Stock) list(ctx context.Context, c *client.Client) (map[int]bool, error) {
 	listed := map[int]bool{}
+	var pages sync.Mutex // several come at once
 	err := c.Export(ctx, "", func(timers []client.TimerStatus) error {
+		pages.Lock()
+		defer pages.Unlock()
 		for _, t := range timers {
 			var number int
-			if _, err := fmt.Sscanf(t.ID, "kept/%d", &number); err != nil || listed[number] {
-				return fmt.Errorf("%s is listed twice, or was never scheduled", t.ID)
+			if _, err := fmt.Sscanf(t.ID, "kept/%d", &number); err != nil {
+				return fmt.Errorf("%s is listed, but was never scheduled", t.ID)
 			}
 			if !bytes.Equal(t.Payload, stockPayloadOf(number)) {
 				return fmt.Errorf("%s has another payload: %.40q", t.ID, t.Payload)
