@@ -58,6 +58,7 @@ func (r *run) startLoad(ctx, calling context.Context) {
 		Far:         20,
 		Horizon:     horizon,
 		Delays:      true,
+		SameClock:   r.skew == 0 && !r.has("clock"),
 		Over:        make(chan struct{}),
 		Calls:       1024,
 		Concurrency: 256,
