@@ -101,7 +101,8 @@ func (a *attack) damage(harm func()) {
 	a.victim.kill(a.lasts)
 }
 
-// flipBit changes a file while the node is down, or a table of far timers while it runs.
+// flipBit changes one file of a kind, or all, so that no older snapshot helps. The node is down meanwhile, but for tables
+// of far timers it may run.
 func flipBit(a *attack) {
 	pattern := oneOf(a.dice, "*.seg", "*.seg", "manifest", "meta.json", "state.bin", "node.json", "*.sst", "*.sst")
 	flip := func() {
@@ -109,13 +110,14 @@ func flipBit(a *attack) {
 			matches, _ := path.Match(pattern, path.Base(f.Path)) // the patterns are sound
 			return !matches || f.Size == 0
 		})
-		if len(files) == 0 {
-			return
+		if len(files) > 1 && a.chance(0.5) {
+			files = []simdisk.FileSize{oneOf(a.dice, files...)}
 		}
-		file := oneOf(a.dice, files...)
-		bit := a.Int64N(8 * file.Size)
-		if a.victim.Disk.FlipBit(file.Path, bit) == nil { // a running node may have removed the file
-			a.say("flip a bit in byte %d of %s on %s", bit/8, file.Path, a.victim.Name)
+		for _, file := range files {
+			bit := a.Int64N(8 * file.Size)
+			if a.victim.Disk.FlipBit(file.Path, bit) == nil { // a running node may have removed the file
+				a.say("flip a bit in byte %d of %s on %s", bit/8, file.Path, a.victim.Name)
+			}
 		}
 	}
 	if pattern == "*.sst" && a.chance(0.5) {
@@ -135,16 +137,25 @@ func emptyDisk(a *attack) {
 	})
 }
 
-// putBackOldDisk gives a node an older copy of its data directory, with which it forgets votes and entries.
+// putBackOldDisk gives a node an older copy of its data directory, with which it forgets votes and entries. In half of
+// the strikes a second node misses the same entries, and the two are then left alone with each other.
 func putBackOldDisk(a *attack) {
 	var old *simdisk.Disk
 	a.victim.change(func(*state) { old = a.victim.Disk.Clone() })
 	a.say("copy the disk of %s", a.victim.Name)
-	if !sleep(a.ctx, a.between(0, 3*time.Second)) {
+	age, knowing := a.between(0, 3*time.Second), []*machine(nil)
+	if others := a.others(); a.chance(0.5) {
+		others[0].kill(age)
+		knowing = others[1:]
+	}
+	if !sleep(a.ctx, age) {
 		return
 	}
 	a.damage(func() {
 		a.say("put the copy of its disk back into %s", a.victim.Name)
 		a.victim.Disk = old
 	})
+	for _, m := range knowing {
+		m.kill(a.lasts + 3*time.Second)
+	}
 }

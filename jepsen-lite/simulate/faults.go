@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,6 +51,14 @@ var faults = []fault{
 	{name: "old-disk", do: putBackOldDisk, weight: 0.3, damages: true},
 }
 
+// faultNamed is nil for an unknown name.
+func faultNamed(name string) *fault {
+	if i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name }); i >= 0 {
+		return &faults[i]
+	}
+	return nil
+}
+
 // attack is a strike under way, on a goroutine of its own.
 type attack struct {
 	*run
@@ -57,6 +66,7 @@ type attack struct {
 	// ctx ends when the run heals.
 	ctx    context.Context
 	lasts  time.Duration
+	step   string
 	victim *machine
 }
 
@@ -112,7 +122,10 @@ var steps = [][]string{
 // crashAtStep waits until any node logs a step. It then ends that node, or the victim.
 func crashAtStep(a *attack) {
 	marks, skip := oneOf(a.dice, steps...), a.IntN(4)
-	if a.chance(0.5) {
+	switch {
+	case a.step != "":
+		marks, skip = []string{a.step}, 0
+	case a.chance(0.5):
 		marks = []string{oneOf(a.dice, marks...)}
 	}
 	crash, itself := oneOf(a.dice, (*machine).kill, (*machine).cutPower), a.chance(0.8)

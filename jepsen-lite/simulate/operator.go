@@ -16,14 +16,18 @@ type command struct {
 	do   func(*operator) error
 	// alone says that it suits a cluster of one node.
 	alone bool
+	// steps are parts of the log lines in the middle of it, at which a node may crash.
+	steps []string
 }
 
+var moveSteps = []string{"is added", "gets its vote", "is removed", "replica moved away"}
+
 var commands = []command{
-	{name: "split", do: split, alone: true},
+	{name: "split", do: split, alone: true, steps: []string{"shard split", "leadership acquired"}},
 	{name: "join", do: join},
-	{name: "drain", do: drain},
-	{name: "remove", do: remove},
-	{name: "replace", do: replace},
+	{name: "drain", do: drain, steps: moveSteps},
+	{name: "remove", do: remove, steps: moveSteps},
+	{name: "replace", do: replace, steps: moveSteps},
 	{name: "restore", do: restore, alone: true},
 	{name: "merge", do: merge, alone: true},
 }

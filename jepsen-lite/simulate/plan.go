@@ -43,6 +43,8 @@ type plan struct {
 type strike struct {
 	fault     *fault
 	at, lasts time.Duration
+	// step is the part of a log line for which a crash waits. Without it the fault draws some.
+	step string
 }
 
 // step is one use of an operator's command.
@@ -106,8 +108,18 @@ func (p *plan) drawStorm(d dice) {
 	p.drawStrikes(d, enabled)
 	for range oneOf(d, 0, 0, 1, 1, 2) {
 		if c := &commands[d.IntN(len(commands))]; (p.nodes > 1 || c.alone) && !p.has(c.name) {
-			p.commands = append(p.commands, step{command: c, at: d.between(time.Second, p.length*2/3)})
+			p.drawCommand(d, c)
 		}
+	}
+}
+
+// drawCommand often adds a crash in the middle of the command, which chance alone would seldom hit.
+func (p *plan) drawCommand(d dice, c *command) {
+	at := d.between(time.Second, p.length*2/3)
+	p.commands = append(p.commands, step{command: c, at: at})
+	if len(c.steps) > 0 && d.chance(0.6) {
+		crash := strike{fault: faultNamed("crash-at-step"), at: at, lasts: d.between(0, 3*time.Second), step: oneOf(d, c.steps...)}
+		p.strikes = append(p.strikes, crash)
 	}
 }
 
@@ -122,11 +134,11 @@ func (p *plan) drawStrikes(d dice, enabled []*fault) {
 func (p *plan) drawOnly(d dice, names []string) error {
 	var enabled []*fault
 	for _, name := range names {
-		f := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
+		f := faultNamed(name)
 		c := slices.IndexFunc(commands, func(c command) bool { return c.name == name })
 		switch {
-		case f >= 0:
-			enabled = append(enabled, &faults[f])
+		case f != nil:
+			enabled = append(enabled, f)
 		case c >= 0:
 			p.commands = append(p.commands, step{command: &commands[c], at: d.between(time.Second, p.length*2/3)})
 		default:

@@ -172,7 +172,7 @@ func (r *run) strike(ctx context.Context, s strike, d dice) {
 	if !sleep(ctx, s.at) || len(r.members()) == 0 {
 		return
 	}
-	a := &attack{run: r, dice: d, ctx: ctx, lasts: s.lasts, victim: oneOf(d, r.members()...)}
+	a := &attack{run: r, dice: d, ctx: ctx, lasts: s.lasts, step: s.step, victim: oneOf(d, r.members()...)}
 	switch leaders := r.watch.leaders(); {
 	case s.fault.damages:
 		a.victim = r.unlucky
