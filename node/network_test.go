@@ -86,6 +86,7 @@ func (n testNetwork) connect(id string, deps Deps) Deps {
 		ResolveWebhook: func(_ context.Context, host string) ([]netip.Addr, error) {
 			return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
 		},
+		SegmentBytes: 4 << 20, // each new node fills a segment with zeros
 	}
 	return deps
 }
