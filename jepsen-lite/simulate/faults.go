@@ -172,14 +172,22 @@ func hostsOf(machines []*machine) (hosts []string) {
 // isolate leaves a node its clients, so an old leader can still answer them.
 func isolate(a *attack) { a.cutFrom("from the other nodes", a.world.Net.Cut, hostsOf(a.others())...) }
 
-// wall drops what the clients send to a node. Outside a calm run it may drop the answers too. The node then takes up to
-// 13 s to give up its workers, and their timers wait that long.
+// wall keeps the clients from a node. Only outside a calm run does it drop the answers in silence, because the node then
+// takes up to 13 s to give up its workers, and their timers wait that long.
 func wall(a *attack) {
-	if !a.calm && a.chance(0.5) {
+	switch {
+	case a.chance(0.5):
+		a.cutFrom("from the clients, with a reset", a.shutOut, bubble.ClientHost)
+	case a.calm || a.chance(0.5):
+		a.cutFrom("from hearing the clients", a.deafen, bubble.ClientHost)
+	default:
 		a.cutFrom("from the clients", a.world.Net.Cut, bubble.ClientHost)
-		return
 	}
-	a.cutFrom("from hearing the clients", a.deafen, bubble.ClientHost)
+}
+
+func (a *attack) shutOut(victim, other string) {
+	a.world.Net.Break(victim, other)
+	a.world.Net.Cut(victim, other)
 }
 
 func (a *attack) deafen(victim, other string) { a.world.Net.CutOneWay(other, victim) }
