@@ -58,6 +58,8 @@ func (o *operator) insist(what string, call func(ctx context.Context) error) err
 
 func split(o *operator) error {
 	want := 2 * o.shards
+	o.splitting.Store(true)
+	defer o.splitting.Store(false)
 	err := o.insist(fmt.Sprintf("split into %d shards", want), func(ctx context.Context) error {
 		_, err := o.admin.Split(ctx, want)
 		return err
@@ -67,7 +69,7 @@ func split(o *operator) error {
 	}
 	return eventually(o.ctx, func() error {
 		status, err := o.admin.Status(o.ctx)
-		if err == nil && status.Shards != want {
+		if err == nil && (status.Shards != want || status.CopiesWhole != status.Copies) {
 			return fmt.Errorf("the shards are not doubled: %+v", status)
 		}
 		return err

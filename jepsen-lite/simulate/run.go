@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
@@ -53,6 +54,9 @@ type run struct {
 	unlucky *machine
 	// supervise starts a machine, and keeps it running.
 	supervise func(*machine)
+	// splitting keeps damage away. A majority founds a new shard, so until the others have caught up, it has no replica
+	// to spare.
+	splitting atomic.Bool
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
@@ -169,7 +173,7 @@ func (r *run) strike(ctx context.Context, s strike, d dice) {
 	if special := r.plain.Special; special != nil && s == r.strikes[0] { // one goroutine alone may aim
 		r.callers.Go(func() { r.aimAtStrikes(ctx) })
 	}
-	if !sleep(ctx, s.at) || len(r.members()) == 0 {
+	if !sleep(ctx, s.at) || len(r.members()) == 0 || s.fault.damages && r.splitting.Load() {
 		return
 	}
 	a := &attack{run: r, dice: d, ctx: ctx, lasts: s.lasts, step: s.step, victim: oneOf(d, r.members()...)}
