@@ -3,12 +3,14 @@ package shard
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/transport/peer"
 )
 
@@ -91,6 +93,33 @@ func TestPeerLost(t *testing.T) {
 		next.shard.PeerLost(t.Context(), old.id) // it leads no more: nothing happens
 		if s := next.shard.Status(); !s.Firing {
 			t.Errorf("firing %t", s.Firing)
+		}
+	}, overNetwork(t, &network))
+}
+
+// A follower missed the promotion of a replica, and then the leader was lost. Raft refused its vote to the new voter, and
+// could not win itself, so two of three voters never elected a leader.
+func TestAFollowerVotesForAVoterThatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
+	var network *memnet.Network
+	inBubble(t, 4, func(t *testing.T, c *cluster) {
+		old := c.leader()
+		others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == old })
+		lagging, promoted, demoted := others[0], others[1], others[2]
+		change := func(how group.Change, n *node) {
+			if err := old.shard.Reconfigure(t.Context(), old.shard.Servers().Index, how, n.id); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		change(group.Demote, promoted)
+		network.Part(lagging.id)
+		change(group.Promote, promoted)
+		change(group.Demote, demoted)
+		network.Kill(old.id)
+		network.Rejoin(lagging.id)
+		if next := c.leader(old); next != promoted {
+			t.Errorf("got the leader %s, want %s", next.id, promoted.id)
 		}
 	}, overNetwork(t, &network))
 }

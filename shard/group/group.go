@@ -225,6 +225,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	if t, ok := d.Transport.(transferChecking); ok {
 		t.OnTransfer(r.checkTransfer)
 	}
+	if t, ok := d.Transport.(candidatePresenting); ok {
+		t.OnCandidate(r.presentCandidate)
+	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
 	if files, ok := stores.Snapshots.(*snapshotFiles); ok {

@@ -92,6 +92,17 @@ func (r *replica) checkTransfer(from raft.ServerAddress) error {
 	return nil
 }
 
+// presentCandidate lets a replica without a leader vote for a candidate whose promotion it has missed. Raft v1.8.0 refuses
+// such a candidate, though it may be the only one that can win. Raft uses the ID for nothing but that refusal, so any
+// voter's will do. It compares the logs all the same, and stores the vote under the candidate's address.
+func (r *replica) presentCandidate(id raft.ServerID) raft.ServerID {
+	voters := r.Voters()
+	if len(voters) == 0 || slices.Contains(voters, string(id)) || r.Leader() != "" {
+		return id
+	}
+	return raft.ServerID(voters[0])
+}
+
 // Started is closed when Run has read the log and started Raft.
 func (r *replica) Started() <-chan struct{} { return r.started }
 

@@ -24,6 +24,11 @@ type transferChecking interface {
 	OnTransfer(check func(from raft.ServerAddress) error)
 }
 
+// candidatePresenting is a transport that asks under which ID it passes a candidate's request on to Raft.
+type candidatePresenting interface {
+	OnCandidate(f func(id raft.ServerID) raft.ServerID)
+}
+
 // contactTransport notes for the lease what is answered. Heartbeats that arrive go to Raft's own loop: beside it, as
 // Raft's fast path would have it, they change the term without the loop's knowledge.
 type contactTransport struct {

@@ -20,16 +20,17 @@ var (
 // groupTransport is the raft.Transport of one group. It has no WithPeers: Raft does not call it, and the peers of a
 // node are reached through Resolve.
 type groupTransport struct {
-	mux        *Mux
-	id         uint32
-	consumer   chan raft.RPC
-	ctx        context.Context // ends with Close
-	cancel     context.CancelCauseFunc
-	wake       chan struct{} // holds at most one signal for the feeder
-	onBroken   atomic.Pointer[func(node raft.ServerAddress)]
-	onTerm     atomic.Pointer[func(term uint64)]
-	onTransfer atomic.Pointer[func(from raft.ServerAddress) error]
-	minLogEnd  atomic.Pointer[logEnd]
+	mux         *Mux
+	id          uint32
+	consumer    chan raft.RPC
+	ctx         context.Context // ends with Close
+	cancel      context.CancelCauseFunc
+	wake        chan struct{} // holds at most one signal for the feeder
+	onBroken    atomic.Pointer[func(node raft.ServerAddress)]
+	onTerm      atomic.Pointer[func(term uint64)]
+	onTransfer  atomic.Pointer[func(from raft.ServerAddress) error]
+	onCandidate atomic.Pointer[func(id raft.ServerID) raft.ServerID]
+	minLogEnd   atomic.Pointer[logEnd]
 
 	mu      sync.Mutex
 	queue   []*inbound // guarded by mu
@@ -278,6 +279,23 @@ func (g *groupTransport) checkTransfer(from string, request any) error {
 		return (*check)(raft.ServerAddress(from))
 	}
 	return nil
+}
+
+// OnCandidate sets a function that gives the ID under which Raft sees a request for a vote or a pre-vote. It must not block.
+func (g *groupTransport) OnCandidate(f func(id raft.ServerID) raft.ServerID) { g.onCandidate.Store(&f) }
+
+// presentCandidate calls that function. Other requests stay as they are.
+func (g *groupTransport) presentCandidate(request any) {
+	f := g.onCandidate.Load()
+	if f == nil {
+		return
+	}
+	switch r := request.(type) {
+	case *raft.RequestVoteRequest:
+		r.ID = []byte((*f)(raft.ServerID(r.ID)))
+	case *raft.RequestPreVoteRequest:
+		r.ID = []byte((*f)(raft.ServerID(r.ID)))
+	}
 }
 
 // Campaign makes the replica stand for election at once, as TimeoutNow from a leader would. It returns when Raft has

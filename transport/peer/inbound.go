@@ -51,6 +51,7 @@ func (c *conn) serveRaft(h header, timeout time.Duration, body []byte) error {
 		c.respondError(h, err)
 		return nil
 	}
+	g.presentCandidate(command)
 	in := &inbound{conn: c, header: h, command: command, bytes: len(body), deadline: now().Add(timeout)}
 	if err := g.enqueue(in); err != nil {
 		c.mux.stats.busy.Add(1)
