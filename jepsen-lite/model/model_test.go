@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 )
 
 var (
@@ -60,6 +62,7 @@ func runSeed(t *testing.T, config Config) {
 		panic(fmt.Sprintf("seed %d is stuck; the nodes' log is %s", config.Seed, log.Name()))
 	})
 	defer watchdog.Stop()
+	defer bubble.ForgiveRaftLeak()
 	synctest.Test(t, func(t *testing.T) {
 		if err := Run(t.Context(), config); err != nil {
 			fmt.Fprintln(log, err)

@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
@@ -60,6 +61,7 @@ type outcome struct {
 // Whatever a seed does to a cluster, the promises hold.
 func TestSimulation(t *testing.T) {
 	if encoded := os.Getenv(childVariable); encoded != "" {
+		defer bubble.ForgiveRaftLeak()
 		synctest.Test(t, func(t *testing.T) { simulateTask(t, encoded) })
 		return
 	}

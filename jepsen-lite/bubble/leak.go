@@ -1,0 +1,32 @@
+package bubble
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+)
+
+// ForgiveRaftLeak is deferred before synctest.Test, which panics if goroutines outlive their bubble. It ends that panic if
+// they all belong to a leadership transfer that Raft has left waiting for ever (hashicorp/raft#696).
+func ForgiveRaftLeak() {
+	failure := recover()
+	if failure == nil {
+		return
+	}
+	stacks := make([]byte, 16<<20)
+	stacks = stacks[:runtime.Stack(stacks, true)]
+	if !strings.Contains(fmt.Sprint(failure), "blocked goroutines remain") || !onlyTransfersLeak(string(stacks)) {
+		panic(failure)
+	}
+}
+
+// onlyTransfersLeak looks at the stacks of all goroutines. Raft's leader loop starts goroutines only for a transfer.
+func onlyTransfersLeak(stacks string) bool {
+	for stack := range strings.SplitSeq(stacks, "\n\n") {
+		inBubble := strings.Contains(stack, "synctest bubble")
+		if inBubble && !strings.Contains(stack, "created by github.com/hashicorp/raft.(*Raft).leaderLoop") {
+			return false
+		}
+	}
+	return true
+}
