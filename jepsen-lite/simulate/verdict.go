@@ -95,13 +95,15 @@ func (r *run) judgeHistory() {
 		return
 	}
 	for _, a := range report.Arrivals {
-		if late := a.Late - time.Duration(max(0, a.Accepted-a.Due)); late > calmLateness {
-			r.report(judge.Violation{
-				Promise: "on time beside one fault",
-				ID:      a.ID,
-				Text:    fmt.Sprintf("came %v late, %v is allowed", late, calmLateness),
-				Story:   slices.DeleteFunc(slices.Clone(events), func(e judge.Event) bool { return e.ID != a.ID }),
-			})
+		late := a.Late - time.Duration(max(0, a.Accepted-a.Due))
+		if late <= calmLateness {
+			continue
+		}
+		story := slices.DeleteFunc(slices.Clone(events), func(e judge.Event) bool { return e.ID != a.ID })
+		// After a cancel no other leader makes up for a delivery that waits in a frozen node.
+		if !slices.ContainsFunc(story, func(e judge.Event) bool { return e.Kind == judge.Cancel }) {
+			text := fmt.Sprintf("came %v late, %v is allowed", late, calmLateness)
+			r.report(judge.Violation{Promise: "on time beside one fault", ID: a.ID, Text: text, Story: story})
 		}
 	}
 }

@@ -102,6 +102,8 @@ func (w *watch) read(m *machine, line string) {
 var (
 	never       = []string{"diverged", "panicked", "bad frame"}
 	afterDamage = []string{"damage", "lost its disk", "possibly stale", "deleted or replaced", "replica failed", "failed to apply"}
+	// Other nodes than the damaged one log these. A snapshot may bring them a table whose damage nobody has found yet.
+	spreading = []string{"lost its disk", "cold store is damaged"}
 )
 
 func containsAny(text string, parts []string) bool {
@@ -116,7 +118,7 @@ func (w *watch) checkComplaint(m *machine, message, line string) {
 	case strings.Contains(field(line, "reason"), "it has started empty") && len(w.run.commands) > 0:
 		return // a split or a move has made the replica
 	case containsAny(message, afterDamage):
-		excused = w.run.unlucky.current().damaged && (m == w.run.unlucky || strings.Contains(message, "lost its disk"))
+		excused = w.run.unlucky.current().damaged && (m == w.run.unlucky || containsAny(line, spreading))
 	default:
 		return
 	}
