@@ -86,7 +86,7 @@ func drawPlan(seed uint64, only []string) (*plan, error) {
 		if err := p.drawOnly(d, only); err != nil {
 			return nil, err
 		}
-	case p.nodes > 1 && d.chance(0.15):
+	case p.nodes > 1 && d.chance(0.2):
 		p.drawCalm(d)
 	default:
 		p.drawStorm(d)
@@ -174,7 +174,7 @@ func (p *plan) drawCalm(d dice) {
 		f = &faults[d.IntN(len(faults))]
 	}
 	for at := d.between(time.Second, recovery); at < p.length; {
-		lasts := min(d.between(time.Second, 6*time.Second), p.length-at)
+		lasts := min(d.between(2*time.Second, 7*time.Second), p.length-at)
 		p.strikes = append(p.strikes, strike{fault: f, at: at, lasts: lasts})
 		at += lasts + recovery
 	}

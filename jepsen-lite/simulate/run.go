@@ -180,6 +180,8 @@ func (r *run) strike(ctx context.Context, s strike, d dice) {
 	switch leaders := r.watch.leaders(); {
 	case s.fault.damages:
 		a.victim = r.unlucky
+	case r.calm && d.chance(0.8): // only a fault of a shard's leader can make timers late
+		a.victim = leaders[0]
 	case d.chance(0.7) && len(leaders) > 0:
 		a.victim = oneOf(d, leaders...)
 	}

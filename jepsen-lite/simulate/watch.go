@@ -165,7 +165,7 @@ func (w *watch) noteLeadership(m *machine, message, line string) {
 	}
 }
 
-// leaders are the machines that have last begun to lead each group.
+// leaders are the machines that have last begun to lead each group, those of the shards first.
 func (w *watch) leaders() (leaders []*machine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
