@@ -203,6 +203,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/bubble":    {"client", "node", "jepsen-lite/local", "jepsen-lite/memnet", "jepsen-lite/simdisk"},
 	"jepsen-lite/simulate": {
 		"client", "node", "jepsen-lite/bubble", "jepsen-lite/judge", "jepsen-lite/simdisk", "jepsen-lite/workload",
+		"shard/disk",
 	},
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/simdisk":      {"shard/disk"},

@@ -2,12 +2,14 @@ package simulate
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/simdisk"
+	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // diskSize is that of a disk which no fault has filled.
@@ -65,14 +67,14 @@ func hangDisk(a *attack) {
 
 // fillDisk leaves little space, so that the node must refuse new timers, or none, so that its writes fail.
 func fillDisk(a *attack) {
-	var disk *simdisk.Disk
-	a.victim.change(func(s *state) { disk, s.mayExit = a.victim.Disk, true })
-	free, size := disk.Space()
+	var filled *simdisk.Disk
+	a.victim.change(func(s *state) { filled, s.mayExit = a.victim.Disk, true })
+	free, size := filled.Space()
 	left := oneOf(a.dice, 0, (size-free)/4)
 	a.say("fill the disk of %s, but for %d bytes", a.victim.Name, left)
-	disk.SetSize(size - free + left)
+	filled.SetSize(size - free + left)
 	a.wait()
-	disk.SetSize(diskSize)
+	filled.SetSize(diskSize)
 	a.say("make room on the disk of %s", a.victim.Name)
 }
 
@@ -114,7 +116,7 @@ func flipBit(a *attack) {
 			files = []simdisk.FileSize{oneOf(a.dice, files...)}
 		}
 		for _, file := range files {
-			bit := a.Int64N(8 * file.Size)
+			bit := a.drawBit(file)
 			if a.victim.Disk.FlipBit(file.Path, bit) == nil { // a running node may have removed the file
 				a.say("flip a bit in byte %d of %s on %s", bit/8, file.Path, a.victim.Name)
 			}
@@ -129,6 +131,20 @@ func flipBit(a *attack) {
 	}
 	a.damage(flip)
 }
+
+// drawBit mostly changes a number in a JSON file, because a parser finds nearly all other damage by itself.
+func (a *attack) drawBit(file simdisk.FileSize) int64 {
+	if path.Ext(file.Path) == ".json" && a.chance(0.8) {
+		text, _ := disk.ReadFile(a.victim.Disk.Clone().Mount(), file.Path) // else it has no number
+		if numbers := jsonNumber.FindAllIndex(text, -1); len(numbers) > 0 {
+			lastDigit := oneOf(a.dice, numbers...)[1] - 1
+			return int64(8*lastDigit + a.IntN(3))
+		}
+	}
+	return a.Int64N(8 * file.Size)
+}
+
+var jsonNumber = regexp.MustCompile(`": ?\d+`)
 
 func emptyDisk(a *attack) {
 	a.damage(func() {
