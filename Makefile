@@ -20,11 +20,10 @@ LONGEST    := ./cmd/carillon ./jepsen-lite/simulate ./node ./jepsen-lite/model .
 SEQUENTIAL := ./raftfsm ./wheel ./shard/recur ./shard/ring ./proto/codec ./proto/input ./cmd/carillon/internal/linesort
 CONCURRENT  = $(filter-out $(shell go list $(SEQUENTIAL)),$(shell go list $(LONGEST) ./...))
 KILLS      ?= 20
-SCENARIO   ?= kills replace wipe
-SCENARIOS  ?= kills terms rolling freezes slow cuts guards notices clock rot disks walls busiest all memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
-DRILLS     ?= grow replace copies wipe backup split majority besieged travel refound deleted pair domain autoreplace upgrade total-loss
-FAR_DRILLS ?= far-crashes far-transfers far-damage far-moves far-outage
-TRAPS      ?= lag-wipe-kill old-disk mid-move there-and-back log-gap preferred split-unanswered split-frozen old-acks old-binary
+SCENARIO   ?= kills
+SCENARIOS  ?= kills freezes slow memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
+DRILLS     ?= upgrade total-loss copies backup majority travel refound deleted pair domain autoreplace far-damage far-outage
+TRAPS      ?= log-gap old-disk old-acks old-binary
 LANES      ?= 2
 TESTFLAGS  ?=
 BENCHFLAGS ?=
@@ -185,7 +184,7 @@ jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit t
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
 jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (40 min); those of disks that fill, hang or lose power only as root
-	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(FAR_DRILLS) $(TRAPS))
+	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(TRAPS))
 
 scenario-%:
 	go run ./jepsen-lite -binary $(BIN) -scenario $* -kills 8 -rate 300

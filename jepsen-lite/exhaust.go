@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
@@ -75,7 +76,7 @@ func (r *run) exhaustMemory(ctx context.Context) error {
 				nodes[0].Kill()
 				return errors.Join(nodes[0].Start(), nodes[0].WaitReady(ctx))
 			}},
-			step{"rebuild", func(ctx context.Context) error { return lostDisk.strike(r.nemesis, ctx, nodes[1]) }},
+			step{"rebuild", func(ctx context.Context) error { return r.loseDisk(ctx, nodes[1]) }},
 		)
 		stop()
 		if err == nil {
@@ -184,4 +185,14 @@ func (r *run) awaitSmallDisks(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// loseDisk kills a node, starts it with an empty data directory, and waits until all replicas are in sync.
+func (r *run) loseDisk(ctx context.Context, p *local.Node) error {
+	o := &operator{run: r, ctx: ctx}
+	o.kill(p)
+	o.do(func() error { return os.RemoveAll(p.Dir) })
+	o.do(func() error { return r.nemesis.restart(ctx, p) })
+	o.until("all replicas are in sync", func(s client.ClusterStatus) bool { return s.Copies > 0 && s.CopiesWhole == s.Copies })
+	return o.err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -23,7 +22,11 @@ const (
 	scrubEvery = 5 * time.Second
 	// stockSize is how many timers the drills far-* keep on disk throughout.
 	stockSize = 20_000
+	year      = 365 * 24 * time.Hour
 )
+
+// stepLine is in the line with which a node logs a step.
+func stepLine(step string) string { return " step=" + step }
 
 // isFarDrill says that the scenario aims at far timers.
 func (r *run) isFarDrill() bool { return strings.HasPrefix(r.Scenario, "far-") }
@@ -63,7 +66,7 @@ func awaitTierUse(ctx context.Context, binary string, nodes []*local.Node) error
 // judgeReplicas fails a run in which a replica had to be healed although the scenario has not damaged it.
 func (r *run) judgeReplicas(report *judge.Report) {
 	unexpected := []*regexp.Regexp{local.Diverged}
-	if r.Scenario != "rot" && r.Scenario != "far-damage" && r.Scenario != "far-transfers" {
+	if r.Scenario != "far-damage" {
 		unexpected = append(unexpected, local.Damaged)
 	}
 	if err := r.cluster.FindLogged(unexpected...); err != nil {
@@ -194,33 +197,4 @@ func (s *stock) check(ctx context.Context, cl *client.Client) error {
 		return fmt.Errorf("the list has %d timers of the stock, but %d are left", listed, s.left)
 	}
 	return nil
-}
-
-// leaderOrFollower returns the node that leads the first shard, or another.
-func (o *operator) leaderOrFollower(leader bool) (p *local.Node, role string) {
-	nodes := o.shard("the shard has a leader", func(client.Shard) bool { return true })
-	if leader {
-		return nodes[0], "leader"
-	}
-	return nodes[1+o.nemesis.Random.IntN(len(nodes)-1)], "follower"
-}
-
-// restartAll starts the nodes that are down, and waits until all replicas are in sync.
-func (o *operator) restartAll() {
-	o.do(o.cluster.Start)
-	o.do(func() error { return o.cluster.WaitReady(o.ctx) })
-	o.awaitInSync()
-}
-
-// moveFar: a node loses its disk, and then the shards are doubled, while most timers are on disk.
-func moveFar(o *operator) {
-	o.outrunLog()
-	p := o.cluster.Nodes[o.round%3]
-	o.kill(p)
-	o.do(func() error { return os.RemoveAll(p.Dir) })
-	o.when(stepLine("receive-file"), func() { o.do(p.Start) })
-	o.strike()
-	o.restartAll()
-	o.awaitOnDisk()
-	o.doubleShards()
 }

@@ -173,19 +173,8 @@ func (t table) flip() error {
 	return err
 }
 
-func (t table) remove() error { return removeAll(t.links()) }
-
-// removeCheckpoints deletes the timers on disk from all snapshots of a node that is down.
-func removeCheckpoints(p *local.Node) error {
-	paths := findFiles(p, checkpointTables)
-	if len(paths) == 0 {
-		return fmt.Errorf("%s has no file %s", p.Name, checkpointTables)
-	}
-	return removeAll(paths)
-}
-
-func removeAll(paths []string) (err error) {
-	for _, path := range paths {
+func (t table) remove() (err error) {
+	for _, path := range t.links() {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
 	return err

@@ -2,8 +2,8 @@
 // it. It exits with 1 if a promise was broken, and prints the story of each timer that shows it.
 // docs/internals/fault-testing.md describes the scenarios and the checks.
 //
-// The faults are in nemesis.go, the drills in life.go and the traps in traps.go. The files far*.go aim at timers on disk,
-// and power.go cuts the power.
+// The faults are in nemesis.go, the drills in life.go, their steps in operator.go, and the traps in traps.go. The files
+// far*.go aim at timers on disk, and power.go cuts the power.
 // Package workload has the load, package judge checks what the clients saw, and package local runs the servers.
 //
 // Each call of the load has a goroutine, at most 4,096 at once.
@@ -23,16 +23,13 @@ import (
 func main() {
 	var o Options
 	flag.StringVar(&o.Binary, "binary", "bin/carillon", "the `carillon` to run")
-	flag.StringVar(&o.Clocked, "clocked", "",
-		"the `program` of jepsen-lite/clocked, for clock, far-crashes and far-transfers; built if empty")
 	flag.StringVar(&o.Older, "older", "bin/carillon-first", "the `carillon` of an earlier feature level, for the scenario old-binary")
 	flag.StringVar(&o.Previous, "previous", "bin/carillon-previous", "the `carillon` of the last release, for the scenario upgrade")
 	flag.BoolVar(&o.Mix, "mix", true, "touches, keys, applies, calendars and bulk jobs beside the workload")
 	flag.StringVar(&o.Scenario, "scenario", "kills", "one of those in docs/internals/fault-testing.md: "+scenarios())
 	flag.IntVar(&o.Rounds, "rounds", 3, "how often a drill is done")
-	flag.IntVar(&o.Kills, "kills", 20, "how often a leader is hit (all scenarios but busiest and all)")
+	flag.IntVar(&o.Kills, "kills", 20, "how often a leader is hit")
 	flag.IntVar(&o.Rate, "rate", 200, "timers a second")
-	flag.IntVar(&o.Timers, "timers", 10_000, "timers in all (scenarios busiest and all)")
 	flag.IntVar(&o.Shards, "shards", 16, "shards of the cluster")
 	flag.IntVar(&o.MemoryMiB, "memory", 512, "the `MiB` of each node in the scenario memory")
 	flag.StringVar(&o.Out, "out", "", "where the logs and the history go (a temporary directory if empty, removed when green)")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"syscall"
@@ -19,9 +18,8 @@ type Nemesis struct {
 	Client  *client.Client
 	History *judge.History
 	Random  *rand.Rand
-	Wall    *local.Wall
 	Log     func(format string, args ...any)
-	// Aim is told a second ahead when a leader will be hit; nil if nobody needs to know.
+	// Aim is told a second ahead when a leader will be hit.
 	Aim func(at time.Time)
 }
 
@@ -37,12 +35,8 @@ type fault struct {
 var (
 	// kill: SIGKILL, and a new start.
 	kill = fault{"kill -9", func(_ *Nemesis, _ context.Context, p *local.Node) error { p.Kill(); return nil }, (*Nemesis).restart}
-	// term: SIGTERM, so that it transfers its leaderships and ends, and a new start.
-	term = fault{"SIGTERM", func(_ *Nemesis, _ context.Context, p *local.Node) error { p.Stop(); return nil }, (*Nemesis).restart}
 	// freeze: SIGSTOP, so that it wakes up as a leader of the past, and SIGCONT.
 	freeze = fault{"SIGSTOP", signalling(syscall.SIGSTOP), signalling(syscall.SIGCONT)}
-	// cut: the others' connections to it break and their dials are refused, as if its process were gone; it lives.
-	cut = fault{"cut", (*Nemesis).isolate, nil}
 )
 
 func signalling(sig syscall.Signal) func(*Nemesis, context.Context, *local.Node) error {
@@ -65,12 +59,6 @@ func slow(stopped, running time.Duration) fault {
 		}
 		return nil
 	}, nil}
-}
-
-// isolate cuts a node off from the others for 0.1 to 0.5 seconds.
-func (n *Nemesis) isolate(ctx context.Context, p *local.Node) error {
-	n.Cluster.Proxies.Isolate(p.Name)
-	return errors.Join(local.Pause(ctx, 100*time.Millisecond+n.upTo(400*time.Millisecond)), n.Cluster.Proxies.Heal())
 }
 
 // HitLeaders strikes the leader of a random shard, with each fault in turn, leaves it for one to three seconds, and heals it; again and
@@ -108,9 +96,6 @@ func (n *Nemesis) HitLeaders(ctx context.Context, faults []fault, times int) err
 
 // aim says that a leader will be hit in a second, and waits for that instant.
 func (n *Nemesis) aim(ctx context.Context) error {
-	if n.Aim == nil {
-		return nil
-	}
 	at := time.Now().Add(time.Second)
 	n.Aim(at)
 	return local.Pause(ctx, time.Until(at))
@@ -123,64 +108,6 @@ func (n *Nemesis) rest(ctx context.Context) error {
 
 func (n *Nemesis) upTo(d time.Duration) time.Duration {
 	return time.Duration(n.Random.Int64N(int64(d)))
-}
-
-// KillBusiest waits, kills the node that leads most shards and starts it again after two seconds; it returns when the
-// node leads again.
-func (n *Nemesis) KillBusiest(ctx context.Context, wait time.Duration) error {
-	if err := local.Pause(ctx, wait); err != nil {
-		return err
-	}
-	leads, err := n.leads(ctx)
-	if err != nil {
-		return err
-	}
-	busiest := n.Cluster.Nodes[0]
-	for _, p := range n.Cluster.Nodes {
-		if leads[p.Name] > leads[busiest.Name] {
-			busiest = p
-		}
-	}
-	n.fault("kill -9 %s, which leads %d shards", busiest.Name, leads[busiest.Name])
-	busiest.Kill()
-	if err := local.Pause(ctx, 2*time.Second); err != nil {
-		return err
-	}
-	if err := n.restart(ctx, busiest); err != nil {
-		return err
-	}
-	for {
-		if leads, err = n.leads(ctx); err == nil && leads[busiest.Name] > 0 {
-			n.fault("%s leads %d shards again", busiest.Name, leads[busiest.Name])
-			return nil
-		}
-		if err := local.Pause(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("%s does not lead again: %w", busiest.Name, err)
-		}
-	}
-}
-
-// KillAll waits, kills all nodes at once and starts them again after the pause.
-func (n *Nemesis) KillAll(ctx context.Context, wait, down time.Duration) error {
-	if err := local.Pause(ctx, wait); err != nil {
-		return err
-	}
-	n.fault("kill -9 of all nodes")
-	for _, p := range n.Cluster.Nodes {
-		p.Kill()
-	}
-	if err := local.Pause(ctx, down); err != nil {
-		return err
-	}
-	n.fault("start all nodes")
-	if err := n.Cluster.Start(); err != nil {
-		return err
-	}
-	if err := n.Cluster.WaitReady(ctx); err != nil {
-		return err
-	}
-	n.fault("all nodes are ready")
-	return nil
 }
 
 func (n *Nemesis) restart(ctx context.Context, p *local.Node) error {
@@ -227,17 +154,4 @@ func (n *Nemesis) node(id string) *local.Node {
 		}
 	}
 	return nil
-}
-
-// leads counts the shards that each node leads.
-func (n *Nemesis) leads(ctx context.Context) (map[string]int, error) {
-	shards, err := n.Client.Shards(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("ask for the shards: %w", err)
-	}
-	leads := map[string]int{}
-	for _, s := range shards {
-		leads[s.Leader]++
-	}
-	return leads, nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
-// This file has the faults that leave a node's process alone and hit what is around it: the way of its clients, and its disk.
+// This file has the faults that leave a node's process alone and hit its disk.
 
 const (
 	// outsideFor is how long such a fault lasts at least, outsideLate how late it may make a timer.
@@ -25,15 +25,6 @@ const (
 	diskSize  = "900M"
 	leftBytes = 200 << 20
 )
-
-// walled cuts the clients off from a node.
-func walled(name string, cut func(*local.Wall, string)) fault {
-	return fault{name, func(n *Nemesis, ctx context.Context, p *local.Node) error {
-		cut(n.Wall, p.Client)
-		defer n.Wall.Lift()
-		return local.Pause(ctx, outsideFor)
-	}, nil}
-}
 
 // hungDisk lets no write of a node end.
 var hungDisk = fault{"freeze the disk of", func(_ *Nemesis, ctx context.Context, p *local.Node) error {
@@ -118,7 +109,7 @@ func command(words ...string) error {
 
 // judgeLateness fails a run of these faults in which timers that were accepted have waited for the end of one.
 func (r *run) judgeLateness(report *judge.Report) {
-	if r.Scenario != "walls" && r.Scenario != "besieged" && r.Scenario != "full" && r.Scenario != "hangs" {
+	if r.Scenario != "full" && r.Scenario != "hangs" {
 		return
 	}
 	for _, a := range report.Arrivals {

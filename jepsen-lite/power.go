@@ -215,3 +215,35 @@ func matches(pattern string) []string {
 	paths, _ := filepath.Glob(pattern) // the patterns are sound
 	return paths
 }
+
+// outrunLog writes until the log of one shard does not reach back to what it has now, so that a replica which has stayed there
+// needs a snapshot. A log keeps 32 MiB anyway, and as much again for a replica that lags.
+func (o *operator) outrunLog() {
+	const largeCalls = 300
+	const smallCalls = 200 // the log is cut at a snapshot, of which a drill takes one in 100 entries
+	o.aside(o.cluster, func(cl *client.Client) error {
+		payloadBytes := fillerBytes
+		for call := range largeCalls + smallCalls {
+			if call == largeCalls {
+				payloadBytes = 0
+			}
+			if err := writeFiller(o.ctx, cl, payloadBytes); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// fillerBytes is the payload of a timer that is to fill a log.
+const fillerBytes = 64 << 10
+
+// writeFiller replaces the same four timers of one shard, so that its log grows and its state does not.
+func writeFiller(ctx context.Context, cl *client.Client, payloadBytes int) error {
+	timers, payload := make([]client.Timer, 4), make([]byte, payloadBytes)
+	for i := range timers {
+		timers[i] = client.Timer{ID: fmt.Sprint("{filler}/", i), Queue: "nobody", IfExists: client.Replace, Payload: payload}
+	}
+	_, err := cl.ScheduleBatch(ctx, timers)
+	return err
+}

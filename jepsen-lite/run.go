@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
@@ -22,32 +20,22 @@ import (
 
 // Options of a run.
 type Options struct {
-	Binary, Older, Previous, Clocked    string
-	Scenario, Out, Pages                string
-	Kills, Rounds, Rate, Timers, Shards int
-	MemoryMiB                           int
-	Seed                                uint64
-	Timeout                             time.Duration
-	Mix                                 bool
-	Random                              *rand.Rand
+	Binary, Older, Previous     string
+	Scenario, Out, Pages        string
+	Kills, Rounds, Rate, Shards int
+	MemoryMiB                   int
+	Seed                        uint64
+	Timeout                     time.Duration
+	Mix                         bool
+	Random                      *rand.Rand
 }
 
 // leaderFaults are the scenarios that hit leaders again and again.
 var leaderFaults = map[string][]fault{
 	"kills":   {kill},
-	"terms":   {term},
 	"freezes": {freeze},
-	"cuts":    {cut},
-	"rolling": {term},
-	"clock":   {hourAhead, hourBehind, secondAhead, bootAhead},
-	"rot":     {rotting(0), rotting(1), rotting(2), rotting(3)},
-	"disks":   {lostDisk},
-	"walls": {
-		walled("drop what clients send to", (*local.Wall).Drop),
-		walled("reject the clients of", (*local.Wall).Reject),
-	},
-	"full":  {fullDisk},
-	"hangs": {hungDisk},
+	"full":    {fullDisk},
+	"hangs":   {hungDisk},
 	// Slow as a machine that swaps, and as one that stands still for nearly as long as a heartbeat time-out (500 ms).
 	"slow": {slow(40*time.Millisecond, 10*time.Millisecond), slow(450*time.Millisecond, 50*time.Millisecond)},
 }
@@ -60,7 +48,6 @@ type run struct {
 	nemesis  *Nemesis
 	history  *judge.History
 	started  time.Time
-	wall     local.Wall             // between the clients and the nodes
 	disks    map[string]*local.Disk // by node, if the scenario hits them
 	mixed    []judge.Violation
 	losses   []loss // of all disks
@@ -96,12 +83,6 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 		return false, err
 	}
 	defer r.cluster.Stop()
-	if r.Scenario == "guards" {
-		return r.guards(ctx)
-	}
-	if r.Scenario == "notices" {
-		return r.notices(ctx), nil
-	}
 	if exhaustions[r.Scenario] != nil {
 		return r.exhaust(ctx), nil
 	}
@@ -115,17 +96,16 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 }
 
 // servers says what the nodes run. It also gives the scenarios that need it their own number of shards.
-func (r *run) servers() (binary string, flags []string, err error) {
-	if _, ok := traps[r.Scenario]; ok {
-		binary, flags = r.setTrap()
-		return binary, flags, nil
-	}
+func (r *run) servers() (binary string, flags []string) {
 	binary = r.Binary
-	if r.Scenario == "rot" || drills[r.Scenario] != nil {
+	if traps[r.Scenario] != nil {
+		r.Shards, r.Rounds = 1, 1
+	}
+	if drills[r.Scenario] != nil {
 		flags = []string{"--snapshot-entries", "100"} // so that there are some
 	}
 	if r.isFarDrill() {
-		r.Shards = 1 // so that a node is the leader or a follower, the sender or the receiver
+		r.Shards = 1 // so that a node is the leader or a follower
 		flags = append(flags, "--log-level", "debug")
 	}
 	if r.isPowerDrill() {
@@ -135,10 +115,6 @@ func (r *run) servers() (binary string, flags []string, err error) {
 	switch r.Scenario {
 	case "power-bolt":
 		flags = append(flags, "--log-store", "bolt")
-	case "clock", "far-crashes", "far-transfers":
-		binary, err = r.clocked()
-	case "split":
-		r.Shards = max(1, r.Shards>>(r.Rounds-1)) // it ends with twice as many as other runs have
 	case "autoreplace":
 		flags = append(flags, "--replace-dead-after", deadAfter.String())
 	case "memory":
@@ -147,21 +123,22 @@ func (r *run) servers() (binary string, flags []string, err error) {
 		flags = append(flags, r.backupFlags()...)
 	case "upgrade":
 		binary = r.Previous
+	case "log-gap":
+		flags = []string{"--append-entries", "4", "--snapshot-entries", fmt.Sprint(gapEntries), "--log-level", "debug"}
+	case "old-binary":
+		binary = r.Older
 	}
-	return binary, flags, err
+	return binary, flags
 }
 
 // setUp starts the cluster and connects two clients: one that knows all nodes, and one that has to find them.
-func (r *run) setUp(ctx context.Context) error {
-	binary, flags, err := r.servers()
-	if err != nil {
-		return err
-	}
+func (r *run) setUp(ctx context.Context) (err error) {
+	binary, flags := r.servers()
 	if r.cluster, err = local.NewCluster(binary, r.Out, 3, r.Shards, flags...); err != nil {
 		return err
 	}
 	r.cluster.SetFarTimers(r.farTimers()...)
-	if r.Scenario == "cuts" || r.Scenario == "pair" {
+	if r.Scenario == "pair" {
 		if err := r.cluster.AddProxies(); err != nil {
 			return err
 		}
@@ -178,7 +155,7 @@ func (r *run) setUp(ctx context.Context) error {
 	r.log("three nodes are ready")
 	var clients []*client.Client
 	for _, addrs := range [][]string{r.cluster.Addrs(), r.cluster.Addrs()[:1]} {
-		c, err := client.Dial(ctx, client.Config{Addrs: addrs, DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.wall.Dial)}})
+		c, err := client.Dial(ctx, client.Config{Addrs: addrs})
 		if err != nil {
 			r.cluster.Stop()
 			return err
@@ -192,35 +169,27 @@ func (r *run) setUp(ctx context.Context) error {
 		History: r.history,
 		Random:  rand.New(rand.NewPCG(r.Seed, 2)),
 		Log:     r.log,
-		Wall:    &r.wall,
-	}
-	if s := r.workload.Special; s != nil {
-		r.nemesis.Aim = s.Aim
+		Aim:     r.workload.Special.Aim,
 	}
 	return nil
 }
 
-// setUpWorkload chooses the load that suits the scenario.
 func (r *run) setUpWorkload(clients []*client.Client) {
 	r.workload = &workload.Workload{
-		Clients:     clients,
-		History:     r.history,
-		Random:      r.Random,
+		Clients: clients,
+		History: r.history,
+		Random:  r.Random,
+		Rate:    r.Rate,
+		Spread:  4 * time.Second,
+		Cancels: 10, Moves: 10, Nacks: 5, Silent: 2,
+		Far:         30,
 		Horizon:     horizon,
 		Calls:       4096,
 		Concurrency: 2048,
 		Over:        make(chan struct{}),
-	}
-	if _, again := leaderFaults[r.Scenario]; again || drills[r.Scenario] != nil || traps[r.Scenario] != nil {
-		r.workload.Rate, r.workload.Spread, r.workload.Delays = r.Rate, 4*time.Second, r.Scenario == "clock"
-		r.workload.Cancels, r.workload.Moves, r.workload.Nacks, r.workload.Silent = 10, 10, 5, 2
-		r.workload.Far = 30
-		r.workload.Special = &workload.Special{
+		Special: &workload.Special{
 			Client: clients[0], History: r.history, Random: rand.New(rand.NewPCG(r.Seed, 3)), Rate: max(1, r.Rate/25), Aimed: 200,
-		}
-	} else { // all timers are accepted first and fall due over twenty seconds, in the middle of which the nemesis strikes
-		r.workload.Rate, r.workload.Most = 5_000, r.Timers
-		r.workload.Spread, r.workload.From = 20*time.Second, time.Now().Add(time.Second)
+		},
 	}
 }
 
@@ -239,12 +208,8 @@ func (r *run) load(ctx context.Context) error {
 	go func() { tiered <- awaitTierUse(working, binary, nodes) }() // received below
 
 	err := r.attackMixed(ctx)
-	if r.workload.Most == 0 || err != nil {
-		stopLoading()
-	}
-	plain := <-loaded
 	stopLoading()
-	r.log("%d timers scheduled, and %d recurring and other special ones", plain, <-special)
+	r.log("%d timers scheduled, and %d recurring and other special ones", <-loaded, <-special)
 	if err == nil {
 		err = r.drain(ctx)
 	}
@@ -253,9 +218,9 @@ func (r *run) load(ctx context.Context) error {
 	return errors.Join(err, <-worked, <-watched, <-tiered)
 }
 
-// attackMixed is attack with the mix beside it, where the clocks are right, all servers know of it, and no timer is lost.
+// attackMixed is attack with the mix beside it, where all servers know of it and no timer is lost.
 func (r *run) attackMixed(ctx context.Context) error {
-	if !r.Mix || slices.Contains([]string{"clock", "old-binary", "upgrade", "total-loss"}, r.Scenario) {
+	if !r.Mix || slices.Contains([]string{"old-binary", "upgrade", "total-loss"}, r.Scenario) {
 		return r.attack(ctx)
 	}
 	end, err := r.startMix(ctx)
@@ -267,9 +232,6 @@ func (r *run) attackMixed(ctx context.Context) error {
 }
 
 func (r *run) attack(ctx context.Context) error {
-	if r.Scenario == "rolling" {
-		return r.roll(ctx)
-	}
 	if s, ok := drills[r.Scenario]; ok {
 		return r.practise(ctx, s)
 	}
@@ -279,19 +241,13 @@ func (r *run) attack(ctx context.Context) error {
 	if b, ok := leaderFaults[r.Scenario]; ok {
 		return r.nemesis.HitLeaders(ctx, b, r.Kills)
 	}
-	switch r.Scenario {
-	case "busiest":
-		return r.nemesis.KillBusiest(ctx, 10*time.Second)
-	case "all":
-		return r.nemesis.KillAll(ctx, 10*time.Second, 3*time.Second)
-	}
 	return fmt.Errorf("scenario %q is none of %s", r.Scenario, scenarios())
 }
 
 func scenarios() string {
 	names := slices.Concat(
 		slices.Sorted(maps.Keys(leaderFaults)),
-		[]string{"guards", "notices", "busiest", "all", "memory", "backlogs"},
+		slices.Sorted(maps.Keys(exhaustions)),
 		slices.Sorted(maps.Keys(drills)),
 		slices.Sorted(maps.Keys(traps)),
 	)

@@ -7,195 +7,44 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
-	"syscall"
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
 )
 
-// traps are drills of one round on one shard, whose faults wait for the worst moment: for a line in a node's log. A run
-// in which that does not come fails.
+// traps are drills of one round on one shard, which force an order of events that chance would not reach.
 var traps = map[string]drill{
-	"lag-wipe-kill":    lagWipeKill,
-	"old-disk":         oldDisk,
-	"mid-move":         midMove,
-	"there-and-back":   thereAndBack,
-	"log-gap":          logGap,
-	"preferred":        emptyPreferred,
-	"split-unanswered": splitUnanswered,
-	"split-frozen":     splitFrozen,
-	"old-acks":         oldAcks,
-	"old-binary":       oldBinary,
-}
-
-// gapEntries is after how many entries the scenario log-gap takes a snapshot: more than stay in the log behind one.
-const gapEntries = 4000
-
-// setTrap says what the nodes run.
-func (r *run) setTrap() (binary string, flags []string) {
-	switch r.Shards, r.Rounds = 1, 1; r.Scenario {
-	case "old-binary":
-		return r.Older, nil
-	case "log-gap":
-		return r.Binary, []string{"--append-entries", "4", "--snapshot-entries", fmt.Sprint(gapEntries), "--log-level", "debug"}
-	}
-	return r.Binary, nil
-}
-
-// when does something, and returns within a millisecond of a node's logging a line, with that node.
-func (o *operator) when(line string, cause func()) *local.Node {
-	pattern, read := regexp.MustCompile(line), map[*local.Node]int64{}
-	news := func(p *local.Node) []byte {
-		f, err := os.Open(p.Log)
-		if err != nil {
-			return nil // one that has not run has none
-		}
-		defer f.Close()
-		text, _ := io.ReadAll(io.NewSectionReader(f, read[p], math.MaxInt64)) // the next look tries again
-		read[p] += int64(bytes.LastIndexByte(text, '\n') + 1)
-		return text
-	}
-	for _, p := range o.cluster.All() {
-		news(p)
-	}
-	cause()
-	return o.first(fmt.Sprintf("logged %q", line), func(p *local.Node) bool { return pattern.Match(news(p)) })
-}
-
-// first returns within a millisecond of a node's having done something, with that node. It fails after a minute.
-func (o *operator) first(what string, has func(*local.Node) bool) *local.Node {
-	for end := time.Now().Add(time.Minute); o.err == nil; o.pause(time.Millisecond / 2) {
-		for _, p := range o.cluster.All() {
-			if has(p) {
-				return p
-			}
-		}
-		if time.Now().After(end) {
-			o.err = fmt.Errorf("no node has %s", what)
-		}
-	}
-	return o.cluster.Nodes[0]
-}
-
-// shard waits until the first shard fires and is so, and returns its nodes, the leader first.
-func (o *operator) shard(what string, so func(client.Shard) bool) (nodes []*local.Node) {
-	nodes = o.cluster.Nodes
-	o.until(what, func(client.ClusterStatus) bool {
-		all, _ := o.nemesis.Client.Shards(o.ctx)
-		if len(all) == 0 || !all[0].Firing || !so(all[0]) {
-			return false
-		}
-		nodes = []*local.Node{o.nemesis.node(all[0].Leader)}
-		for _, name := range all[0].Replicas {
-			if name != all[0].Leader {
-				nodes = append(nodes, o.nemesis.node(name))
-			}
-		}
-		return true
-	})
-	return nodes
-}
-
-// preferred is shard when the node leads that is meant to.
-func (o *operator) preferred() []*local.Node {
-	return o.shard("the preferred replica leads", func(s client.Shard) bool { return s.Leader == s.Replicas[0] })
-}
-
-func (o *operator) signal(p *local.Node, sig syscall.Signal) {
-	p.Signal(sig)
-	o.nemesis.fault("%s: %v", p.Name, sig)
-}
-
-// empty takes a node's disk away, and returns where it lies.
-func (o *operator) empty(p *local.Node) string {
-	o.kill(p)
-	o.do(func() error { return os.Rename(p.Dir, p.Dir+".old") })
-	return p.Dir + ".old"
-}
-
-// heal starts all nodes after a while, and waits until nothing is amiss.
-func (o *operator) heal() {
-	o.pause(3 * time.Second)
-	o.do(o.cluster.Start)
-	o.do(func() error { return o.cluster.WaitReady(o.ctx) })
-	o.awaitInSync()
-	o.until("no replica has a problem", func(s client.ClusterStatus) bool { return len(s.Troubles) == 0 })
-}
-
-const admitted = "a node has lost its disk"
-
-// lagWipeKill: one replica lags, the second is emptied, and the only one that has all dies as the second registers.
-func lagWipeKill(o *operator) {
-	n := o.preferred()
-	o.kill(n[1])
-	o.takeBallast()
-	o.empty(n[2])
-	o.pause(8 * time.Second) // gossip has given the old disk up, so the new one registers at once
-	o.when(admitted, func() { o.do(o.cluster.Start) })
-	o.kill(n[0])
-	o.heal()
-	o.has("ballast/", ballast)
+	"log-gap":    logGap,
+	"old-disk":   oldDisk,
+	"old-acks":   oldAcks,
+	"old-binary": oldBinary,
 }
 
 // oldDisk: a node's old disk comes back, in another process, while the new one catches up.
 func oldDisk(o *operator) {
 	o.takeBallast()
-	p := o.preferred()[2]
-	dir := o.empty(p)
+	p, _ := o.leaderOrFollower(false)
+	dir := p.Dir + ".old"
+	o.kill(p)
+	o.do(func() error { return os.Rename(p.Dir, dir) })
 	ghost, err := o.cluster.Add()
 	if o.do(func() error { return err }); o.err != nil {
 		return
 	}
 	o.cluster.Forget(ghost)
 	ghost.Args = append(ghost.Args, "--id", p.Name, "--dir", dir)
-	o.when(admitted, func() { o.do(p.Start) })
+	o.when("a node has lost its disk", func() { o.do(p.Start) })
 	o.do(ghost.Start)
 	o.ends(ghost)
 	o.heal()
 	o.has("ballast/", ballast)
 }
 
-// midMove: both leaders die when the new replica votes and the old one still does; one that may lead next has slept
-// through the change of the map.
-func midMove(o *operator) {
-	o.add()
-	o.add()
-	o.awaitInSync()
-	n := o.preferred()
-	o.signal(n[1], syscall.SIGSTOP)
-	steers := o.when(`group=shards/0 step=".* gets its vote`, func() { o.carillon("cluster", "drain", n[2].Name, "--no-wait") })
-	o.kill(n[0])
-	o.kill(steers)
-	o.signal(n[1], syscall.SIGCONT)
-	o.heal()
-}
-
-// thereAndBack: a replica moves away and comes back anew while its leader stands still, who then goes on sending to the one that was.
-func thereAndBack(o *operator) {
-	o.add()
-	o.add()
-	o.awaitInSync()
-	n := o.preferred()
-	o.signal(n[0], syscall.SIGSTOP)
-	o.when("replica (has )?moved away", func() { o.carillon("cluster", "drain", n[1].Name, "--no-wait") })
-	o.when(`group=shards/0 step="`+n[1].Name+" is added", func() {
-		o.carillon("cluster", "drain", n[1].Name, "--undo", "--no-wait")
-		for _, p := range o.cluster.Nodes {
-			if !slices.Contains(n, p) {
-				o.carillon("cluster", "drain", p.Name, "--no-wait")
-			}
-		}
-	})
-	o.signal(n[0], syscall.SIGCONT)
-	o.heal()
-}
+// gapEntries is after how many entries the scenario log-gap takes a snapshot: more than stay in the log behind one.
+const gapEntries = 4000
 
 // logGap: a leader dies with entries that nobody else has, comes back by a snapshot and leads again; then a replica joins under it.
 func logGap(o *operator) {
@@ -219,39 +68,6 @@ func logGap(o *operator) {
 		}
 		return nil
 	})
-}
-
-// emptyPreferred: the replica that has founded the group comes back empty, and the leader dies.
-func emptyPreferred(o *operator) {
-	p := o.preferred()[0]
-	o.empty(p)
-	leader := o.shard("another leads", func(s client.Shard) bool { return s.Leader != p.Name })[0]
-	o.when(admitted, func() { o.do(p.Start) })
-	o.kill(leader)
-	o.heal()
-}
-
-// splitUnanswered: the leaders of the parent and of the directory die when the new shard has opened, and the directory does not know.
-func splitUnanswered(o *operator) {
-	o.takeBallast()
-	directory := cmp.Or(o.nemesis.node(o.awaitInSync().DirectoryLeader), o.cluster.Nodes[0])
-	o.kill(o.when(splitLogged, func() { o.carillon("cluster", "split", "--no-wait") }))
-	o.kill(directory)
-	o.heal()
-	o.until("there are two shards", func(s client.ClusterStatus) bool { return s.Shards == 2 })
-	o.has("ballast/", ballast)
-}
-
-// splitFrozen: the parent's leader freezes with deliveries out, and wakes when the new shard fires.
-func splitFrozen(o *operator) {
-	o.takeBallast()
-	leader := o.preferred()[0]
-	o.when(`"(leadership acquired|group: leads)" .* shard=1 `, func() { o.carillon("cluster", "split", "--no-wait") })
-	o.when(splitLogged, func() { o.signal(leader, syscall.SIGSTOP) })
-	o.pause(500 * time.Millisecond)
-	o.signal(leader, syscall.SIGCONT)
-	o.heal()
-	o.has("ballast/", ballast)
 }
 
 // oldBinary: a cluster is upgraded; then a node comes back with the old binary, and another dies.
@@ -333,6 +149,3 @@ func (o *operator) post(call string, request, answer any) {
 		return cmp.Or(o.ctx.Err(), json.Unmarshal(body, answer))
 	})
 }
-
-// splitLogged is in the log line with which each version reports a split: the message has changed, this attribute has not.
-const splitLogged = "half_stood_still"

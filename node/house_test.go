@@ -208,7 +208,7 @@ var mayImport = map[string][]string{
 	"jepsen-lite/memnet":       {},
 	"jepsen-lite/simdisk":      {"shard/disk"},
 	"jepsen-lite/model":        {"client", "node", "jepsen-lite/bubble", "jepsen-lite/local", "proto/carillon/v1"},
-	"jepsen-lite/clocked":      {"node", "proto/input"},
+	"jepsen-lite/clocked":      {"node"},
 	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},
 	"deploy":                   {"client"},

@@ -1,12 +1,8 @@
-// Command clocked is `carillon server` with two switches that must not be in the product. Both are files beside the data
-// directory, and may change while it runs:
-//
-//   - DIR.clock has a duration by which the wall clock is off.
-//   - DIR.kill has the text of a step in the log, such as " step=spill-written". The process kills itself there.
+// Command clocked is `carillon server` with a switch that must not be in the product: the file DIR.clock, beside the
+// data directory, has a duration by which the wall clock is off. It may change while the server runs.
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -20,7 +16,6 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node"
-	"github.com/carillon-timers/carillon/proto/input"
 )
 
 // readEvery is how often the file is read.
@@ -38,29 +33,15 @@ func main() {
 	join := f.String("join", "", "")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "")
 	f.IntVar(&c.Shards, "shards", 0, "")
-	f.IntVar(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "")
-	f.Func("far-timer-memory", "", func(text string) error {
-		if text == "off" {
-			c.FarTimerMemory = node.FarTimerMemoryOff
-			return nil
-		}
-		size, err := input.Amount(text)
-		c.FarTimerMemory = cmp.Or(size, node.FarTimerMemoryNone)
-		return err
-	})
-	f.DurationVar(&c.FarHorizon, "far-horizon", c.FarHorizon, "")
-	f.DurationVar(&c.ScrubEvery, "scrub-every", c.ScrubEvery, "")
-	var level slog.Level
-	f.TextVar(&level, "log-level", slog.LevelInfo, "")
 	_ = f.Parse(os.Args[min(2, len(os.Args)):]) // it exits with an error
 	c.Join = strings.Split(*join, ",")
-	if err := run(c, level); err != nil {
+	if err := run(c); err != nil {
 		fmt.Fprintln(os.Stderr, "clocked:", err)
 		os.Exit(1)
 	}
 }
 
-func run(c node.Config, level slog.Level) error {
+func run(c node.Config) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var off atomic.Int64
@@ -81,7 +62,7 @@ func run(c node.Config, level slog.Level) error {
 	}
 	n, err := node.New(c, node.Deps{
 		Now:    func() time.Time { return time.Now().Round(0).Add(time.Duration(off.Load())) },
-		Logger: slog.New(slog.NewTextHandler(deadlyLog{file: c.Dir + ".kill"}, &slog.HandlerOptions{Level: level})),
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		return err

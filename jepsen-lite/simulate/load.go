@@ -88,10 +88,7 @@ func (r *run) startStories(ctx, calling, working context.Context) {
 	if r.has(guardsLoad) {
 		clients := []*client.Client{r.dial(ctx, "guards", addrs)}
 		guards := &workload.Guards{Clients: clients, Seed: r.seed, Timers: 1, Callers: 3, Rest: 500 * time.Millisecond}
-		r.callers.Go(func() {
-			_, violations := guards.Run(calling)
-			r.report(violations...)
-		})
+		r.callers.Go(func() { r.report(guards.Run(calling)...) })
 	}
 	if r.has(mixLoad) {
 		mix := &workload.Mix{

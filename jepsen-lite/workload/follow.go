@@ -18,7 +18,7 @@ const followPatience = 30 * time.Second
 func (w *Workload) Follow(ctx context.Context, name string, rest time.Duration, fired func()) {
 	for i := 0; ctx.Err() == nil; i++ {
 		p := plan{
-			id:     fmt.Sprintf("%s%s-%04d", w.Prefix, name, i),
+			id:     fmt.Sprintf("%s-%04d", name, i),
 			client: w.Clients[i%len(w.Clients)],
 			due:    time.Now().Add(rest / 2).Truncate(time.Millisecond),
 		}

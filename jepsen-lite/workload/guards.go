@@ -42,8 +42,8 @@ type Guards struct {
 	seen    map[string]Change // guarded by mu: the last change of each timer that a caller saw
 }
 
-// Run changes timers until ctx ends, and waits for the calls under way. It returns all changes and their violations.
-func (g *Guards) Run(ctx context.Context) (changes []Change, violations []judge.Violation) {
+// Run changes timers until ctx ends, and waits for the calls under way. It returns the violations.
+func (g *Guards) Run(ctx context.Context) (violations []judge.Violation) {
 	g.changes, g.seen = nil, map[string]Change{}
 	var callers sync.WaitGroup
 	for i := range g.Timers * g.Callers {
@@ -59,7 +59,7 @@ func (g *Guards) Run(ctx context.Context) (changes []Change, violations []judge.
 	for _, text := range judgeChanges(g.changes) {
 		violations = append(violations, judge.Violation{Promise: "P5 one timer, one state", Text: text})
 	}
-	return g.changes, violations
+	return violations
 }
 
 // turn makes a change that is guarded by what was seen last, or replaces the timer twice in one batch.

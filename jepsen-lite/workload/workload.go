@@ -20,12 +20,9 @@ type Workload struct {
 	Clients []*client.Client
 	History *judge.History
 	Random  *rand.Rand
-	// Prefix begins the ID of each timer.
-	Prefix string
-	// Rate is timers a second; each falls due within Spread after From, or after its schedule if From is zero.
+	// Rate is timers a second; each falls due within Spread after its schedule.
 	Rate   int
 	Spread time.Duration
-	From   time.Time
 	// Of a hundred timers, so many are cancelled, moved, and, at their first delivery, nacked or not answered at all.
 	Cancels, Moves, Nacks, Silent int
 	// Far is how many of a hundred timers are due well beyond the horizon. They are read, cancelled and moved while they
@@ -40,8 +37,6 @@ type Workload struct {
 	Delays bool
 	// SameClock says that the nodes have the clock of the caller, so a delay must not be short by a nanosecond.
 	SameClock bool
-	// Most is how many timers are scheduled in all; 0 means until the context ends.
-	Most int
 	// Over is closed when nothing is judged any more; until then handlers that do not answer wait for it.
 	Over chan struct{}
 	// Calls is how many calls may be under way at once.
@@ -66,15 +61,14 @@ type plan struct {
 	callDeadline time.Duration
 }
 
-// Load schedules until ctx ends or Most is reached, and returns when every call has been answered. Calls that are under
-// way when ctx ends are finished.
+// Load schedules until ctx ends, and returns how many timers. It finishes the calls that are under way then.
 func (w *Workload) Load(ctx context.Context) int {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	free := make(chan struct{}, w.Calls)
 	tick := time.NewTicker(time.Second / time.Duration(w.Rate))
 	defer tick.Stop()
-	for i := 0; w.Most == 0 || i < w.Most; i++ {
+	for i := 0; ; i++ {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -91,16 +85,12 @@ func (w *Workload) Load(ctx context.Context) int {
 			w.drive(p)
 		})
 	}
-	return w.Most
 }
 
 func (w *Workload) plan(i int) plan {
-	from := w.From
-	if from.IsZero() {
-		from = time.Now()
-	}
+	from := time.Now()
 	p := plan{
-		id:           fmt.Sprintf("%st%06d", w.Prefix, i),
+		id:           fmt.Sprintf("t%06d", i),
 		client:       w.Clients[i%len(w.Clients)],
 		due:          from.Add(time.Duration(w.Random.Int64N(int64(w.Spread)))),
 		callDeadline: 30 * time.Second,
