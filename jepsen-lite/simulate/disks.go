@@ -106,7 +106,7 @@ func (a *attack) damage(harm func()) {
 // flipBit changes one file of a kind, or all, so that no older snapshot helps. The node is down meanwhile, but for tables
 // of far timers it may run.
 func flipBit(a *attack) {
-	pattern := oneOf(a.dice, "*.seg", "*.seg", "manifest", "meta.json", "state.bin", "node.json", "*.sst", "*.sst")
+	pattern := oneOf(a.dice, "*.seg", "*.seg", "manifest", "meta.json", "meta.json", "state.bin", "node.json", "*.sst", "*.sst")
 	flip := func() {
 		files := slices.DeleteFunc(a.victim.Disk.Files(), func(f simdisk.FileSize) bool {
 			matches, _ := path.Match(pattern, path.Base(f.Path)) // the patterns are sound
@@ -137,14 +137,14 @@ func (a *attack) drawBit(file simdisk.FileSize) int64 {
 	if path.Ext(file.Path) == ".json" && a.chance(0.8) {
 		text, _ := disk.ReadFile(a.victim.Disk.Clone().Mount(), file.Path) // else it has no number
 		if numbers := jsonNumber.FindAllIndex(text, -1); len(numbers) > 0 {
-			lastDigit := oneOf(a.dice, numbers...)[1] - 1
-			return int64(8*lastDigit + a.IntN(3))
+			firstDigit := oneOf(a.dice, numbers...)[1] - 1
+			return int64(8*firstDigit + a.IntN(3))
 		}
 	}
 	return a.Int64N(8 * file.Size)
 }
 
-var jsonNumber = regexp.MustCompile(`": ?\d+`)
+var jsonNumber = regexp.MustCompile(`": ?\d`)
 
 func emptyDisk(a *attack) {
 	a.damage(func() {
