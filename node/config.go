@@ -188,7 +188,7 @@ type Deps struct {
 	// FirstToken is told the secret of the cluster's first token, if this node has made it.
 	FirstToken func(secret string)
 	// Disk is the file system that has Config.Dir. Default disk.OS. Any other needs the segment log, which then keeps the
-	// metadata group's log too. On such a file system the directory is not locked, and a copy of it is not recognized.
+	// metadata group's log too. On such a file system the directory is not locked.
 	Disk disk.FS
 	// DiskSpace measures the file system of a directory, in bytes. Default: what Disk says.
 	DiskSpace func(dir string) (free, size int64, err error)

@@ -4,7 +4,7 @@
 // A seed draws a plan (plan.go): the settings, the load, the faults and the operator's commands. A run (run.go) carries it
 // out on the nodes of package bubble, heals everything, and requires progress. The faults are in faults.go and disks.go,
 // the commands in operator.go, and the load in load.go. machine.go restarts nodes and makes their disks slow. Package
-// judge checks the clients' history, and watch.go the nodes' logs. coverage.go names the rare paths.
+// judge checks the clients' history, watch.go the nodes' logs, and flushes.go their disks. coverage.go names the rare paths.
 //
 // A seed repeats the plan, but not the order in which goroutines run. So a failure leaves its whole story in files.
 //
