@@ -9,7 +9,7 @@ import (
 const leaderLease = 400
 
 // overlaps says that a delivery may be that of a deposed leader within its lease: a leader of a later epoch began no more
-// than a lease before the delivery, and by the given time in Unix nanoseconds. A delivery does not name its shard, so the
+// than a lease before the delivery, and by the given time in Unix nanoseconds. A webhook does not name its shard, so the
 // leaders of all shards count.
 func (s *story) overlaps(d Event, by int64) bool {
 	const millisecond = int64(time.Millisecond)

@@ -169,8 +169,16 @@ func hostsOf(machines []*machine) (hosts []string) {
 	return hosts
 }
 
-// isolate leaves a node its clients, so an old leader can still answer them.
-func isolate(a *attack) { a.cutFrom("from the other nodes", a.world.Net.Cut, hostsOf(a.others())...) }
+// isolate leaves a node its clients, so an old leader could still answer them and deliver to them. Its lease forbids that
+// after a while, and at once if its connections break.
+func isolate(a *attack) {
+	whom, cut, leaseEnds := "from the other nodes", a.world.Net.Cut, time.Now().Add(lease)
+	if a.chance(0.5) {
+		whom, cut, leaseEnds = "from the other nodes, with a reset", a.shutOut, time.Now()
+	}
+	a.cutFrom(whom, cut, hostsOf(a.others())...)
+	a.noteSilence(silence{node: a.victim.Name, from: leaseEnds, until: time.Now()})
+}
 
 // wall keeps the clients from a node. Only outside a calm run does it drop the answers in silence, because the node then
 // takes up to 13 s to give up its workers, and their timers wait that long.

@@ -62,6 +62,7 @@ type run struct {
 	// What follows is guarded by mu.
 	machines   []*machine
 	hashes     bubble.Hashes
+	silences   []silence
 	violations []judge.Violation
 	reached    map[string]int
 }

@@ -9,8 +9,12 @@ import (
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
 )
 
-// calmLateness is how late a timer may come in a calm run.
-const calmLateness = 3 * time.Second
+const (
+	// calmLateness is how late a timer may come in a calm run.
+	calmLateness = 3 * time.Second
+	// lease is how long a leader may deliver without hearing a majority.
+	lease = 400 * time.Millisecond
+)
 
 // say adds a line to the history and to the log.
 func (r *run) say(format string, args ...any) { r.note(judge.Fault, fmt.Sprintf(format, args...)) }
@@ -94,6 +98,7 @@ func (r *run) judgeHistory() {
 	if !r.calm {
 		return
 	}
+	r.judgeSilences(events, leads)
 	for _, a := range report.Arrivals {
 		late := a.Late - time.Duration(max(0, a.Accepted-a.Due))
 		if late <= calmLateness {
@@ -108,13 +113,46 @@ func (r *run) judgeHistory() {
 	}
 }
 
+// silence is a time in which a node cannot hold a lease.
+type silence struct {
+	node        string
+	from, until time.Time
+}
+
+func (r *run) noteSilence(s silence) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.silences = append(r.silences, s)
+}
+
+// judgeSilences needs a calm run, in which no other fault ends a cut.
+func (r *run) judgeSilences(events, leads []judge.Event) {
+	for _, e := range events {
+		for _, s := range r.silences {
+			during := e.HandedOut > s.from.UnixMilli() && e.HandedOut < s.until.UnixMilli()
+			if during && !e.Untimed && dispatcherOf(e, leads) == s.node {
+				text := fmt.Sprintf("was dispatched by %s, whose lease had ended at %s", s.node, judge.Clock(s.from.UnixMilli()))
+				r.report(judge.Violation{Promise: "no delivery without a lease", ID: e.ID, Text: text, Story: []judge.Event{e}})
+			}
+		}
+	}
+}
+
+// dispatcherOf names the leader that has started a delivery. It is empty for other events.
+func dispatcherOf(e judge.Event, leads []judge.Event) string {
+	for _, lead := range leads {
+		if e.Kind == judge.Deliver && e.Shard == lead.Shard && e.Epoch == lead.Epoch {
+			return lead.Worker
+		}
+	}
+	return ""
+}
+
 // removeSkew puts the time of each dispatch, which is by its leader's clock, on the clock of the clients.
 func (r *run) removeSkew(events, leads []judge.Event) {
 	for i, e := range events {
-		for _, lead := range leads {
-			if e.Kind == judge.Deliver && e.Shard == lead.Shard && e.Epoch == lead.Epoch {
-				events[i].HandedOut += r.machine(lead.Worker).behind.Milliseconds()
-			}
+		if node := dispatcherOf(e, leads); node != "" {
+			events[i].HandedOut += r.machine(node).behind.Milliseconds()
 		}
 	}
 }
