@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -23,17 +24,21 @@ type Campaigner interface {
 // noteCandidate notes when a candidate asks for a vote without waiting for a time-out, and this replica refuses it,
 // since its log is shorter. It is told of all that Raft observes, and wants none of it.
 func (r *replica) noteCandidate(o *raft.Observation) bool {
-	if vote, ok := o.Data.(raft.RequestVoteRequest); ok && vote.LeadershipTransfer && longer(o.Raft, &vote) {
+	vote, ok := o.Data.(raft.RequestVoteRequest)
+	if ok && vote.LeadershipTransfer && compareLog(o.Raft, vote.LastLogTerm, vote.LastLogIndex) > 0 {
 		now := r.d.Monotonic()
 		r.refusedAt.Store(&now)
 	}
 	return false
 }
 
-// longer says whether the log of this replica is longer than the candidate's, in the sense of elections.
-func longer(r *raft.Raft, candidate *raft.RequestVoteRequest) bool {
-	term, err := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
-	return err == nil && (term > candidate.LastLogTerm || term == candidate.LastLogTerm && r.LastIndex() > candidate.LastLogIndex)
+// compareLog is positive if the log of this replica is longer than a candidate's, in the sense of elections, and negative
+// if it is shorter.
+func compareLog(r *raft.Raft, lastTerm, lastIndex uint64) int {
+	stats := r.Stats()
+	logTerm, _ := strconv.ParseUint(stats["last_log_term"], 10, 64) // Raft has formatted these numbers
+	snapshotTerm, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	return cmp.Or(cmp.Compare(max(logTerm, snapshotTerm), lastTerm), cmp.Compare(r.LastIndex(), lastIndex))
 }
 
 // PeerLost says that the process of a node is gone (its connections broke and its port refuses), or that it has
@@ -93,11 +98,15 @@ func (r *replica) checkTransfer(from raft.ServerAddress) error {
 }
 
 // presentCandidate lets a replica without a leader vote for a candidate whose promotion it has missed. Raft v1.8.0 refuses
-// such a candidate, though it may be the only one that can win. Raft uses the ID for nothing but that refusal, so any
-// voter's will do. It compares the logs all the same, and stores the vote under the candidate's address.
-func (r *replica) presentCandidate(id raft.ServerID) raft.ServerID {
-	voters := r.Voters()
-	if len(voters) == 0 || slices.Contains(voters, string(id)) || r.Leader() != "" {
+// such a candidate, though it may be the only one that can win. Raft uses the ID only for that refusal, so any voter's will
+// do: the vote is stored under the candidate's address. A candidate whose log is not longer has been removed, and keeps its
+// ID, so that it raises no term.
+func (r *replica) presentCandidate(id raft.ServerID, lastTerm, lastIndex uint64) raft.ServerID {
+	running, voters := r.raft.Load(), r.Voters()
+	if running == nil || len(voters) == 0 || slices.Contains(voters, string(id)) {
+		return id
+	}
+	if r.Leader() != "" || compareLog(running, lastTerm, lastIndex) >= 0 {
 		return id
 	}
 	return raft.ServerID(voters[0])

@@ -26,7 +26,7 @@ type transferChecking interface {
 
 // candidatePresenting is a transport that asks under which ID it passes a candidate's request on to Raft.
 type candidatePresenting interface {
-	OnCandidate(f func(id raft.ServerID) raft.ServerID)
+	OnCandidate(f func(id raft.ServerID, lastTerm, lastIndex uint64) raft.ServerID)
 }
 
 // contactTransport notes for the lease what is answered. Heartbeats that arrive go to Raft's own loop: beside it, as

@@ -29,7 +29,7 @@ type groupTransport struct {
 	onBroken    atomic.Pointer[func(node raft.ServerAddress)]
 	onTerm      atomic.Pointer[func(term uint64)]
 	onTransfer  atomic.Pointer[func(from raft.ServerAddress) error]
-	onCandidate atomic.Pointer[func(id raft.ServerID) raft.ServerID]
+	onCandidate atomic.Pointer[func(id raft.ServerID, lastTerm, lastIndex uint64) raft.ServerID]
 	minLogEnd   atomic.Pointer[logEnd]
 
 	mu      sync.Mutex
@@ -282,7 +282,9 @@ func (g *groupTransport) checkTransfer(from string, request any) error {
 }
 
 // OnCandidate sets a function that gives the ID under which Raft sees a request for a vote or a pre-vote. It must not block.
-func (g *groupTransport) OnCandidate(f func(id raft.ServerID) raft.ServerID) { g.onCandidate.Store(&f) }
+func (g *groupTransport) OnCandidate(f func(id raft.ServerID, lastTerm, lastIndex uint64) raft.ServerID) {
+	g.onCandidate.Store(&f)
+}
 
 // presentCandidate calls that function. Other requests stay as they are.
 func (g *groupTransport) presentCandidate(request any) {
@@ -292,9 +294,9 @@ func (g *groupTransport) presentCandidate(request any) {
 	}
 	switch r := request.(type) {
 	case *raft.RequestVoteRequest:
-		r.ID = []byte((*f)(raft.ServerID(r.ID)))
+		r.ID = []byte((*f)(raft.ServerID(r.ID), r.LastLogTerm, r.LastLogIndex))
 	case *raft.RequestPreVoteRequest:
-		r.ID = []byte((*f)(raft.ServerID(r.ID)))
+		r.ID = []byte((*f)(raft.ServerID(r.ID), r.LastLogTerm, r.LastLogIndex))
 	}
 }
 
