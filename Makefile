@@ -143,7 +143,7 @@ simulate: ## break whole clusters in simulated time, on random seeds FOR (30m) s
 	@cd jepsen-lite/simulate; trap 'jobs -p | xargs -r kill' EXIT; \
 	../../bin/simulate.test -test.v -test.run '^TestSimulation$$' -for $(FOR) -seed 0 $(SIMFLAGS) & \
 	$(if $(SIMFLAGS),,GOMAXPROCS=1 GOGC=400 ../../bin/model.test -test.run '^TestClusterAgainstModel$$' -for $(FOR) -seed 0 &) \
-	for _ in $$(jobs -p); do wait -n || exit; done
+	wait -n $(if $(SIMFLAGS),,&& wait -n)
 
 fuzz: ## fuzz each decoder and model FUZZTIME (20000x) times; a time, like 60s, can end in a false "deadline exceeded"
 	@set -e; for pkg in $$(go list ./...); do \
@@ -183,7 +183,7 @@ alerts: build ## break real clusters under Prometheus, and check which alerts fi
 jepsen: build $(if $(filter upgrade,$(SCENARIO)),bin/carillon-previous) ## hit the leaders of a real three-process cluster KILLS (20) times and judge what clients saw; SCENARIO names some of docs/internals/fault-testing.md
 	set -e; for s in $(SCENARIO); do go run ./jepsen-lite -binary $(BIN) -scenario $$s -kills $(KILLS); done
 
-jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (40 min); those of disks that fill, hang or lose power only as root
+jepsen-all: build bin/carillon-first bin/carillon-previous ## every scenario, LANES (2) at a time, under 300 timers a second (25 min); those of disks that fill, hang or lose power only as root
 	$(MAKE) -k -O -j$(LANES) $(addprefix scenario-,$(SCENARIOS) $(DRILLS) $(TRAPS))
 
 scenario-%:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -39,6 +40,8 @@ const (
 	childTimeout = 4 * time.Minute
 	// coverageSeeds is from how many seeds on each rare path must have been reached.
 	coverageSeeds = 500
+	// unfinished begins the name of a run's directory until the run has failed, so that an interrupted one looks different.
+	unfinished = "unfinished-"
 	// shownViolations is how many violations of a run are printed.
 	shownViolations = 3
 )
@@ -61,6 +64,7 @@ type outcome struct {
 // Whatever a seed does to a cluster, the promises hold.
 func TestSimulation(t *testing.T) {
 	if encoded := os.Getenv(childVariable); encoded != "" {
+		go endWithParent()
 		defer bubble.ForgiveRaftLeak()
 		synctest.Test(t, func(t *testing.T) { simulateTask(t, encoded) })
 		return
@@ -148,7 +152,7 @@ func (c *campaign) next(t *testing.T) (seed uint64, ok bool) {
 func (c *campaign) runSeed(t *testing.T, seed uint64) {
 	out, err := filepath.Abs(*outFlag)
 	err = errors.Join(err, os.MkdirAll(out, 0o755))
-	dir, errDir := os.MkdirTemp(out, fmt.Sprintf("seed-%d-", seed))
+	dir, errDir := os.MkdirTemp(out, fmt.Sprintf("%sseed-%d-", unfinished, seed))
 	if err := errors.Join(err, errDir); err != nil {
 		t.Error(err)
 		return
@@ -168,13 +172,17 @@ func (c *campaign) runSeed(t *testing.T, seed uint64) {
 		return
 	}
 	c.failed++
+	kept := filepath.Join(out, strings.TrimPrefix(filepath.Base(dir), unfinished))
+	if err := os.Rename(dir, kept); err != nil {
+		t.Error(err)
+	}
 	again := fmt.Sprintf("-seed %d -repeat", seed)
 	if len(c.only) > 0 {
 		again += " -only " + strings.Join(c.only, ",")
 	}
 	plan, _ := drawPlan(seed, c.only) // the names have been checked
 	t.Errorf("\nFAILED %v\n%s\nThe story is in %s: violations.txt (%d), history.txt and nodes.log.\nRepeat it with: make simulate SIMFLAGS='%s'\n",
-		plan, strings.Join(o.Violations[:min(len(o.Violations), shownViolations)], ""), dir, len(o.Violations), again)
+		plan, strings.Join(o.Violations[:min(len(o.Violations), shownViolations)], ""), kept, len(o.Violations), again)
 }
 
 func (c *campaign) summarize(t *testing.T) {
@@ -195,6 +203,7 @@ func (k task) run() (o outcome, cpu time.Duration) {
 	child := exec.Command(os.Args[0], "-test.run=^TestSimulation$", "-test.timeout="+childTimeout.String())
 	// With one processor no time is spent on waking threads.
 	child.Env = append(os.Environ(), childVariable+"="+string(encoded), "GOMAXPROCS=1", "GOGC=400", "TZ=UTC")
+	_, _ = child.StdinPipe() // without it the child ends at once, which is a failure
 	output, failure := child.CombinedOutput()
 	raw, err := os.ReadFile(filepath.Join(k.Dir, "outcome.json"))
 	if err == nil {
@@ -210,6 +219,12 @@ func (k task) run() (o outcome, cpu time.Duration) {
 		cpu = child.ProcessState.UserTime() + child.ProcessState.SystemTime()
 	}
 	return o, cpu
+}
+
+// endWithParent ends the process of a task when its input does. The parent keeps that open for as long as it lives.
+func endWithParent() {
+	_, _ = io.Copy(io.Discard, os.Stdin) // an error is an end too
+	os.Exit(1)
 }
 
 // simulateTask is the process of a task.
