@@ -82,7 +82,7 @@ func fillDisk(a *attack) {
 func failFlush(a *attack) {
 	file := oneOf(a.dice, ".seg", "/snapshots/", "node.json", "")
 	a.victim.setTrap(func(op simdisk.Op) (bool, error) {
-		if op.Kind != simdisk.Sync || !strings.Contains(op.Path, file) {
+		if op.Kind != simdisk.Sync || !strings.Contains(op.Path, file) || a.splitting.Load() {
 			return false, nil
 		}
 		a.victim.change(func(s *state) { s.damaged, s.mayExit = true, true })
@@ -96,6 +96,9 @@ func failFlush(a *attack) {
 
 // damage kills the victim, and does something to its disk before it starts again.
 func (a *attack) damage(harm func()) {
+	if a.splitting.Load() {
+		return
+	}
 	a.victim.change(func(s *state) {
 		s.damaged = true
 		s.beforeStart = append(s.beforeStart, harm)

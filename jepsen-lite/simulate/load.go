@@ -110,7 +110,7 @@ func (r *run) startStories(ctx, calling, working context.Context) {
 	}
 	if r.has(noticesLoad) {
 		notices := &workload.Notices{Client: r.dial(ctx, "notices", addrs), Rounds: 2, Schedules: 3, Log: r.say}
-		notices.Kill = func(node, _ string) func(context.Context) error {
+		notices.Kill = func(node string) func(context.Context) error {
 			m := r.machine(node)
 			m.kill(2 * time.Second)
 			return func(ctx context.Context) error { return eventually(ctx, func() error { return m.Ready(ctx) }) }

@@ -174,7 +174,7 @@ func (r *run) strike(ctx context.Context, s strike, d dice) {
 	if special := r.plain.Special; special != nil && s == r.strikes[0] { // one goroutine alone may aim
 		r.callers.Go(func() { r.aimAtStrikes(ctx) })
 	}
-	if !sleep(ctx, s.at) || len(r.members()) == 0 || s.fault.damages && r.splitting.Load() {
+	if !sleep(ctx, s.at) || len(r.members()) == 0 {
 		return
 	}
 	a := &attack{run: r, dice: d, ctx: ctx, lasts: s.lasts, step: s.step, victim: oneOf(d, r.members()...)}

@@ -89,7 +89,7 @@ type Notices struct {
 	// that is killed and some are not.
 	Rounds, Schedules int
 	// Kill kills the node that leads the shard of a timer, and returns what starts it again.
-	Kill func(node, timer string) (restart func(context.Context) error)
+	Kill func(node string) (restart func(context.Context) error)
 	Log  func(format string, args ...any)
 }
 
@@ -197,7 +197,7 @@ func (n *noticeRound) failAcrossAKill(ctx context.Context) (restart func(context
 		if d.ID == first && d.Attempt == fatalAttempt && !reached.Swap(true) {
 			leader, err := n.leaderOf(ctx, first)
 			if err == nil {
-				restart = n.Kill(leader, first)
+				restart = n.Kill(leader)
 			}
 			killed <- err
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/carillon-timers/carillon/client"
 )
 
-// Each rule of the scenario notices can fail.
+// Each rule of Notices can fail.
 func TestJudgeSchedule(t *testing.T) {
 	t.Parallel()
 	failing, recovered := client.Notice{Kind: client.NoticeFailing}, client.Notice{Kind: client.NoticeRecovered}
