@@ -88,7 +88,7 @@ type Notices struct {
 	// Rounds is how often that is done, Schedules how many of each kind a round has. With several, some are on the leader
 	// that is killed and some are not.
 	Rounds, Schedules int
-	// Kill kills the node that leads the shard of a timer, and returns what starts it again.
+	// Kill kills a node, and returns what starts it again.
 	Kill func(node string) (restart func(context.Context) error)
 	Log  func(format string, args ...any)
 }
