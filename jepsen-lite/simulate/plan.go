@@ -14,6 +14,9 @@ import (
 // horizon is how far ahead a timer must be due to go to disk.
 const horizon = 2 * time.Second
 
+// calmName, before the name of a fault, asks for calm runs.
+const calmName = "calm"
+
 // plan is all that a seed decides beforehand.
 type plan struct {
 	seed uint64
@@ -81,6 +84,13 @@ func drawPlan(seed uint64, only []string) (*plan, error) {
 		rate:     oneOf(d, 10, 20, 30),
 	}
 	switch {
+	case slices.Contains(only, calmName):
+		f := faultNamed(only[len(only)-1])
+		if len(only) != 2 || f == nil || !f.calm {
+			return nil, fmt.Errorf("invalid names %q: expected %s and then one fault that suits a calm run, such as kill", only, calmName)
+		}
+		p.nodes, p.calm = max(p.nodes, 3), true
+		p.drawCalmStrikes(d, f)
 	case len(only) > 0:
 		p.nodes = max(p.nodes, 3)
 		if err := p.drawOnly(d, only); err != nil {
@@ -161,9 +171,7 @@ func allNames() (names []string) {
 	return names
 }
 
-// drawCalm leaves the cluster the time to recover from each fault.
 func (p *plan) drawCalm(d dice) {
-	const recovery = 3 * time.Second
 	p.calm = true
 	if d.chance(0.2) {
 		p.loads = []string{noticesLoad} // it kills leaders by itself
@@ -173,6 +181,12 @@ func (p *plan) drawCalm(d dice) {
 	for f == nil || !f.calm {
 		f = &faults[d.IntN(len(faults))]
 	}
+	p.drawCalmStrikes(d, f)
+}
+
+// drawCalmStrikes leaves the cluster the time to recover from each.
+func (p *plan) drawCalmStrikes(d dice, f *fault) {
+	const recovery = 3 * time.Second
 	for at := d.between(time.Second, recovery); at < p.length; {
 		lasts := min(d.between(2*time.Second, 7*time.Second), p.length-at)
 		p.strikes = append(p.strikes, strike{fault: f, at: at, lasts: lasts})

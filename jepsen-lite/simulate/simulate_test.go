@@ -42,6 +42,8 @@ const (
 	coverageSeeds = 500
 	// unfinished begins the name of a run's directory until the run has failed, so that an interrupted one looks different.
 	unfinished = "unfinished-"
+	// progressEvery is after how many runs a line shows that the command is alive.
+	progressEvery = 50
 	// shownViolations is how many violations of a run are printed.
 	shownViolations = 3
 )
@@ -119,6 +121,18 @@ func TestASeedRepeatsItsPlan(t *testing.T) {
 	}
 }
 
+func TestOnlyCanAskForCalmRuns(t *testing.T) {
+	t.Parallel()
+	if p, err := drawPlan(1, []string{"calm", "isolate"}); err != nil || !p.calm || !p.has("isolate") {
+		t.Errorf("got %v and the error %v, want a calm plan that isolates", p, err)
+	}
+	for _, names := range [][]string{{"calm"}, {"calm", "clock"}, {"calm", "kill", "stop"}} {
+		if _, err := drawPlan(1, names); err == nil {
+			t.Errorf("%q is accepted", names)
+		}
+	}
+}
+
 // campaign is the runs of one command.
 type campaign struct {
 	first uint64
@@ -142,7 +156,10 @@ func (c *campaign) next(t *testing.T) (seed uint64, ok bool) {
 	if over || t.Failed() && !*keepOnFlag {
 		return 0, false
 	}
-	if c.started++; *repeatFlag {
+	if c.started++; c.started%progressEvery == 0 {
+		t.Logf("run %d begins", c.started)
+	}
+	if *repeatFlag {
 		return c.first, true
 	}
 	return c.first + uint64(c.started-1), true
