@@ -80,6 +80,9 @@ func TestAKilledProcessLeavesItsWritesInThePageCache(t *testing.T) {
 			t.Errorf("call %d: got %v, want ErrKilled", i, err)
 		}
 	}
+	if _, err := f.ReadAt(make([]byte, 2), 0); err != nil {
+		t.Errorf("read an open file: %v", err)
+	}
 	wantContents(t, d, map[string]string{"/a": "unflushed"})
 	d.CutPower(0)
 	wantContents(t, d, nil)

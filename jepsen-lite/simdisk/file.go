@@ -46,11 +46,14 @@ func (f *file) Read(buffer []byte) (n int, err error) {
 	return n, pathError("read", f.name, err)
 }
 
+// ReadAt also serves a dead process. Its goroutines live on, and Raft panics if it cannot read a committed entry.
 func (f *file) ReadAt(buffer []byte, at int64) (n int, err error) {
-	err = f.mount.locked(f.ifOpen(func() error {
-		n, err = f.read(buffer, at)
-		return err
-	}))
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if f.closed {
+		return 0, pathError("read", f.name, fs.ErrClosed)
+	}
+	n, err = f.read(buffer, at)
 	if err == nil && n < len(buffer) {
 		return n, io.EOF
 	}

@@ -25,8 +25,8 @@ type Mount struct {
 	refused   atomic.Int64 // operations since the process has died
 }
 
-// Kill ends the process. Every later operation of the mount and its open files fails with ErrKilled and has no effect,
-// also one that waits in the hook now. What the process has written stays in the page cache.
+// Kill ends the process. Every later operation of the mount and its open files, except ReadAt, fails with ErrKilled and
+// has no effect, also one that waits in the hook now. What the process has written stays in the page cache.
 func (m *Mount) Kill() {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
