@@ -65,14 +65,14 @@ func (r *run) compareHashes(ctx context.Context) {
 func (r *run) awaitAgreement(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	status, err := r.admin.Status(ctx)
-	if err != nil {
-		return err
-	}
 	clear(r.hashes) // agreement on an early entry says too little
 	return eventually(ctx, func() error {
 		sleep(ctx, time.Second) // an idle leader tells its followers what is committed only so often
 		r.compareHashes(ctx)
+		status, err := r.admin.Status(ctx) // each time, because a node may be late to hear of a split
+		if err != nil {
+			return err
+		}
 		if agreed := r.hashes.ShardsAgreed(status.Copies / status.Shards); agreed < status.Shards {
 			return fmt.Errorf("the replicas of only %d of %d shards have shown a hash for the same entry", agreed, status.Shards)
 		}
