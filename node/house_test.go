@@ -112,6 +112,7 @@ var mayImport = map[string][]string{
 		"proto/input",
 		"shard",
 		"shard/executor",
+		"shard/histogram",
 		"shard/recur",
 		"raftfsm",
 		"proto/carillon/v1",
@@ -168,6 +169,7 @@ var mayImport = map[string][]string{
 		"proto/input",
 		"shard",
 		"shard/executor",
+		"shard/histogram",
 		"raftfsm",
 		"proto/carillonlog/v1",
 	},
@@ -176,13 +178,14 @@ var mayImport = map[string][]string{
 	},
 	"shard/tier":            {"raftfsm", "shard/pace"},
 	"shard/pace":            {},
-	"shard/group":           {"shard/executor"}, // the executor for its histograms
+	"shard/group":           {"shard/histogram"},
+	"shard/histogram":       {},
 	"shard/coldstore":       {"raftfsm/cold", "shard/pace"},
 	"shard/segment":         {},
 	"shard/disk":            {},
 	"shard/recur":           {"proto/input"}, // "@every 1d"
 	"shard/ring":            {"proto/carillon/v1"},
-	"shard/executor":        {"raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},
+	"shard/executor":        {"shard/histogram", "raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},
 	"raftfsm":               {"raftfsm/cold", "wheel", "proto/carillonlog/v1"},
 	"raftfsm/cold":          {},
 	"raftfsm/cold/coldtest": {"raftfsm/cold"},
@@ -232,6 +235,8 @@ var mayNotReach = []struct{ from, to, why string }{
 	{"raftfsm", module + "/transport", "imports only go down"},
 	{"wheel", "github.com/hashicorp/raft", "the wheel is pure"},
 	{"shard", module + "/transport", "delivery comes in as an interface"},
+	{"shard/group", module + "/shard/executor", "a group replicates anything: it knows no timers"},
+	{"shard/group", module + "/raftfsm", "a group replicates anything: its state comes in as a Machine"},
 	{"transport", "github.com/hashicorp/memberlist", "only node knows members"},
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/transport/hub"
 	"github.com/carillon-timers/carillon/transport/internal/admission"
 )
@@ -62,7 +62,7 @@ type MethodStats struct {
 	Running int64
 	// Codes counts the ended calls by gRPC code, and Took has their durations.
 	Codes [codeCount]uint64
-	Took  executor.HistogramSnapshot
+	Took  histogram.HistogramSnapshot
 }
 
 // Stats returns the current figures.
@@ -99,7 +99,7 @@ func (s *Server) count(field *int64, n int) int64 {
 type method struct {
 	name     string // set before sharing
 	isStream bool   // set before sharing
-	took     executor.Histogram
+	took     histogram.Histogram
 
 	mu      sync.Mutex
 	running int64             // guarded by mu

@@ -7,6 +7,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/wheel"
 	"github.com/carillon-timers/carillon/wheel/mpsc"
 )
@@ -122,7 +123,7 @@ func (h *wheelState) caughtUp() bool { return h.drained && h.opsAt == len(h.ops)
 type execCounters struct {
 	fired, redelivered, lapsed, dropped, refused, missed, expired atomic.Uint64
 	armed, backlog                                                atomic.Int64
-	wheelLate, dispatchLate                                       Histogram
+	wheelLate, dispatchLate                                       histogram.Histogram
 }
 
 // ExecStats is what one shard's executor counted and holds.
@@ -150,7 +151,7 @@ type ExecStats struct {
 	// WheelLate and DispatchLate are how late first deliveries left the wheel and were dispatched, from the due time
 	// or, for a timer that was scheduled in the past, from its creation. Only the second counts the wait for a
 	// consumer.
-	WheelLate, DispatchLate HistogramSnapshot
+	WheelLate, DispatchLate histogram.HistogramSnapshot
 }
 
 func newExec(l *Loop, o Options, start int64) *Exec {

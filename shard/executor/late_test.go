@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/wheel"
 )
 
@@ -220,7 +221,7 @@ func measureLateness(b *testing.B, shards, pending, rate int) {
 		b.Fatalf("%d of %d timers fired", l.n.Load(), n)
 	}
 	b.ReportMetric(float64(cpuTime()-cpu)/float64(length)/1e4, "cpu-%")
-	var wheel HistogramSnapshot
+	var wheel histogram.HistogramSnapshot
 	for _, e := range f.execs {
 		wheel.Merge(e.Stats().WheelLate)
 	}

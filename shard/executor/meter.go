@@ -1,6 +1,10 @@
 package executor
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/carillon-timers/carillon/shard/histogram"
+)
 
 // maxMetered bounds the queues that a Meter tells apart between two calls of Drain.
 const maxMetered = 2000
@@ -17,14 +21,14 @@ type Meter struct {
 
 type metered struct {
 	Counts
-	late Histogram
+	late histogram.Histogram
 }
 
 // Counts are deliveries, those of them that failed, the dead letters that came of it, and how late first deliveries
 // were.
 type Counts struct {
 	Fired, Failed, Dead uint64
-	Late                HistogramSnapshot
+	Late                histogram.HistogramSnapshot
 }
 
 // Add adds more.

@@ -9,8 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 // DiskError says that a write of the log failed or took too long. What the disk holds then is not known any more, so
@@ -60,7 +61,7 @@ type guardedLog struct {
 	// writes are under way, or early ones that have failed, in the order in which they began. Guarded by mu.
 	writes []*write
 
-	appends, votes, deletes executor.Histogram
+	appends, votes, deletes histogram.Histogram
 	bytes                   atomic.Uint64
 }
 
@@ -73,7 +74,7 @@ type earlyLog interface {
 
 type write struct {
 	op      string
-	times   *executor.Histogram
+	times   *histogram.Histogram
 	entries []*raft.Log // of an early one; their indexes follow each other
 	start   time.Time
 	ended   chan struct{}
@@ -82,7 +83,7 @@ type write struct {
 // DiskStats are the times of the writes of the log, in microseconds.
 type DiskStats struct {
 	// Appends are writes of entries, Votes of terms and votes, Deletes of cuts at the log's ends.
-	Appends, Votes, Deletes executor.HistogramSnapshot
+	Appends, Votes, Deletes histogram.HistogramSnapshot
 	// Bytes were appended.
 	Bytes uint64
 	// Writing is how long the write under way has taken.
@@ -131,7 +132,7 @@ func (d *guardedLog) end(w *write, err error) error {
 
 // write does a write and waits for it, behind the early ones: behind one that has failed nothing may follow, or there
 // were a gap.
-func (d *guardedLog) write(op string, times *executor.Histogram, do func() error) error {
+func (d *guardedLog) write(op string, times *histogram.Histogram, do func() error) error {
 	if err := d.flushed(math.MaxUint64, nil); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 const (
@@ -52,8 +53,8 @@ type Poster struct {
 	abortPosts    context.CancelCauseFunc // ends it, with the cause errStopping
 	settling      context.Context         // set before sharing; of what is settled
 	abortSettling context.CancelFunc
-	goroutines    sync.WaitGroup               // the posts
-	took          [outcomes]executor.Histogram // how long posts took until the end of the response
+	goroutines    sync.WaitGroup                // the posts
+	took          [outcomes]histogram.Histogram // how long posts took until the end of the response
 
 	mu sync.Mutex
 	// What follows is guarded by mu.

@@ -10,7 +10,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/replica"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 const auditEvery = 10 * time.Second
@@ -92,9 +92,9 @@ func (a *Auditor) warnOfOtherTimeouts() {
 // SlowWrites counts the writes of log entries, terms and votes that certainly took longer than half of a lease.
 func SlowWrites(totals replica.Totals, lease time.Duration) uint64 {
 	var slow uint64
-	for _, writes := range []executor.HistogramSnapshot{totals.LogAppends, totals.LogVotes} {
+	for _, writes := range []histogram.HistogramSnapshot{totals.LogAppends, totals.LogVotes} {
 		for bucket, count := range writes.Counts {
-			if bucket > 0 && executor.BucketBound(bucket-1) >= lease.Microseconds()/2 {
+			if bucket > 0 && histogram.BucketBound(bucket-1) >= lease.Microseconds()/2 {
 				slow += count
 			}
 		}

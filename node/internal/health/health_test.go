@@ -27,7 +27,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -179,7 +179,7 @@ func TestTheFirstReadyComesAtOnceAndOnlyOnce(t *testing.T) {
 
 // slowDisk has three writes that took longer than half of a lease of 400 ms.
 func slowDisk() replica.Totals {
-	var appends, votes executor.Histogram
+	var appends, votes histogram.Histogram
 	for _, took := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond, 20 * time.Second} {
 		appends.Observe(took.Microseconds())
 	}

@@ -17,7 +17,7 @@ import (
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 // ReporterConfig is the part of a node's report that never changes.
@@ -157,7 +157,7 @@ func (r *Reporter) vitals() *carillonv1.NodeVitals {
 	}
 	for bucket, count := range totals.DispatchLateness.Counts {
 		if count > 0 {
-			vitals.Lateness[executor.BucketBound(bucket)] = int64(count)
+			vitals.Lateness[histogram.BucketBound(bucket)] = int64(count)
 		}
 	}
 	if err := r.deps.CheckReady(); err != nil {

@@ -31,7 +31,7 @@ func Describe() []Description {
 	) {
 		description := Description{Name: m.name, Help: m.help, Labels: m.labels}
 		switch m.value.(type) {
-		case histogram, histograms:
+		case promHistogram, histograms:
 			description.Histogram = true
 		}
 		all = append(all, description)
@@ -95,7 +95,7 @@ func (c *collector) export(out chan<- prometheus.Metric, name string, value any,
 		for label, inner := range value {
 			c.export(out, name, inner, append(slices.Clip(labelValues), label))
 		}
-	case histogram:
+	case promHistogram:
 		out <- prometheus.MustNewConstHistogram(c.descs[name], value.count, value.seconds, value.buckets, labelValues...)
 	default:
 		kind := prometheus.GaugeValue

@@ -15,6 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/shard/recur"
 	"github.com/carillon-timers/carillon/shard/segment"
 	"github.com/carillon-timers/carillon/transport"
@@ -49,7 +50,7 @@ type Snapshot struct {
 
 	Forwarded       int64
 	Retried         int64
-	ProposalLatency executor.HistogramSnapshot
+	ProposalLatency histogram.HistogramSnapshot
 	Skips           *raftfsm.Skips
 	Notices         *raftfsm.NoticeCounts
 	Limits          limits.Stats

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 // metric is a description together with the current value.
@@ -19,7 +19,7 @@ type metric struct {
 
 type (
 	labeled    map[string]any
-	histograms map[string]histogram
+	histograms map[string]promHistogram
 )
 
 // table is a list of metrics.
@@ -64,8 +64,8 @@ func number(value any) float64 {
 	return 0
 }
 
-// histogram is in the form of Prometheus: each bucket counts the values up to its bound in seconds.
-type histogram struct {
+// promHistogram is in the form of Prometheus: each bucket counts the values up to its bound in seconds.
+type promHistogram struct {
 	count   uint64
 	seconds float64
 	buckets map[float64]uint64
@@ -77,18 +77,18 @@ var latencyBounds = []int64{
 	1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000,
 }
 
-func latency(fine executor.HistogramSnapshot) histogram { return coarsen(fine, latencyBounds) }
+func latency(fine histogram.HistogramSnapshot) promHistogram { return coarsen(fine, latencyBounds) }
 
 // coarsen merges the executor's fine buckets. Each counts at its upper bound, so nothing looks faster than it was.
-func coarsen(fine executor.HistogramSnapshot, bounds []int64) histogram {
+func coarsen(fine histogram.HistogramSnapshot, bounds []int64) promHistogram {
 	buckets := make(map[float64]uint64, len(bounds))
 	next, seen := 0, uint64(0)
 	for _, bound := range bounds {
-		for next < len(fine.Counts) && executor.BucketBound(next) <= bound {
+		for next < len(fine.Counts) && histogram.BucketBound(next) <= bound {
 			seen += fine.Counts[next]
 			next++
 		}
 		buckets[float64(bound)/1e6] = seen
 	}
-	return histogram{count: fine.Count, seconds: float64(fine.Sum) / 1e6, buckets: buckets}
+	return promHistogram{count: fine.Count, seconds: float64(fine.Sum) / 1e6, buckets: buckets}
 }

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/shard"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 // Totals are what replicas have counted since the process started. A shard's own counters start at 0 each time it is
@@ -23,9 +23,9 @@ type Totals struct {
 	SnapshotTime                time.Duration
 
 	// How late timers were dispatched, and how late they left the wheel.
-	DispatchLateness, WheelLateness executor.HistogramSnapshot
+	DispatchLateness, WheelLateness histogram.HistogramSnapshot
 	// How long it took to write log entries, and to write votes.
-	LogAppends, LogVotes executor.HistogramSnapshot
+	LogAppends, LogVotes histogram.HistogramSnapshot
 }
 
 func totalsOf(status *shard.Status) Totals {

@@ -8,7 +8,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/transport"
 )
 
@@ -71,7 +71,7 @@ type Router struct {
 
 	forwarded       atomic.Int64
 	retried         atomic.Int64
-	proposalLatency executor.Histogram
+	proposalLatency histogram.Histogram
 }
 
 var _ transport.Backend = (*Router)(nil)
@@ -90,4 +90,4 @@ func (r *Router) Forwarded() int64 { return r.forwarded.Load() }
 func (r *Router) Retried() int64 { return r.retried.Load() }
 
 // ProposalLatency is how long the proposals to this node's own replicas took, in microseconds.
-func (r *Router) ProposalLatency() executor.HistogramSnapshot { return r.proposalLatency.Snapshot() }
+func (r *Router) ProposalLatency() histogram.HistogramSnapshot { return r.proposalLatency.Snapshot() }

@@ -12,7 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 	"github.com/carillon-timers/carillon/transport/apierr"
 )
 
@@ -63,7 +63,7 @@ func TestTheNodesAreAddedUpSinceTheirStarts(t *testing.T) {
 		}
 		last := response.Steps[steps-1]
 		got := []int64{last.LatenessMedian.AsDuration().Microseconds(), last.LatenessP99.AsDuration().Microseconds()}
-		if want := []int64{executor.BucketBound(10), executor.BucketBound(50)}; !slices.Equal(got, want) {
+		if want := []int64{histogram.BucketBound(10), histogram.BucketBound(50)}; !slices.Equal(got, want) {
 			t.Errorf("got a median and a p99 of %v, want %v", got, want)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/replica"
-	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/histogram"
 )
 
 const (
@@ -100,7 +100,7 @@ func countsBetween(before, after replica.Totals, elapsed time.Duration) peerrpc.
 			count = increase(before.DispatchLateness.Counts[bucket], count)
 		}
 		if count > 0 {
-			counts.Lateness[executor.BucketBound(bucket)] = count
+			counts.Lateness[histogram.BucketBound(bucket)] = count
 		}
 	}
 	return counts

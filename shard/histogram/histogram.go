@@ -1,4 +1,6 @@
-package executor
+// Package histogram counts durations in fixed buckets, cheaply enough to observe every delivery and every write of the
+// log. Any goroutine may observe and take snapshots; the package starts none and reads no clock.
+package histogram
 
 import (
 	"math/bits"
