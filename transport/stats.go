@@ -62,7 +62,7 @@ type MethodStats struct {
 	Running int64
 	// Codes counts the ended calls by gRPC code, and Took has their durations.
 	Codes [codeCount]uint64
-	Took  histogram.HistogramSnapshot
+	Took  histogram.Snapshot
 }
 
 // Stats returns the current figures.

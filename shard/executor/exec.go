@@ -151,7 +151,7 @@ type ExecStats struct {
 	// WheelLate and DispatchLate are how late first deliveries left the wheel and were dispatched, from the due time
 	// or, for a timer that was scheduled in the past, from its creation. Only the second counts the wait for a
 	// consumer.
-	WheelLate, DispatchLate histogram.HistogramSnapshot
+	WheelLate, DispatchLate histogram.Snapshot
 }
 
 func newExec(l *Loop, o Options, start int64) *Exec {

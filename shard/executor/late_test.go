@@ -221,7 +221,7 @@ func measureLateness(b *testing.B, shards, pending, rate int) {
 		b.Fatalf("%d of %d timers fired", l.n.Load(), n)
 	}
 	b.ReportMetric(float64(cpuTime()-cpu)/float64(length)/1e4, "cpu-%")
-	var wheel histogram.HistogramSnapshot
+	var wheel histogram.Snapshot
 	for _, e := range f.execs {
 		wheel.Merge(e.Stats().WheelLate)
 	}

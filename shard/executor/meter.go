@@ -28,7 +28,7 @@ type metered struct {
 // were.
 type Counts struct {
 	Fired, Failed, Dead uint64
-	Late                histogram.HistogramSnapshot
+	Late                histogram.Snapshot
 }
 
 // Add adds more.

@@ -83,7 +83,7 @@ type write struct {
 // DiskStats are the times of the writes of the log, in microseconds.
 type DiskStats struct {
 	// Appends are writes of entries, Votes of terms and votes, Deletes of cuts at the log's ends.
-	Appends, Votes, Deletes histogram.HistogramSnapshot
+	Appends, Votes, Deletes histogram.Snapshot
 	// Bytes were appended.
 	Bytes uint64
 	// Writing is how long the write under way has taken.

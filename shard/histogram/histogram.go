@@ -36,8 +36,8 @@ func (h *Histogram) Observe(micros int64) {
 }
 
 // Snapshot copies what was counted; values that are observed meanwhile may be in it in part.
-func (h *Histogram) Snapshot() HistogramSnapshot {
-	s := HistogramSnapshot{Sum: h.sum.Load(), Max: h.max.Load()}
+func (h *Histogram) Snapshot() Snapshot {
+	s := Snapshot{Sum: h.sum.Load(), Max: h.max.Load()}
 	s.Counts = make([]uint64, bucketOf(s.Max)+1)
 	for i := range s.Counts {
 		s.Counts[i] = h.counts[i].Load()
@@ -46,8 +46,8 @@ func (h *Histogram) Snapshot() HistogramSnapshot {
 	return s
 }
 
-// HistogramSnapshot is a copy of a Histogram, in microseconds.
-type HistogramSnapshot struct {
+// Snapshot is a copy of a Histogram, in microseconds.
+type Snapshot struct {
 	// Counts holds the number of values in each bucket, at least up to that of Max; BucketBound says where a bucket
 	// ends.
 	Counts []uint64
@@ -66,7 +66,7 @@ func BucketBound(i int) int64 {
 }
 
 // Quantile is an upper bound, in microseconds, of the share q (0 to 1) of the values; 0 if there are none.
-func (s HistogramSnapshot) Quantile(q float64) int64 {
+func (s Snapshot) Quantile(q float64) int64 {
 	rank := uint64(q * float64(s.Count))
 	var seen uint64
 	for i, n := range s.Counts {
@@ -79,7 +79,7 @@ func (s HistogramSnapshot) Quantile(q float64) int64 {
 }
 
 // Merge adds what another snapshot counted.
-func (s *HistogramSnapshot) Merge(o HistogramSnapshot) {
+func (s *Snapshot) Merge(o Snapshot) {
 	s.Counts = append(s.Counts, make([]uint64, buckets-len(s.Counts))...)
 	for i, n := range o.Counts {
 		s.Counts[i] += n

@@ -31,7 +31,7 @@ func TestHistogram(t *testing.T) {
 		}
 	}
 	s.Merge(s)
-	if s.Count != 2002 || (HistogramSnapshot{}).Quantile(0.5) != 0 {
+	if s.Count != 2002 || (Snapshot{}).Quantile(0.5) != 0 {
 		t.Error("merge or empty quantile")
 	}
 }

@@ -5,7 +5,7 @@ import "github.com/carillon-timers/carillon/shard/histogram"
 // Stats is what a Poster has done since its start, and what it is at.
 type Stats struct {
 	// Took is how long the posts took that came to each Outcome, from the start to the end of the response.
-	Took [outcomes]histogram.HistogramSnapshot
+	Took [outcomes]histogram.Snapshot
 	// Settled answers are on a majority; Stale ones came too late; Unsettled ones were given up at the end of their
 	// leases or at a stop. Lost counts posts of at-most-once timers that failed.
 	Settled, Stale, Unsettled, Lost uint64

@@ -92,7 +92,7 @@ func (a *Auditor) warnOfOtherTimeouts() {
 // SlowWrites counts the writes of log entries, terms and votes that certainly took longer than half of a lease.
 func SlowWrites(totals replica.Totals, lease time.Duration) uint64 {
 	var slow uint64
-	for _, writes := range []histogram.HistogramSnapshot{totals.LogAppends, totals.LogVotes} {
+	for _, writes := range []histogram.Snapshot{totals.LogAppends, totals.LogVotes} {
 		for bucket, count := range writes.Counts {
 			if bucket > 0 && histogram.BucketBound(bucket-1) >= lease.Microseconds()/2 {
 				slow += count

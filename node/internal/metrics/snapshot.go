@@ -50,7 +50,7 @@ type Snapshot struct {
 
 	Forwarded       int64
 	Retried         int64
-	ProposalLatency histogram.HistogramSnapshot
+	ProposalLatency histogram.Snapshot
 	Skips           *raftfsm.Skips
 	Notices         *raftfsm.NoticeCounts
 	Limits          limits.Stats

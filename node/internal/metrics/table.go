@@ -77,10 +77,10 @@ var latencyBounds = []int64{
 	1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000,
 }
 
-func latency(fine histogram.HistogramSnapshot) promHistogram { return coarsen(fine, latencyBounds) }
+func latency(fine histogram.Snapshot) promHistogram { return coarsen(fine, latencyBounds) }
 
-// coarsen merges the executor's fine buckets. Each counts at its upper bound, so nothing looks faster than it was.
-func coarsen(fine histogram.HistogramSnapshot, bounds []int64) promHistogram {
+// coarsen merges a histogram's fine buckets. Each counts at its upper bound, so nothing looks faster than it was.
+func coarsen(fine histogram.Snapshot, bounds []int64) promHistogram {
 	buckets := make(map[float64]uint64, len(bounds))
 	next, seen := 0, uint64(0)
 	for _, bound := range bounds {

@@ -23,9 +23,9 @@ type Totals struct {
 	SnapshotTime                time.Duration
 
 	// How late timers were dispatched, and how late they left the wheel.
-	DispatchLateness, WheelLateness histogram.HistogramSnapshot
+	DispatchLateness, WheelLateness histogram.Snapshot
 	// How long it took to write log entries, and to write votes.
-	LogAppends, LogVotes histogram.HistogramSnapshot
+	LogAppends, LogVotes histogram.Snapshot
 }
 
 func totalsOf(status *shard.Status) Totals {

@@ -90,4 +90,4 @@ func (r *Router) Forwarded() int64 { return r.forwarded.Load() }
 func (r *Router) Retried() int64 { return r.retried.Load() }
 
 // ProposalLatency is how long the proposals to this node's own replicas took, in microseconds.
-func (r *Router) ProposalLatency() histogram.HistogramSnapshot { return r.proposalLatency.Snapshot() }
+func (r *Router) ProposalLatency() histogram.Snapshot { return r.proposalLatency.Snapshot() }
