@@ -12,6 +12,17 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
+)
+
+// The names on the disk, as docs/reference/file-formats.md has them.
+const (
+	snapshotsDir  = "snapshots"
+	damagedSuffix = ".damaged"
+	stateFile     = "state.bin"
+	attachedDir   = "attached"
+	listFile      = "attached.list"
 )
 
 // library is a state of words that also has files, which it attaches to its snapshots.
@@ -151,7 +162,7 @@ func TestAttachedFilesReachAFollowerAndOutliveARestart(t *testing.T) {
 				t.Errorf("the threshold of %s goes by %d bytes, the state has %d", n.id, size, len(leader.words.text()))
 			}
 		}
-		dir, err := AttachedDirOf(follower.inSnapshots(stateFile)[0])
+		dir, err := snapstore.AttachedDirOf(follower.inSnapshots(stateFile)[0])
 		if want := follower.inSnapshots(attachedDir)[0]; err != nil || dir != want {
 			t.Errorf("got %q, want %q: %v", dir, want, err)
 		}
@@ -168,8 +179,13 @@ func TestSnapshotThatAttachesNothingIsTheStateAlone(t *testing.T) {
 		if got := n.inSnapshots("*"); len(got) != 3 {
 			t.Errorf("got %v, want the state, the metadata and its checksum", got)
 		}
-		if got := readNewest(t, n.group.stores.Snapshots); string(got) != "0 1 2" {
-			t.Errorf("%q is sent", got)
+		_, content, err := n.group.stores.Snapshots.Open(filepath.Base(n.inSnapshots("")[0]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer content.Close()
+		if got, err := io.ReadAll(content); err != nil || string(got) != "0 1 2" {
+			t.Errorf("%q is sent: %v", got, err)
 		}
 	}, withLibraries)
 }

@@ -16,6 +16,9 @@ import (
 // pass over it. What has none is from such a version, and is believed.
 type BoltStore struct{ *raftboltdb.BoltStore }
 
+// castagnoli is the polynomial of the checksums.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 // sumMark begins a checksum.
 var sumMark = []byte{0xC5, 0x1B}
 

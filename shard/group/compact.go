@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // This file bounds what a group keeps on the disk. Raft keeps Config.TrailingLogs entries behind a snapshot whatever
@@ -121,8 +123,8 @@ func (r *replica) dropSpare() error {
 	if err := r.trim(0, false); err != nil {
 		return err
 	}
-	if files, ok := r.stores.Snapshots.(*snapshotFiles); ok {
-		return files.keepNewest()
+	if files, ok := r.stores.Snapshots.(*snapstore.Store); ok {
+		return files.KeepNewest()
 	}
 	return nil
 }
@@ -197,17 +199,4 @@ func entryBytes(log raft.LogStore, index uint64) (int, error) {
 func (r *replica) snapshotIndex() uint64 {
 	index, _ := strconv.ParseUint(r.raft.Load().Stats()["last_snapshot_index"], 10, 64)
 	return index
-}
-
-// keepNewest removes all snapshots but the newest, if that one can be read.
-func (s *snapshotFiles) keepNewest() error {
-	all, err := s.all()
-	if err != nil || len(all) < 2 {
-		return err
-	}
-	_, newest, err := s.Open(all[0].ID)
-	if err != nil {
-		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
-	}
-	return errors.Join(newest.Close(), s.reap(1))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // Machine is what a group replicates: C are its commands, R what each of them comes to.
@@ -230,9 +231,9 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
-	if files, ok := stores.Snapshots.(*snapshotFiles); ok {
-		files.stepLog = stepLog{r.log}
-		files.receiving = r.snapshots.setReceiving
+	if files, ok := stores.Snapshots.(*snapstore.Store); ok {
+		files.StepLog = snapstore.StepLog{Log: r.log}
+		files.Receiving = r.snapshots.setReceiving
 	}
 	return r, nil
 }

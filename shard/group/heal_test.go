@@ -16,6 +16,7 @@ import (
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 	"github.com/carillon-timers/carillon/transport/peer"
 )
 
@@ -54,7 +55,7 @@ func TestReceiveSnapshot(t *testing.T) {
 	if err := <-received; err != nil {
 		t.Fatal(err)
 	}
-	store, err := openSnapshots(disk.OS, dir, 2, nil)
+	store, err := snapstore.Open(disk.OS, dir, 2, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // errOutdated ends the transfer of a snapshot that is of no use any more. Raft then sends its newest.
@@ -15,7 +17,7 @@ func (t *contactTransport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,
 ) (err error) {
-	if opened, ok := data.(*openSnapshot); ok && len(opened.files) > 0 {
+	if opened, ok := data.(*snapstore.Reader); ok && len(opened.Files) > 0 {
 		err = t.installAttached(id, target, args, resp, data)
 	} else {
 		err = t.Transport.InstallSnapshot(id, target, args, resp, data)

@@ -189,8 +189,11 @@ func TestTransferEndsWhenTheLogIsCutBehindIt(t *testing.T) {
 		if got := follower.group.Status().Snapshot.Restored; got != 1 || line.begun.Load() != 2 {
 			t.Errorf("%d of %d transfers came to their end, want the second alone", got, line.begun.Load())
 		}
-		wantSnapshots(t, follower.group.c.Dir, 1)
-		wantSnapshots(t, leader.group.c.Dir, 1)
+		for _, n := range []*node{leader, follower} {
+			if left := n.inSnapshots(""); len(left) != 1 {
+				t.Errorf("%s has %v, want one snapshot", n.id, left)
+			}
+		}
 	}, line.connect)
 }
 

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 var errPoisoned = errors.New("the replica has stopped at an entry that it cannot apply")
@@ -75,9 +77,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM: the state is replaced.
 func (f *fsm) Restore(from io.ReadCloser) error {
 	defer from.Close()
-	var opened *openSnapshot // nil if the store is not one of files
+	var opened *snapstore.Reader // nil if the store is not one of files
 	if wrapper, ok := from.(raft.ReadCloserWrapper); ok {
-		opened, _ = wrapper.WrappedReadCloser().(*openSnapshot)
+		opened, _ = wrapper.WrappedReadCloser().(*snapstore.Reader)
 	}
 	err := f.restore(from, opened)
 	if err == nil {
@@ -87,18 +89,18 @@ func (f *fsm) Restore(from io.ReadCloser) error {
 	switch {
 	case f.r.raft.Load() == nil:
 		f.refused = append(f.refused, err)
-	case opened != nil && len(opened.files) > 0:
+	case opened != nil && len(opened.Files) > 0:
 		// The leader would send it again, which may take hours. But it has arrived as it was sent: the next start
 		// restores it, or finds that it is damaged.
-		f.r.poisoned.CompareAndSwap(nil, &ApplyError{Index: opened.meta.Index, Cause: err})
+		f.r.poisoned.CompareAndSwap(nil, &ApplyError{Index: opened.Meta.Index, Cause: err})
 		f.r.Fail(err)
 	}
 	return err
 }
 
-func (f *fsm) restore(state io.Reader, opened *openSnapshot) error {
-	if opened != nil && len(opened.files) > 0 {
-		state = attachedState{Reader: opened.state, dir: opened.attachedDir()}
+func (f *fsm) restore(state io.Reader, opened *snapstore.Reader) error {
+	if opened != nil && len(opened.Files) > 0 {
+		state = attachedState{Reader: opened.State, dir: opened.AttachedDir()}
 	}
 	index, err := f.r.state.Restore(state)
 	if err != nil {
@@ -107,15 +109,38 @@ func (f *fsm) restore(state io.Reader, opened *openSnapshot) error {
 	var size int64
 	var attached attachment
 	if opened != nil {
-		meta := opened.meta
+		meta := opened.Meta
 		if index > meta.Index {
-			return fmt.Errorf("%s says index %d, the state is that of %d", metaFile, meta.Index, index)
+			return fmt.Errorf("%s says index %d, the state is that of %d", snapstore.MetaFile, meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
-		attached = attachmentOf(f.r.d.Disk, opened.dir(), opened.files)
+		attached.bytes, attached.copied = snapstore.Usage(f.r.d.Disk, opened.Dir(), opened.Files)
 		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
 	}
 	f.r.applied.Store(index)
 	f.r.snapshots.reset(size, attached)
 	return nil
 }
+
+// Attacher is a Snapshot that may have files beside what it writes.
+type Attacher interface {
+	// Attach is called once, before WriteTo, with a directory that does not exist; it may leave it so. Otherwise it puts
+	// plain files there, which are durable when it returns and never change.
+	Attach(dir string) error
+}
+
+// Attached is implemented by the reader that State.Restore gets, if the snapshot has attached files. The reader gives
+// the state alone.
+type Attached interface {
+	// AttachedDir has the files until Restore returns. They must not be changed.
+	AttachedDir() string
+}
+
+// attachedState is what State.Restore gets of a snapshot with attached files.
+type attachedState struct {
+	io.Reader
+	dir string
+}
+
+// AttachedDir implements Attached.
+func (a attachedState) AttachedDir() string { return a.dir }

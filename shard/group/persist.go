@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 const (
@@ -54,20 +55,21 @@ func (p *persisting) attach(sink raft.SnapshotSink) (attachment, error) {
 		return attachment{}, nil
 	}
 	fsys := p.r.d.Disk
-	if own, ok := sink.(*fileSink); ok {
-		files, err := attach(fsys, attacher, own.dir)
+	if own, ok := sink.(*snapstore.Sink); ok {
+		files, err := snapstore.Attach(fsys, attacher.Attach, own.Dir)
 		if err != nil || len(files) == 0 {
 			return attachment{}, err
 		}
-		own.s.step("attached")
-		return attachmentOf(fsys, own.dir, files), nil
+		own.Store.Step("attached")
+		bytes, copied := snapstore.Usage(fsys, own.Dir, files)
+		return attachment{bytes: bytes, copied: copied}, nil
 	}
 	// Another store has no place for files, and a snapshot without them would lose what they hold.
 	scratch := filepath.Join(os.TempDir(), "carillon-snapshot-"+rand.Text())
 	if err := disk.MkdirAll(fsys, scratch, 0o700); err != nil {
 		return attachment{}, err
 	}
-	files, err := attach(fsys, attacher, scratch)
+	files, err := snapstore.Attach(fsys, attacher.Attach, scratch)
 	if len(files) > 0 {
 		err = fmt.Errorf("the store of snapshots is a %T: expected one that keeps files", p.r.stores.Snapshots)
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // snapshotRetry is how long a snapshot that could not be taken is put off: a change of the configuration or a transfer
@@ -307,7 +309,7 @@ func (r *replica) unreadable(cause error, refused []error) error {
 		return fmt.Errorf("start Raft: %w", cause)
 	}
 	return &DamagedError{
-		Path:      filepath.Join(r.c.Dir, snapshotsDir),
+		Path:      filepath.Join(r.c.Dir, snapstore.SnapshotsDir),
 		Cause:     fmt.Errorf("%w; a snapshot of another node can take its place", cause),
 		Snapshots: true,
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,8 +14,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/carillon-timers/carillon/shard/disk"
 )
 
 // A snapshot is written at its rate, in pieces, and a stop ends it at once.
@@ -25,12 +22,7 @@ func TestSnapshotIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		stop := make(chan struct{})
-		file, err := createFlushing(disk.OS, filepath.Join(t.TempDir(), stateFile), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer file.abandon()
-		p := &paced{w: io.MultiWriter(&out, file), stop: stop, rate: 1 << 20}
+		p := &paced{w: &out, stop: stop, rate: 1 << 20}
 		haste := 1.0
 		p.haste = func() float64 { return haste }
 		begin := time.Now()
@@ -39,9 +31,6 @@ func TestSnapshotIsPaced(t *testing.T) {
 		}
 		if took := time.Since(begin).Round(time.Second / 4); took != 10*time.Second { // the last piece is not waited for
 			t.Errorf("10 MiB at 1 MiB/s took %v", took)
-		}
-		if file.unflushed != 2<<20 {
-			t.Errorf("%d bytes are not flushed", file.unflushed)
 		}
 		haste, begin = 4, time.Now()
 		if _, err := p.Write(make([]byte, 8<<20)); err != nil || time.Since(begin).Round(time.Second/4) != 2*time.Second {

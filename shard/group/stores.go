@@ -17,6 +17,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // Stores are what a replica keeps on disk.
@@ -71,7 +72,7 @@ func openStores(fsys disk.FS, c Config, given *Stores) (s *Stores, err error) {
 	}
 	all := *given
 	if all.Snapshots == nil {
-		all.Snapshots, err = openSnapshots(fsys, c.Dir, c.SnapshotRetain, all.Log)
+		all.Snapshots, err = snapstore.Open(fsys, c.Dir, c.SnapshotRetain, all.Log)
 	}
 	return &all, err
 }

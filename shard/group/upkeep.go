@@ -2,10 +2,9 @@ package group
 
 import (
 	"context"
-	"path/filepath"
 	"time"
 
-	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 // The state replaces its files as it compacts them, and the snapshots keep the old ones on the disk. That takes no
@@ -23,26 +22,6 @@ type attachment struct {
 	bytes int64
 	// copied of them were never shared with the state. The next snapshot has as many.
 	copied int64
-}
-
-// attachmentOf is called while the state has just those files which the snapshot in a directory has.
-func attachmentOf(fsys disk.FS, snapshotDir string, files fileList) attachment {
-	a := attachment{bytes: files.bytes()}
-	for _, file := range files {
-		if _, links := linksOf(fsys, snapshotDir, file); links == 1 {
-			a.copied += file.Size
-		}
-	}
-	return a
-}
-
-// linksOf is disk.Identify for an attached file. It counts no links if the file is being removed, or damaged: Open tells.
-func linksOf(fsys disk.FS, snapshotDir string, file attachedFile) (inode any, links int) {
-	info, err := fsys.Stat(filepath.Join(snapshotDir, attachedDir, file.Name))
-	if err != nil {
-		return nil, 0
-	}
-	return disk.Identify(info)
 }
 
 func (n *snapshots) attachedBytes() int64 {
@@ -69,8 +48,8 @@ func (n *snapshots) dropStale() {
 	} else if newest > limit {
 		n.r.RequestSnapshot()
 	}
-	if files, ok := n.r.stores.Snapshots.(*snapshotFiles); ok && older > limit {
-		if err := files.keepNewest(); err != nil {
+	if files, ok := n.r.stores.Snapshots.(*snapstore.Store); ok && older > limit {
+		if err := files.KeepNewest(); err != nil {
 			n.r.log.Warn("failed to remove old snapshots", "error", err)
 		}
 	}
@@ -78,50 +57,12 @@ func (n *snapshots) dropStale() {
 
 // staleBytes is what becomes free if the newest snapshot is replaced, and if the older ones are removed.
 func (n *snapshots) staleBytes() (newest, older int64) {
-	files, ok := n.r.stores.Snapshots.(*snapshotFiles)
+	files, ok := n.r.stores.Snapshots.(*snapstore.Store)
 	if !ok {
 		return 0, 0
 	}
-	newest, older = files.unsharedBytes()
+	newest, older = files.UnsharedBytes()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return max(0, newest-n.attached.copied), older
-}
-
-// unsharedBytes adds up the attached files to which only snapshots have links: those of the newest snapshot, and the
-// others. A snapshot that is being sent counts as somebody else, since it stays. What cannot be read counts nothing.
-func (s *snapshotFiles) unsharedBytes() (newest, older int64) {
-	type seen struct {
-		links    int
-		inNewest bool
-	}
-	inodes := map[any]seen{}
-	all, _ := s.all()
-	for i, snapshot := range all {
-		s.mu.Lock()
-		stays := s.readers[snapshot.ID] > 0
-		s.mu.Unlock()
-		if stays {
-			continue
-		}
-		snapshotDir := filepath.Join(s.dir, snapshot.ID)
-		files, _ := readList(s.fsys, snapshotDir)
-		for _, file := range files {
-			inode, links := linksOf(s.fsys, snapshotDir, file)
-			if links == 0 {
-				continue
-			}
-			before := inodes[inode]
-			now := seen{links: before.links + 1, inNewest: before.inNewest || i == 0}
-			inodes[inode] = now
-			switch {
-			case now.links != links:
-			case now.inNewest:
-				newest += file.Size
-			default:
-				older += file.Size
-			}
-		}
-	}
-	return newest, older
 }

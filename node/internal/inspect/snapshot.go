@@ -12,7 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/coldstore"
 	"github.com/carillon-timers/carillon/shard/disk"
-	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
 const (
@@ -42,7 +42,7 @@ func (p *printer) printSnapshot(state *os.File) error {
 // printTimersOnDisk reads the checkpoint beside a state file. A store needs a directory of its own, which is a temporary
 // one, so that the data directory stays as it is.
 func (p *printer) printTimersOnDisk(state *os.File) (err error) {
-	checkpoint, err := group.AttachedDirOf(state.Name())
+	checkpoint, err := snapstore.AttachedDirOf(state.Name())
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package group
+package snapstore
 
 import (
 	"bufio"
@@ -54,13 +54,13 @@ func (f *flushingFile) abandon() {
 	}
 }
 
-// fileSink writes a snapshot: this replica's own, or one that comes from another, which it unpacks if that has attached
+// Sink writes a snapshot: this replica's own, or one that comes from another, which it unpacks if that has attached
 // files. It removes old snapshots once it is closed, and leaves nothing behind if it fails.
-type fileSink struct {
-	s    *snapshotFiles
-	meta storedMeta
-	// dir has tmpSuffix behind its name.
-	dir string
+type Sink struct {
+	Store *Store
+	meta  storedMeta
+	// Dir has tmpSuffix behind its name.
+	Dir string
 
 	// state leads to file and to checksum.
 	state    *bufio.Writer
@@ -77,7 +77,7 @@ type fileSink struct {
 	ended bool
 }
 
-func newFileSink(s *snapshotFiles, meta storedMeta) (*fileSink, error) {
+func newFileSink(s *Store, meta storedMeta) (*Sink, error) {
 	dir := filepath.Join(s.dir, meta.ID+tmpSuffix)
 	if err := disk.MkdirAll(s.fsys, dir, 0o755); err != nil {
 		return nil, err
@@ -87,16 +87,16 @@ func newFileSink(s *snapshotFiles, meta storedMeta) (*fileSink, error) {
 		_ = s.fsys.Remove(dir) // it stays if another sink has it
 		return nil, err
 	}
-	k := &fileSink{s: s, meta: meta, dir: dir, file: file, checksum: newStateChecksum()}
+	k := &Sink{Store: s, meta: meta, Dir: dir, file: file, checksum: newStateChecksum()}
 	k.state = bufio.NewWriter(io.MultiWriter(file, k.checksum))
 	return k, nil
 }
 
 // ID implements raft.SnapshotSink.
-func (k *fileSink) ID() string { return k.meta.ID }
+func (k *Sink) ID() string { return k.meta.ID }
 
 // Write implements io.Writer.
-func (k *fileSink) Write(b []byte) (int, error) {
+func (k *Sink) Write(b []byte) (int, error) {
 	if k.err != nil {
 		return 0, k.err
 	}
@@ -115,13 +115,13 @@ func (k *fileSink) Write(b []byte) (int, error) {
 }
 
 // begin decides where the stream goes, and passes its start on.
-func (k *fileSink) begin() error {
+func (k *Sink) begin() error {
 	k.to = k.state
 	if strings.HasPrefix(string(k.start), streamMagic) {
-		k.unpacker = newUnpacker(k.s.fsys, k.dir, k.state)
-		k.unpacker.stepLog = k.s.stepLog
+		k.unpacker = newUnpacker(k.Store.fsys, k.Dir, k.state)
+		k.unpacker.StepLog = k.Store.StepLog
 		k.to = k.unpacker
-		k.s.receiving(true)
+		k.Store.Receiving(true)
 	}
 	_, err := k.to.Write(k.start)
 	k.start = nil
@@ -129,7 +129,7 @@ func (k *fileSink) begin() error {
 }
 
 // Close implements io.Closer.
-func (k *fileSink) Close() error {
+func (k *Sink) Close() error {
 	if k.ended {
 		return nil
 	}
@@ -147,14 +147,14 @@ func (k *fileSink) Close() error {
 	}
 	k.ended = true
 	if k.unpacker != nil {
-		defer k.s.receiving(false)
-		k.s.step("receive-stored")
+		defer k.Store.Receiving(false)
+		k.Store.Step("receive-stored")
 	}
-	return k.s.reap(k.s.retain)
+	return k.Store.reap(k.Store.retain)
 }
 
 // commit makes all files of the snapshot durable, and only then gives the directory its final name.
-func (k *fileSink) commit() error {
+func (k *Sink) commit() error {
 	if err := k.state.Flush(); err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (k *fileSink) commit() error {
 		return err
 	}
 	k.meta.Size, k.meta.CRC = k.file.size, k.checksum.Sum(nil)
-	meta, err := createFlushing(k.s.fsys, filepath.Join(k.dir, metaFile), 0o666)
+	meta, err := createFlushing(k.Store.fsys, filepath.Join(k.Dir, MetaFile), 0o666)
 	if err != nil {
 		return err
 	}
@@ -170,22 +170,22 @@ func (k *fileSink) commit() error {
 		return err
 	}
 	// This also makes the names of the other files durable.
-	if err := writeSum(k.s.fsys, k.dir, &k.meta.SnapshotMeta); err != nil {
+	if err := writeSum(k.Store.fsys, k.Dir, &k.meta.SnapshotMeta); err != nil {
 		return err
 	}
-	return disk.Rename(k.s.fsys, k.dir, filepath.Join(k.s.dir, k.meta.ID))
+	return disk.Rename(k.Store.fsys, k.Dir, filepath.Join(k.Store.dir, k.meta.ID))
 }
 
 // Cancel implements raft.SnapshotSink.
-func (k *fileSink) Cancel() error {
+func (k *Sink) Cancel() error {
 	if k.ended {
 		return nil
 	}
 	k.ended = true
 	if k.unpacker != nil {
-		defer k.s.receiving(false)
+		defer k.Store.Receiving(false)
 		_ = k.unpacker.close() // that it is incomplete is no news
 	}
 	k.file.abandon()
-	return disk.RemoveAll(k.s.fsys, k.dir)
+	return disk.RemoveAll(k.Store.fsys, k.Dir)
 }

@@ -1,4 +1,4 @@
-package group
+package snapstore
 
 import (
 	"bufio"
@@ -19,34 +19,34 @@ import (
 )
 
 const (
-	// snapshotsDir has the snapshots of a group; damagedSuffix is behind the name of a directory of
+	// SnapshotsDir has the snapshots of a group; damagedSuffix is behind the name of a directory of
 	// damaged ones, receivedDir is where one is put that is on its way from another node.
-	snapshotsDir  = "snapshots"
+	SnapshotsDir  = "snapshots"
 	damagedSuffix = ".damaged"
 	receivedDir   = "received"
-	// A snapshot is a directory with metaFile and stateFile. It has tmpSuffix behind its name until it is complete.
-	metaFile  = "meta.json"
+	// A snapshot is a directory with MetaFile and stateFile. It has tmpSuffix behind its name until it is complete.
+	MetaFile  = "meta.json"
 	stateFile = "state.bin"
 	tmpSuffix = ".tmp"
-	// sumFile lies beside metaFile and has its checksum: the one in metaFile covers the state alone.
+	// sumFile lies beside MetaFile and has its checksum: the one in MetaFile covers the state alone.
 	sumFile = "meta.sum"
 )
 
 // castagnoli is the polynomial of the checksums.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// snapshotFiles keeps snapshots in the format of Raft's FileSnapshotStore, which cannot be given a disk.FS. It believes no
+// Store keeps snapshots in the format of Raft's FileSnapshotStore, which cannot be given a disk.FS. It believes no
 // meta.json whose checksum is wrong, or that says another term or index than the name of its directory. A snapshot of a
 // version that wrote no checksum is given one when it is opened.
-type snapshotFiles struct {
-	stepLog
+type Store struct {
+	StepLog
 	fsys   disk.FS
 	dir    string
 	retain int
 	// log is the group's; nil if it is not known.
 	log raft.LogStore
-	// receiving is told when attached files begin and end to come. Set before sharing.
-	receiving func(bool)
+	// Receiving is told when attached files begin and end to come. Set before sharing.
+	Receiving func(bool)
 
 	mu sync.Mutex
 	// readers counts who has each snapshot open. obsolete are those that are being removed, or will be by their last
@@ -55,15 +55,15 @@ type snapshotFiles struct {
 	obsolete map[string]bool
 }
 
-// openSnapshots opens the snapshots of a Raft group in a directory, of which so many are kept, and removes what a crash
+// Open opens the snapshots of a Raft group in a directory, of which so many are kept, and removes what a crash
 // has left over. log is the group's.
-func openSnapshots(fsys disk.FS, dir string, retain int, log raft.LogStore) (*snapshotFiles, error) {
-	s := &snapshotFiles{
+func Open(fsys disk.FS, dir string, retain int, log raft.LogStore) (*Store, error) {
+	s := &Store{
 		fsys:      fsys,
-		dir:       filepath.Join(dir, snapshotsDir),
+		dir:       filepath.Join(dir, SnapshotsDir),
 		retain:    retain,
 		log:       log,
-		receiving: func(bool) {},
+		Receiving: func(bool) {},
 		readers:   map[string]int{},
 		obsolete:  map[string]bool{},
 	}
@@ -81,7 +81,7 @@ func openSnapshots(fsys disk.FS, dir string, retain int, log raft.LogStore) (*sn
 }
 
 // checkWritable finds a directory with wrong permissions at the start, and not when the log has grown.
-func (s *snapshotFiles) checkWritable() error {
+func (s *Store) checkWritable() error {
 	path := filepath.Join(s.dir, "probe"+tmpSuffix)
 	probe, err := createFlushing(s.fsys, path, 0o666)
 	if err != nil {
@@ -93,10 +93,10 @@ func (s *snapshotFiles) checkWritable() error {
 
 // tidy removes snapshots that were not finished. One that had come whole from another node when the damaged ones had
 // just been put aside takes their place.
-func (s *snapshotFiles) tidy(dir string) error {
+func (s *Store) tidy(dir string) error {
 	received := filepath.Join(dir, receivedDir)
 	if _, err := s.fsys.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
-		err := disk.Rename(s.fsys, filepath.Join(received, snapshotsDir), s.dir)
+		err := disk.Rename(s.fsys, filepath.Join(received, SnapshotsDir), s.dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -112,7 +112,7 @@ func (s *snapshotFiles) tidy(dir string) error {
 }
 
 // Create implements raft.SnapshotStore.
-func (s *snapshotFiles) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64,
+func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64,
 	t raft.Transport) (raft.SnapshotSink, error) {
 	// Raft's store in memory checks the version, makes the ID and encodes the field Peers, which no exported function does.
 	describer := raft.NewInmemSnapshotStore()
@@ -131,7 +131,7 @@ func (s *snapshotFiles) Create(version raft.SnapshotVersion, index, term uint64,
 }
 
 // reap removes all snapshots but the newest so many. One that is open, as while it is sent, goes when it is closed.
-func (s *snapshotFiles) reap(keep int) error {
+func (s *Store) reap(keep int) error {
 	all, err := s.all()
 	for _, old := range all[min(keep, len(all)):] {
 		s.mu.Lock()
@@ -146,7 +146,7 @@ func (s *snapshotFiles) reap(keep int) error {
 }
 
 // remove removes an obsolete snapshot that has no readers.
-func (s *snapshotFiles) remove(id string) error {
+func (s *Store) remove(id string) error {
 	err := disk.RemoveAll(s.fsys, filepath.Join(s.dir, id))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +155,7 @@ func (s *snapshotFiles) remove(id string) error {
 }
 
 // pin keeps a snapshot from being removed until unpin is called.
-func (s *snapshotFiles) pin(id string) error {
+func (s *Store) pin(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.obsolete[id] {
@@ -165,7 +165,7 @@ func (s *snapshotFiles) pin(id string) error {
 	return nil
 }
 
-func (s *snapshotFiles) unpin(id string) error {
+func (s *Store) unpin(id string) error {
 	s.mu.Lock()
 	s.readers[id]--
 	unused := s.readers[id] == 0
@@ -183,7 +183,7 @@ func (s *snapshotFiles) unpin(id string) error {
 // List implements raft.SnapshotStore. Damaged ones are listed, too: Raft tries the next one when they cannot be opened.
 // There is only the newest if the log does not reach up to it: whoever began with an older one would have forgotten
 // what it has promised.
-func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
+func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.all()
 	if err != nil || len(all) == 0 {
 		return nil, err
@@ -207,7 +207,7 @@ func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // all lists what the names of the directories say, the newest first.
-func (s *snapshotFiles) all() ([]*raft.SnapshotMeta, error) {
+func (s *Store) all() ([]*raft.SnapshotMeta, error) {
 	entries, err := s.fsys.ReadDir(s.dir)
 	var all []*raft.SnapshotMeta
 	for _, entry := range entries {
@@ -229,8 +229,8 @@ func snapshotNamed(name string) (*raft.SnapshotMeta, bool) {
 	return m, err == nil && name == fmt.Sprintf("%d-%d-%d", m.Term, m.Index, millis)
 }
 
-// Open implements raft.SnapshotStore. The reader is an *openSnapshot, and the size is that of all which it gives.
-func (s *snapshotFiles) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+// Open implements raft.SnapshotStore. The reader is a *Reader, and the size is that of all which it gives.
+func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err := s.pin(id); err != nil {
 		return nil, nil, err
 	}
@@ -238,15 +238,15 @@ func (s *snapshotFiles) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, errors.Join(err, s.unpin(id))
 	}
-	meta := *o.meta
-	if len(o.files) > 0 {
-		o.packer, meta.Size = newPacker(s.fsys, o.attachedDir(), o.files, o.state, o.meta.Size)
-		o.packer.stepLog = s.stepLog
+	meta := *o.Meta
+	if len(o.Files) > 0 {
+		o.packer, meta.Size = newPacker(s.fsys, o.AttachedDir(), o.Files, o.State, o.Meta.Size)
+		o.packer.StepLog = s.StepLog
 	}
 	return &meta, o, nil
 }
 
-func (s *snapshotFiles) openPinned(id string) (*openSnapshot, error) {
+func (s *Store) openPinned(id string) (*Reader, error) {
 	meta, err := readMeta(s.fsys, filepath.Join(s.dir, id))
 	if err != nil {
 		return nil, err
@@ -262,37 +262,37 @@ func (s *snapshotFiles) openPinned(id string) (*openSnapshot, error) {
 	if err := meta.checkState(file); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &openSnapshot{s: s, meta: &meta.SnapshotMeta, file: file, state: bufio.NewReader(file), files: files}, nil
+	return &Reader{s: s, Meta: &meta.SnapshotMeta, file: file, State: bufio.NewReader(file), Files: files}, nil
 }
 
-// openSnapshot reads a snapshot as it is sent. A restore takes the state from it instead.
-type openSnapshot struct {
-	s *snapshotFiles
+// Reader reads a snapshot as it is sent. A restore takes the state from it instead.
+type Reader struct {
+	s *Store
 	// meta has the size of the state.
-	meta *raft.SnapshotMeta
+	Meta *raft.SnapshotMeta
 	// state reads from file.
-	state io.Reader
+	State io.Reader
 	file  disk.File
 	// files and packer are nil if nothing is attached.
-	files  fileList
+	Files  fileList
 	packer *packer
 	closed bool
 }
 
-func (o *openSnapshot) dir() string { return filepath.Join(o.s.dir, o.meta.ID) }
+func (o *Reader) Dir() string { return filepath.Join(o.s.dir, o.Meta.ID) }
 
-func (o *openSnapshot) attachedDir() string { return filepath.Join(o.dir(), attachedDir) }
+func (o *Reader) AttachedDir() string { return filepath.Join(o.Dir(), attachedDir) }
 
 // Read implements io.Reader.
-func (o *openSnapshot) Read(b []byte) (int, error) {
+func (o *Reader) Read(b []byte) (int, error) {
 	if o.packer != nil {
 		return o.packer.Read(b)
 	}
-	return o.state.Read(b)
+	return o.State.Read(b)
 }
 
 // Close implements io.Closer. After a restore it is called twice.
-func (o *openSnapshot) Close() (err error) {
+func (o *Reader) Close() (err error) {
 	if o.closed {
 		return nil
 	}
@@ -300,5 +300,18 @@ func (o *openSnapshot) Close() (err error) {
 	if o.packer != nil {
 		err = o.packer.closeFile()
 	}
-	return errors.Join(err, o.file.Close(), o.s.unpin(o.meta.ID))
+	return errors.Join(err, o.file.Close(), o.s.unpin(o.Meta.ID))
+}
+
+// KeepNewest removes all snapshots but the newest, if that one can be read.
+func (s *Store) KeepNewest() error {
+	all, err := s.all()
+	if err != nil || len(all) < 2 {
+		return err
+	}
+	_, newest, err := s.Open(all[0].ID)
+	if err != nil {
+		return fmt.Errorf("check snapshot %s: %w", all[0].ID, err)
+	}
+	return errors.Join(newest.Close(), s.reap(1))
 }

@@ -1,4 +1,4 @@
-package group
+package snapstore
 
 import (
 	"bytes"
@@ -69,7 +69,7 @@ func receive(store raft.SnapshotStore, index uint64, stream io.Reader) error {
 
 func wantSnapshots(t *testing.T, dir string, want int) {
 	t.Helper()
-	if left, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(left) != want {
+	if left, err := os.ReadDir(filepath.Join(dir, SnapshotsDir)); err != nil || len(left) != want {
 		t.Fatalf("got %v, want %d snapshots: %v", left, want, err)
 	}
 }
@@ -147,7 +147,7 @@ func TestSnapshotThatIsBeingSentIsNotReaped(t *testing.T) {
 	}
 	takeTestSnapshot(t, store, 101)
 	takeTestSnapshot(t, store, 102)
-	if err := store.(*snapshotFiles).keepNewest(); err != nil {
+	if err := store.(*Store).KeepNewest(); err != nil {
 		t.Fatal(err)
 	}
 	wantSnapshots(t, dir, 2)

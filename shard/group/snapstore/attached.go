@@ -1,4 +1,4 @@
-package group
+package snapstore
 
 import (
 	"encoding/binary"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"path/filepath"
 	"strings"
@@ -25,20 +24,6 @@ const (
 	maxNameBytes = 255
 	maxListBytes = 16 << 20
 )
-
-// Attacher is a Snapshot that may have files beside what it writes.
-type Attacher interface {
-	// Attach is called once, before WriteTo, with a directory that does not exist; it may leave it so. Otherwise it puts
-	// plain files there, which are durable when it returns and never change.
-	Attach(dir string) error
-}
-
-// Attached is implemented by the reader that State.Restore gets, if the snapshot has attached files. The reader gives
-// the state alone.
-type Attached interface {
-	// AttachedDir has the files until Restore returns. They must not be changed.
-	AttachedDir() string
-}
 
 // AttachedDirOf returns the directory of the files that are attached to the snapshot with a state file, once it has
 // checked their names and sizes; "" if the snapshot has none.
@@ -112,10 +97,10 @@ func isPlainName(name string) bool {
 	return name != "" && len(name) <= maxNameBytes && name[0] != '.' && strings.Trim(name, allowed) == ""
 }
 
-// attach has a snapshot attach its files in a snapshot's directory, and records them.
-func attach(fsys disk.FS, a Attacher, snapshotDir string) (fileList, error) {
+// Attach has a snapshot attach its files in a snapshot's directory, and records them.
+func Attach(fsys disk.FS, link func(dir string) error, snapshotDir string) (fileList, error) {
 	dir := filepath.Join(snapshotDir, attachedDir)
-	if err := a.Attach(dir); err != nil {
+	if err := link(dir); err != nil {
 		return nil, err
 	}
 	entries, err := fsys.ReadDir(dir)
@@ -188,12 +173,3 @@ func checkAttached(fsys disk.FS, snapshotDir string) (fileList, error) {
 	}
 	return list, nil
 }
-
-// attachedState is what State.Restore gets of a snapshot with attached files.
-type attachedState struct {
-	io.Reader
-	dir string
-}
-
-// AttachedDir implements Attached.
-func (a attachedState) AttachedDir() string { return a.dir }
