@@ -5,6 +5,7 @@
 // The user supplies a Machine, which is the replicated state, and gets a Group. Propose and Submit write, Read makes a
 // read linearizable, Holds says whether the replica may act as the leader, and Transfer and Reconfigure change who
 // leads and who votes. A Snapshot that is an Attacher has files beside its state, which are read only to be sent.
+// Package snapstore keeps the snapshots on disk.
 //
 // Invariants:
 //

@@ -232,8 +232,7 @@ func open(c Config, d Deps, state State) (*replica, error) {
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)
 	r.transport = &contactTransport{Transport: d.Transport, r: r}
 	if files, ok := stores.Snapshots.(*snapstore.Store); ok {
-		files.StepLog = snapstore.StepLog{Log: r.log}
-		files.Receiving = r.snapshots.setReceiving
+		files.Observe(r.log, r.snapshots.setReceiving)
 	}
 	return r, nil
 }

@@ -17,7 +17,7 @@ func (t *contactTransport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,
 ) (err error) {
-	if opened, ok := data.(*snapstore.Reader); ok && len(opened.Files) > 0 {
+	if opened, ok := data.(*snapstore.Reader); ok && opened.AttachedDir() != "" {
 		err = t.installAttached(id, target, args, resp, data)
 	} else {
 		err = t.Transport.InstallSnapshot(id, target, args, resp, data)

@@ -89,18 +89,18 @@ func (f *fsm) Restore(from io.ReadCloser) error {
 	switch {
 	case f.r.raft.Load() == nil:
 		f.refused = append(f.refused, err)
-	case opened != nil && len(opened.Files) > 0:
+	case opened != nil && opened.AttachedDir() != "":
 		// The leader would send it again, which may take hours. But it has arrived as it was sent: the next start
 		// restores it, or finds that it is damaged.
-		f.r.poisoned.CompareAndSwap(nil, &ApplyError{Index: opened.Meta.Index, Cause: err})
+		f.r.poisoned.CompareAndSwap(nil, &ApplyError{Index: opened.Meta().Index, Cause: err})
 		f.r.Fail(err)
 	}
 	return err
 }
 
 func (f *fsm) restore(state io.Reader, opened *snapstore.Reader) error {
-	if opened != nil && len(opened.Files) > 0 {
-		state = attachedState{Reader: opened.State, dir: opened.AttachedDir()}
+	if opened != nil && opened.AttachedDir() != "" {
+		state = attachedState{Reader: opened.State(), dir: opened.AttachedDir()}
 	}
 	index, err := f.r.state.Restore(state)
 	if err != nil {
@@ -109,12 +109,12 @@ func (f *fsm) restore(state io.Reader, opened *snapstore.Reader) error {
 	var size int64
 	var attached attachment
 	if opened != nil {
-		meta := opened.Meta
+		meta := opened.Meta()
 		if index > meta.Index {
-			return fmt.Errorf("%s says index %d, the state is that of %d", snapstore.MetaFile, meta.Index, index)
+			return fmt.Errorf("the snapshot's metadata says index %d, the state is that of %d", meta.Index, index)
 		}
 		index, size = meta.Index, meta.Size
-		attached.bytes, attached.copied = snapstore.Usage(f.r.d.Disk, opened.Dir(), opened.Files)
+		attached.bytes, attached.copied = opened.AttachedBytes()
 		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
 	}
 	f.r.applied.Store(index)

@@ -1,18 +1,13 @@
 package group
 
 import (
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
@@ -49,31 +44,11 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 }
 
 // attach has the snapshot attach its files, if it has any.
-func (p *persisting) attach(sink raft.SnapshotSink) (attachment, error) {
-	attacher, ok := p.Snapshot.(Attacher)
-	if !ok {
-		return attachment{}, nil
+func (p *persisting) attach(sink raft.SnapshotSink) (attached attachment, err error) {
+	if attacher, ok := p.Snapshot.(Attacher); ok {
+		attached.bytes, attached.copied, err = snapstore.Attach(p.r.d.Disk, sink, attacher.Attach)
 	}
-	fsys := p.r.d.Disk
-	if own, ok := sink.(*snapstore.Sink); ok {
-		files, err := snapstore.Attach(fsys, attacher.Attach, own.Dir)
-		if err != nil || len(files) == 0 {
-			return attachment{}, err
-		}
-		own.Store.Step("attached")
-		bytes, copied := snapstore.Usage(fsys, own.Dir, files)
-		return attachment{bytes: bytes, copied: copied}, nil
-	}
-	// Another store has no place for files, and a snapshot without them would lose what they hold.
-	scratch := filepath.Join(os.TempDir(), "carillon-snapshot-"+rand.Text())
-	if err := disk.MkdirAll(fsys, scratch, 0o700); err != nil {
-		return attachment{}, err
-	}
-	files, err := snapstore.Attach(fsys, attacher.Attach, scratch)
-	if len(files) > 0 {
-		err = fmt.Errorf("the store of snapshots is a %T: expected one that keeps files", p.r.stores.Snapshots)
-	}
-	return attachment{}, errors.Join(err, disk.RemoveAll(fsys, scratch))
+	return attached, err
 }
 
 // paced writes at a bounded rate until the replica stops.

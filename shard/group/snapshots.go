@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -309,7 +308,7 @@ func (r *replica) unreadable(cause error, refused []error) error {
 		return fmt.Errorf("start Raft: %w", cause)
 	}
 	return &DamagedError{
-		Path:      filepath.Join(r.c.Dir, snapstore.SnapshotsDir),
+		Path:      snapstore.Dir(r.c.Dir),
 		Cause:     fmt.Errorf("%w; a snapshot of another node can take its place", cause),
 		Snapshots: true,
 	}

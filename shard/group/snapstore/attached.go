@@ -1,14 +1,18 @@
 package snapstore
 
 import (
+	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/disk"
 )
@@ -97,8 +101,41 @@ func isPlainName(name string) bool {
 	return name != "" && len(name) <= maxNameBytes && name[0] != '.' && strings.Trim(name, allowed) == ""
 }
 
-// Attach has a snapshot attach its files in a snapshot's directory, and records them.
-func Attach(fsys disk.FS, link func(dir string) error, snapshotDir string) (fileList, error) {
+// Attach gives files to the snapshot that is being written to a sink. It calls link with a directory that does not
+// exist, and link may leave it so. Otherwise link puts plain files there, which are durable and never change. Attach
+// returns the bytes of those files, and how many of them are copies, to which the state has no link.
+//
+// The sink of any other store than a Store has no place for files, and a snapshot without them would lose what they
+// hold. Then link gets a temporary directory on fsys, and Attach fails if a file appears there.
+func Attach(fsys disk.FS, sink raft.SnapshotSink, link func(dir string) error) (bytes, copied int64, err error) {
+	own, ok := sink.(*fileSink)
+	if !ok {
+		return 0, 0, refuseFiles(fsys, sink, link)
+	}
+	files, err := attach(fsys, link, own.dir)
+	if err != nil || len(files) == 0 {
+		return 0, 0, err
+	}
+	own.store.step("attached")
+	bytes, copied = attachedBytes(fsys, own.dir, files)
+	return bytes, copied, nil
+}
+
+// refuseFiles fails if link attaches any file.
+func refuseFiles(fsys disk.FS, sink raft.SnapshotSink, link func(dir string) error) error {
+	scratch := filepath.Join(os.TempDir(), "carillon-snapshot-"+rand.Text())
+	if err := disk.MkdirAll(fsys, scratch, 0o700); err != nil {
+		return err
+	}
+	files, err := attach(fsys, link, scratch)
+	if len(files) > 0 {
+		err = fmt.Errorf("the snapshot is written to a %T: expected a store that keeps files", sink)
+	}
+	return errors.Join(err, disk.RemoveAll(fsys, scratch))
+}
+
+// attach has a snapshot attach its files in a snapshot's directory, and records them.
+func attach(fsys disk.FS, link func(dir string) error, snapshotDir string) (fileList, error) {
 	dir := filepath.Join(snapshotDir, attachedDir)
 	if err := link(dir); err != nil {
 		return nil, err

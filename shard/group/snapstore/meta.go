@@ -17,7 +17,7 @@ import (
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
-// storedMeta is the content of MetaFile.
+// storedMeta is the content of metaFile.
 type storedMeta struct {
 	raft.SnapshotMeta
 	// CRC is the checksum of stateFile.
@@ -40,22 +40,22 @@ func (m *storedMeta) checkState(state io.ReaderAt) error {
 
 // readMeta reads and checks what is known of a snapshot.
 func readMeta(fsys disk.FS, snapshotDir string) (*storedMeta, error) {
-	raw, err := disk.ReadFile(fsys, filepath.Join(snapshotDir, MetaFile))
+	raw, err := disk.ReadFile(fsys, filepath.Join(snapshotDir, metaFile))
 	if err != nil {
 		return nil, err
 	}
 	meta := &storedMeta{}
 	if err := json.Unmarshal(raw, meta); err != nil {
-		return nil, fmt.Errorf("%s: %w", MetaFile, err)
+		return nil, fmt.Errorf("%s: %w", metaFile, err)
 	}
 	named, ok := snapshotNamed(filepath.Base(snapshotDir))
 	if !ok || meta.ID != named.ID || meta.Term != named.Term || meta.Index != named.Index || meta.Version != named.Version {
-		return nil, fmt.Errorf("%s says version %d, ID %q, term %d and index %d", MetaFile, meta.Version, meta.ID, meta.Term, meta.Index)
+		return nil, fmt.Errorf("%s says version %d, ID %q, term %d and index %d", metaFile, meta.Version, meta.ID, meta.Term, meta.Index)
 	}
 	if state, err := fsys.Stat(filepath.Join(snapshotDir, stateFile)); err != nil {
 		return nil, err
 	} else if state.Size() != meta.Size {
-		return nil, fmt.Errorf("%s says %d bytes, the state has %d", MetaFile, meta.Size, state.Size())
+		return nil, fmt.Errorf("%s says %d bytes, the state has %d", metaFile, meta.Size, state.Size())
 	}
 	sum, err := disk.ReadFile(fsys, filepath.Join(snapshotDir, sumFile))
 	switch {
@@ -64,12 +64,12 @@ func readMeta(fsys disk.FS, snapshotDir string) (*storedMeta, error) {
 	case err != nil:
 		return nil, err
 	case string(sum) != sumOf(&meta.SnapshotMeta):
-		return nil, fmt.Errorf("%s has a wrong checksum", MetaFile)
+		return nil, fmt.Errorf("%s has a wrong checksum", metaFile)
 	}
 	return meta, nil
 }
 
-// sumOf is the checksum of what MetaFile says, but for the length and the checksum of the state, which are compared with
+// sumOf is the checksum of what metaFile says, but for the length and the checksum of the state, which are compared with
 // the state itself.
 func sumOf(m *raft.SnapshotMeta) string {
 	b := fmt.Appendf(nil, "%d %s %d %d %d", m.Version, m.ID, m.Index, m.Term, m.ConfigurationIndex)

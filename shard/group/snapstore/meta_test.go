@@ -44,8 +44,8 @@ func TestSnapshotsHaveTheFormatOfRaft(t *testing.T) {
 				t.Errorf("%s: got the state %q", name, got)
 			}
 		}
-		for _, name := range []string{MetaFile, stateFile} {
-			path := filepath.Join(SnapshotsDir, want.ID, name)
+		for _, name := range []string{metaFile, stateFile} {
+			path := filepath.Join(snapshotsDir, want.ID, name)
 			our, _ := os.ReadFile(filepath.Join(ours, path))
 			their, err := os.ReadFile(filepath.Join(theirs, path))
 			if err != nil || !bytes.Equal(our, their) {
@@ -61,7 +61,7 @@ func TestSnapshotWithAChangedStateIsRefused(t *testing.T) {
 	store := openTestSnapshots(t, dir, nil)
 	takeTestSnapshot(t, store, 101)
 	id := openNewest(store).ID
-	if err := os.WriteFile(filepath.Join(dir, SnapshotsDir, id, stateFile), []byte("stale"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, snapshotsDir, id, stateFile), []byte("stale"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := store.Open(id); err == nil || !strings.Contains(err.Error(), "wrong checksum") || errors.As(err, new(*fs.PathError)) {

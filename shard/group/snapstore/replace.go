@@ -12,12 +12,14 @@ import (
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
+// Replace stores the snapshot of another replica in place of the damaged ones of the group in dir, which must not be
+// open. The damaged ones are kept beside it, without their attached files.
 func Replace(
 	fsys disk.FS, dir string, t raft.Transport, request *raft.InstallSnapshotRequest, content io.Reader,
 	logger *slog.Logger,
 ) error {
 	// In a directory of its own: beside damaged ones that claim to be newer it would not be kept.
-	snapshotDir, received := filepath.Join(dir, SnapshotsDir), filepath.Join(dir, receivedDir)
+	snapshotDir, received := filepath.Join(dir, snapshotsDir), filepath.Join(dir, receivedDir)
 	if err := disk.RemoveAll(fsys, received); err != nil {
 		return err
 	}
@@ -25,7 +27,7 @@ func Replace(
 	if err != nil {
 		return err
 	}
-	store.StepLog = StepLog{logger}
+	store.stepLog = stepLog{logger}
 	sink, err := store.Create(request.SnapshotVersion, request.LastLogIndex, request.LastLogTerm,
 		raft.DecodeConfiguration(request.Configuration), request.ConfigurationIndex, t)
 	if err != nil {
@@ -41,7 +43,7 @@ func Replace(
 	err = errors.Join(
 		disk.RemoveAll(fsys, snapshotDir+damagedSuffix),
 		disk.Rename(fsys, snapshotDir, snapshotDir+damagedSuffix),
-		disk.Rename(fsys, filepath.Join(received, SnapshotsDir), snapshotDir),
+		disk.Rename(fsys, filepath.Join(received, snapshotsDir), snapshotDir),
 		fsys.Remove(received),
 	)
 	if err != nil {
@@ -56,7 +58,7 @@ func Replace(
 // stripDamaged removes the attached files of the snapshots that were put aside in a replica's directory. They may be
 // half of the disk.
 func stripDamaged(fsys disk.FS, dir string) error {
-	aside := filepath.Join(dir, SnapshotsDir+damagedSuffix)
+	aside := filepath.Join(dir, snapshotsDir+damagedSuffix)
 	entries, _ := fsys.ReadDir(aside) // mostly there is none
 	var err error
 	for _, entry := range entries {

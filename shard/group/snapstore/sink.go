@@ -54,13 +54,13 @@ func (f *flushingFile) abandon() {
 	}
 }
 
-// Sink writes a snapshot: this replica's own, or one that comes from another, which it unpacks if that has attached
+// fileSink writes a snapshot: this replica's own, or one that comes from another, which it unpacks if that has attached
 // files. It removes old snapshots once it is closed, and leaves nothing behind if it fails.
-type Sink struct {
-	Store *Store
+type fileSink struct {
+	store *Store
 	meta  storedMeta
-	// Dir has tmpSuffix behind its name.
-	Dir string
+	// dir has tmpSuffix behind its name.
+	dir string
 
 	// state leads to file and to checksum.
 	state    *bufio.Writer
@@ -77,7 +77,7 @@ type Sink struct {
 	ended bool
 }
 
-func newFileSink(s *Store, meta storedMeta) (*Sink, error) {
+func newFileSink(s *Store, meta storedMeta) (*fileSink, error) {
 	dir := filepath.Join(s.dir, meta.ID+tmpSuffix)
 	if err := disk.MkdirAll(s.fsys, dir, 0o755); err != nil {
 		return nil, err
@@ -87,16 +87,16 @@ func newFileSink(s *Store, meta storedMeta) (*Sink, error) {
 		_ = s.fsys.Remove(dir) // it stays if another sink has it
 		return nil, err
 	}
-	k := &Sink{Store: s, meta: meta, Dir: dir, file: file, checksum: newStateChecksum()}
+	k := &fileSink{store: s, meta: meta, dir: dir, file: file, checksum: newStateChecksum()}
 	k.state = bufio.NewWriter(io.MultiWriter(file, k.checksum))
 	return k, nil
 }
 
 // ID implements raft.SnapshotSink.
-func (k *Sink) ID() string { return k.meta.ID }
+func (k *fileSink) ID() string { return k.meta.ID }
 
 // Write implements io.Writer.
-func (k *Sink) Write(b []byte) (int, error) {
+func (k *fileSink) Write(b []byte) (int, error) {
 	if k.err != nil {
 		return 0, k.err
 	}
@@ -115,13 +115,13 @@ func (k *Sink) Write(b []byte) (int, error) {
 }
 
 // begin decides where the stream goes, and passes its start on.
-func (k *Sink) begin() error {
+func (k *fileSink) begin() error {
 	k.to = k.state
 	if strings.HasPrefix(string(k.start), streamMagic) {
-		k.unpacker = newUnpacker(k.Store.fsys, k.Dir, k.state)
-		k.unpacker.StepLog = k.Store.StepLog
+		k.unpacker = newUnpacker(k.store.fsys, k.dir, k.state)
+		k.unpacker.stepLog = k.store.stepLog
 		k.to = k.unpacker
-		k.Store.Receiving(true)
+		k.store.receiving(true)
 	}
 	_, err := k.to.Write(k.start)
 	k.start = nil
@@ -129,7 +129,7 @@ func (k *Sink) begin() error {
 }
 
 // Close implements io.Closer.
-func (k *Sink) Close() error {
+func (k *fileSink) Close() error {
 	if k.ended {
 		return nil
 	}
@@ -147,14 +147,14 @@ func (k *Sink) Close() error {
 	}
 	k.ended = true
 	if k.unpacker != nil {
-		defer k.Store.Receiving(false)
-		k.Store.Step("receive-stored")
+		defer k.store.receiving(false)
+		k.store.step("receive-stored")
 	}
-	return k.Store.reap(k.Store.retain)
+	return k.store.reap(k.store.retain)
 }
 
 // commit makes all files of the snapshot durable, and only then gives the directory its final name.
-func (k *Sink) commit() error {
+func (k *fileSink) commit() error {
 	if err := k.state.Flush(); err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (k *Sink) commit() error {
 		return err
 	}
 	k.meta.Size, k.meta.CRC = k.file.size, k.checksum.Sum(nil)
-	meta, err := createFlushing(k.Store.fsys, filepath.Join(k.Dir, MetaFile), 0o666)
+	meta, err := createFlushing(k.store.fsys, filepath.Join(k.dir, metaFile), 0o666)
 	if err != nil {
 		return err
 	}
@@ -170,22 +170,22 @@ func (k *Sink) commit() error {
 		return err
 	}
 	// This also makes the names of the other files durable.
-	if err := writeSum(k.Store.fsys, k.Dir, &k.meta.SnapshotMeta); err != nil {
+	if err := writeSum(k.store.fsys, k.dir, &k.meta.SnapshotMeta); err != nil {
 		return err
 	}
-	return disk.Rename(k.Store.fsys, k.Dir, filepath.Join(k.Store.dir, k.meta.ID))
+	return disk.Rename(k.store.fsys, k.dir, filepath.Join(k.store.dir, k.meta.ID))
 }
 
 // Cancel implements raft.SnapshotSink.
-func (k *Sink) Cancel() error {
+func (k *fileSink) Cancel() error {
 	if k.ended {
 		return nil
 	}
 	k.ended = true
 	if k.unpacker != nil {
-		defer k.Store.Receiving(false)
+		defer k.store.receiving(false)
 		_ = k.unpacker.close() // that it is incomplete is no news
 	}
 	k.file.abandon()
-	return disk.RemoveAll(k.Store.fsys, k.Dir)
+	return disk.RemoveAll(k.store.fsys, k.dir)
 }

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,16 +20,16 @@ import (
 )
 
 const (
-	// SnapshotsDir has the snapshots of a group; damagedSuffix is behind the name of a directory of
+	// snapshotsDir has the snapshots of a group; damagedSuffix is behind the name of a directory of
 	// damaged ones, receivedDir is where one is put that is on its way from another node.
-	SnapshotsDir  = "snapshots"
+	snapshotsDir  = "snapshots"
 	damagedSuffix = ".damaged"
 	receivedDir   = "received"
-	// A snapshot is a directory with MetaFile and stateFile. It has tmpSuffix behind its name until it is complete.
-	MetaFile  = "meta.json"
+	// A snapshot is a directory with metaFile and stateFile. It has tmpSuffix behind its name until it is complete.
+	metaFile  = "meta.json"
 	stateFile = "state.bin"
 	tmpSuffix = ".tmp"
-	// sumFile lies beside MetaFile and has its checksum: the one in MetaFile covers the state alone.
+	// sumFile lies beside metaFile and has its checksum: the one in metaFile covers the state alone.
 	sumFile = "meta.sum"
 )
 
@@ -39,14 +40,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // meta.json whose checksum is wrong, or that says another term or index than the name of its directory. A snapshot of a
 // version that wrote no checksum is given one when it is opened.
 type Store struct {
-	StepLog
+	stepLog
 	fsys   disk.FS
 	dir    string
 	retain int
 	// log is the group's; nil if it is not known.
 	log raft.LogStore
-	// Receiving is told when attached files begin and end to come. Set before sharing.
-	Receiving func(bool)
+	// receiving is told when attached files begin and end to come. Set before sharing.
+	receiving func(bool)
 
 	mu sync.Mutex
 	// readers counts who has each snapshot open. obsolete are those that are being removed, or will be by their last
@@ -60,10 +61,10 @@ type Store struct {
 func Open(fsys disk.FS, dir string, retain int, log raft.LogStore) (*Store, error) {
 	s := &Store{
 		fsys:      fsys,
-		dir:       filepath.Join(dir, SnapshotsDir),
+		dir:       Dir(dir),
 		retain:    retain,
 		log:       log,
-		Receiving: func(bool) {},
+		receiving: func(bool) {},
 		readers:   map[string]int{},
 		obsolete:  map[string]bool{},
 	}
@@ -78,6 +79,16 @@ func Open(fsys disk.FS, dir string, retain int, log raft.LogStore) (*Store, erro
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	return s, nil
+}
+
+// Dir is the directory that has the snapshots of the group in groupDir.
+func Dir(groupDir string) string { return filepath.Join(groupDir, snapshotsDir) }
+
+// Observe has the store log the steps of snapshots with attached files, and call receiving when such a snapshot begins
+// and ends to arrive. Call it before the store is shared.
+func (s *Store) Observe(log *slog.Logger, receiving func(bool)) {
+	s.stepLog = stepLog{log: log}
+	s.receiving = receiving
 }
 
 // checkWritable finds a directory with wrong permissions at the start, and not when the log has grown.
@@ -96,7 +107,7 @@ func (s *Store) checkWritable() error {
 func (s *Store) tidy(dir string) error {
 	received := filepath.Join(dir, receivedDir)
 	if _, err := s.fsys.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
-		err := disk.Rename(s.fsys, filepath.Join(received, SnapshotsDir), s.dir)
+		err := disk.Rename(s.fsys, filepath.Join(received, snapshotsDir), s.dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -238,10 +249,10 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, s.unpin(id))
 	}
-	meta := *o.Meta
-	if len(o.Files) > 0 {
-		o.packer, meta.Size = newPacker(s.fsys, o.AttachedDir(), o.Files, o.State, o.Meta.Size)
-		o.packer.StepLog = s.StepLog
+	meta := *o.meta
+	if len(o.files) > 0 {
+		o.packer, meta.Size = newPacker(s.fsys, o.AttachedDir(), o.files, o.state, o.meta.Size)
+		o.packer.stepLog = s.stepLog
 	}
 	return &meta, o, nil
 }
@@ -262,33 +273,51 @@ func (s *Store) openPinned(id string) (*Reader, error) {
 	if err := meta.checkState(file); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &Reader{s: s, Meta: &meta.SnapshotMeta, file: file, State: bufio.NewReader(file), Files: files}, nil
+	return &Reader{store: s, meta: &meta.SnapshotMeta, file: file, state: bufio.NewReader(file), files: files}, nil
 }
 
-// Reader reads a snapshot as it is sent. A restore takes the state from it instead.
+// Reader reads a snapshot as it is sent. A restore reads State instead.
 type Reader struct {
-	s *Store
+	store *Store
 	// meta has the size of the state.
-	Meta *raft.SnapshotMeta
+	meta *raft.SnapshotMeta
 	// state reads from file.
-	State io.Reader
+	state io.Reader
 	file  disk.File
 	// files and packer are nil if nothing is attached.
-	Files  fileList
+	files  fileList
 	packer *packer
 	closed bool
 }
 
-func (o *Reader) Dir() string { return filepath.Join(o.s.dir, o.Meta.ID) }
+func (o *Reader) dir() string { return filepath.Join(o.store.dir, o.meta.ID) }
 
-func (o *Reader) AttachedDir() string { return filepath.Join(o.Dir(), attachedDir) }
+// Meta describes the snapshot. Its size is that of the state alone.
+func (o *Reader) Meta() raft.SnapshotMeta { return *o.meta }
+
+// State reads the state without the attached files. Use either State or Read.
+func (o *Reader) State() io.Reader { return o.state }
+
+// AttachedDir has the attached files until the Reader is closed. It is "" if there are none.
+func (o *Reader) AttachedDir() string {
+	if len(o.files) == 0 {
+		return ""
+	}
+	return filepath.Join(o.dir(), attachedDir)
+}
+
+// AttachedBytes adds up the attached files, and those of them that the state has copied and not linked. Call it right
+// after the state was restored from them.
+func (o *Reader) AttachedBytes() (bytes, copied int64) {
+	return attachedBytes(o.store.fsys, o.dir(), o.files)
+}
 
 // Read implements io.Reader.
 func (o *Reader) Read(b []byte) (int, error) {
 	if o.packer != nil {
 		return o.packer.Read(b)
 	}
-	return o.State.Read(b)
+	return o.state.Read(b)
 }
 
 // Close implements io.Closer. After a restore it is called twice.
@@ -300,7 +329,7 @@ func (o *Reader) Close() (err error) {
 	if o.packer != nil {
 		err = o.packer.closeFile()
 	}
-	return errors.Join(err, o.file.Close(), o.s.unpin(o.Meta.ID))
+	return errors.Join(err, o.file.Close(), o.store.unpin(o.meta.ID))
 }
 
 // KeepNewest removes all snapshots but the newest, if that one can be read.

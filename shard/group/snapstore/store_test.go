@@ -62,8 +62,8 @@ func TestSnapshotMetaIsNotBelievedBlindly(t *testing.T) {
 		t.Fatalf("got %+v", want)
 	}
 	want.Peers = nil // not used
-	for _, name := range []string{MetaFile, sumFile} {
-		path := filepath.Join(dir, SnapshotsDir, want.ID, name)
+	for _, name := range []string{metaFile, sumFile} {
+		path := filepath.Join(dir, snapshotsDir, want.ID, name)
 		whole, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -99,7 +99,7 @@ func TestSnapshotWithoutChecksum(t *testing.T) {
 	dir := t.TempDir()
 	store := openTestSnapshots(t, dir, nil)
 	takeTestSnapshot(t, store, 101)
-	sum := filepath.Join(dir, SnapshotsDir, openNewest(store).ID, sumFile)
+	sum := filepath.Join(dir, snapshotsDir, openNewest(store).ID, sumFile)
 	before, err := os.ReadFile(sum)
 	if err != nil {
 		t.Fatal(err)
@@ -125,12 +125,12 @@ func TestDamagedSnapshotsAreReaped(t *testing.T) {
 		if got := openNewest(store); got == nil || got.Index != index {
 			t.Fatalf("got %+v, want index %d", got, index)
 		}
-		path := filepath.Join(dir, SnapshotsDir, openNewest(store).ID, MetaFile)
+		path := filepath.Join(dir, snapshotsDir, openNewest(store).ID, metaFile)
 		if err := os.WriteFile(path, []byte("{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if left, err := os.ReadDir(filepath.Join(dir, SnapshotsDir)); err != nil || len(left) != 2 {
+	if left, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(left) != 2 {
 		t.Errorf("%d are left: %v", len(left), err)
 	}
 }
@@ -175,7 +175,7 @@ func TestLeftoversOfSnapshotsAreRemoved(t *testing.T) {
 	if got := openNewest(store); got == nil || got.Index != 101 {
 		t.Errorf("got %+v", got)
 	}
-	for path, want := range map[string]int{dir: 1, filepath.Join(dir, SnapshotsDir): 1} {
+	for path, want := range map[string]int{dir: 1, filepath.Join(dir, snapshotsDir): 1} {
 		if left, err := os.ReadDir(path); err != nil || len(left) != want {
 			t.Errorf("%s has %v, want %d: %v", path, left, want, err)
 		}

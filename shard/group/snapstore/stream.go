@@ -31,18 +31,18 @@ const (
 	streamHeadBytes = len(streamMagic) + 4 + 8
 )
 
-// StepLog tells at debug level how far a snapshot with attached files has come. Fault tests kill a node at each step.
-type StepLog struct{ Log *slog.Logger } // nil logs nothing
+// stepLog tells at debug level how far a snapshot with attached files has come. Fault tests kill a node at each step.
+type stepLog struct{ log *slog.Logger } // nil logs nothing
 
-func (s StepLog) Step(name string) {
-	if s.Log != nil {
-		s.Log.Debug("snapshot step", "step", name)
+func (s stepLog) step(name string) {
+	if s.log != nil {
+		s.log.Debug("snapshot step", "step", name)
 	}
 }
 
 // packer reads a snapshot with attached files as one stream. It has one of them open at a time.
 type packer struct {
-	StepLog
+	stepLog
 	fsys disk.FS
 	dir  string
 	// files are those that have not been begun; state is nil once it has been.
@@ -80,7 +80,7 @@ func (p *packer) Read(b []byte) (int, error) {
 		n := copy(b, p.framing)
 		p.framing = p.framing[n:]
 		if len(p.framing) == 0 && p.state == nil {
-			p.Step("send-done")
+			p.step("send-done")
 		}
 		return n, nil
 	}
@@ -101,7 +101,7 @@ func (p *packer) advance() error {
 	switch {
 	case p.part != nil:
 		if p.file != nil {
-			p.Step("send-file")
+			p.step("send-file")
 		}
 		p.part = nil
 		p.framing = binary.LittleEndian.AppendUint32(nil, p.sum)
@@ -136,7 +136,7 @@ func (p *packer) closeFile() error {
 
 // unpacker is written the stream of a packer, and makes the files of it in a snapshot's directory.
 type unpacker struct {
-	StepLog
+	stepLog
 	fsys        disk.FS
 	snapshotDir string
 	// state takes the state, and has it in stateFile.
@@ -256,7 +256,7 @@ func (u *unpacker) endFile() error {
 		return err
 	}
 	u.file = nil
-	u.Step("receive-file")
+	u.step("receive-file")
 	return u.beginFile()
 }
 
@@ -265,7 +265,7 @@ func (u *unpacker) end() error {
 		return err
 	}
 	u.next = nil
-	u.Step("receive-done")
+	u.step("receive-done")
 	return nil
 }
 

@@ -69,7 +69,7 @@ func receive(store raft.SnapshotStore, index uint64, stream io.Reader) error {
 
 func wantSnapshots(t *testing.T, dir string, want int) {
 	t.Helper()
-	if left, err := os.ReadDir(filepath.Join(dir, SnapshotsDir)); err != nil || len(left) != want {
+	if left, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(left) != want {
 		t.Fatalf("got %v, want %d snapshots: %v", left, want, err)
 	}
 }
