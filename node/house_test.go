@@ -25,9 +25,9 @@ import (
 
 const module = "github.com/carillon-timers/carillon"
 
-// shared are the module's one back-off and its one way to the file system. They import nothing of ours, and every
-// package may import them.
-var shared = []string{"wheel/backoff", "shard/disk"}
+// shared are the module's one back-off, its one heap and its one way to the file system. They import nothing of ours,
+// and every package may import them.
+var shared = []string{"wheel/backoff", "wheel/minheap", "shard/disk"}
 
 // cli is the parent of the command's packages.
 const cli = "cmd/carillon/internal/"
@@ -193,6 +193,7 @@ var mayImport = map[string][]string{
 	"wheel":                 {},
 	"wheel/timeout":         {"wheel"},
 	"wheel/backoff":         {},
+	"wheel/minheap":         {},
 	"wheel/mpsc":            {},
 	"proto/carillon/v1":     {},
 	"proto/carillonlog/v1":  {},

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"container/heap"
 	"math"
 	"slices"
 
@@ -91,8 +90,8 @@ func readForLoad(store cold.View, from position, until int64) (timers []coldReco
 func (f *FSM) moveNext(to position) {
 	c := &f.s.cold
 	c.next = to
-	for c.held.Len() > 0 && c.held[0].at.before(to) {
-		slot := c.held.pop()
+	for c.held.Len() > 0 && c.held.Min().at.before(to) {
+		slot := c.held.Pop().item
 		if r := f.s.table.at(slot); r.where != 0 {
 			f.arm(slot, &r)
 		}
@@ -112,32 +111,14 @@ func (f *FSM) waitsForLoader(slot uint32, r *record) bool {
 	case f.o.Now != nil && r.nextDue > f.o.Now()+holdAheadMillis:
 		return false // it is asked about again before it fires
 	}
-	c.held.push(at, slot)
+	c.held.Push(positioned[uint32]{at: at, item: slot})
 	return true
 }
 
-// positionHeap gives its items in the order of their positions.
-type positionHeap[T any] []positioned[T]
-
+// positioned is an item of a heap in the order of positions.
 type positioned[T any] struct {
 	at   position
 	item T
 }
 
-func (h *positionHeap[T]) push(at position, item T) { heap.Push(h, positioned[T]{at: at, item: item}) }
-func (h *positionHeap[T]) pop() T                   { return heap.Pop(h).(T) }
-
-func (h *positionHeap[T]) Len() int           { return len(*h) }
-func (h *positionHeap[T]) Less(i, k int) bool { return (*h)[i].at.before((*h)[k].at) }
-func (h *positionHeap[T]) Swap(i, k int)      { (*h)[i], (*h)[k] = (*h)[k], (*h)[i] }
-func (h *positionHeap[T]) Push(item any)      { *h = append(*h, item.(positioned[T])) }
-
-func (h *positionHeap[T]) Pop() any {
-	last := len(*h) - 1
-	item := (*h)[last].item
-	*h = slices.Delete(*h, last, last+1)
-	if last == 0 {
-		*h = nil
-	}
-	return item
-}
+func (p positioned[T]) Less(other positioned[T]) bool { return p.at.before(other.at) }

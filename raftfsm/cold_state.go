@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // Most timers are due far in the future, and need not be in memory until then. Such a timer is spilled to the cold
@@ -84,7 +85,7 @@ type coldTier struct {
 	// key is the buffer of mayHave.
 	key []byte
 	// held are the slots that wait for the loader.
-	held positionHeap[uint32]
+	held minheap.Heap[positioned[uint32]]
 
 	// farBytes estimates the memory of the timers that could be spilled; each spill corrects it.
 	farBytes int64

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // ImportBytes is where an Import ends: it takes a millisecond or two to apply. It also ends once the timers that it names
@@ -103,16 +104,16 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 			}
 		}
 		// The store is in the order of waking, and some timers wake before they are due: they wait here for their turn.
-		var waiting positionHeap[*logv1.Record]
+		var waiting minheap.Heap[positioned[*logv1.Record]]
 		putColdUpTo := func(end position) {
-			for waiting.Len() > 0 && !e.stopped && !end.before(waiting[0].at) {
-				putHotBefore(waiting[0].at)
-				put(e, &e.Records, waiting.pop())
+			for waiting.Len() > 0 && !e.stopped && !end.before(waiting.Min().at) {
+				putHotBefore(waiting.Min().at)
+				put(e, &e.Records, waiting.Pop().item)
 			}
 		}
 		err := s.cold.each(recordPrefix, func(c *coldRecord) bool {
 			order := position{wake: c.record.nextDue, accepted: c.record.accepted}
-			waiting.push(order, withDue(c.message(), s.f.coldDue(c)))
+			waiting.Push(positioned[*logv1.Record]{at: order, item: withDue(c.message(), s.f.coldDue(c))})
 			putColdUpTo(c.at)
 			return !e.stopped
 		})

@@ -2,7 +2,8 @@ package raftfsm
 
 import (
 	"cmp"
-	"container/heap"
+
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // The table counts the timers that are failing or missed by their queue, and knows whose deadline is next. Both follow
@@ -151,15 +152,16 @@ func (s *state) indexDeadline(namespace string, r *record, n int64) {
 	}
 	deadlines := s.deadlines[namespace]
 	if deadlines == nil {
-		deadlines = &deadlineHeap{places: map[uint32]int{}}
+		deadlines = newDeadlineHeap()
 		s.deadlines[namespace] = deadlines
 	}
 	slot := blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])
 	if n > 0 {
-		heap.Push(deadlines, deadlineItem{at: d.at, slot: slot})
+		deadlines.Push(deadlineItem{at: d.at, slot: slot})
 		return
 	}
-	heap.Remove(deadlines, deadlines.places[slot])
+	removed := deadlines.Remove(deadlines.places[slot])
+	delete(deadlines.places, removed.slot)
 	if deadlines.Len() == 0 {
 		delete(s.deadlines, namespace)
 	}
@@ -167,7 +169,7 @@ func (s *state) indexDeadline(namespace string, r *record, n int64) {
 
 // deadlineHeap has the open deadlines of one namespace, because each may have a test clock of its own.
 type deadlineHeap struct {
-	items []deadlineItem
+	minheap.Heap[deadlineItem]
 	// places has the index of each slot's item.
 	places map[uint32]int
 }
@@ -177,34 +179,23 @@ type deadlineItem struct {
 	slot uint32
 }
 
-func (h *deadlineHeap) Len() int           { return len(h.items) }
-func (h *deadlineHeap) Less(i, k int) bool { return h.items[i].at < h.items[k].at }
+func (d deadlineItem) Less(other deadlineItem) bool { return d.at < other.at }
 
-func (h *deadlineHeap) Swap(i, k int) {
-	h.items[i], h.items[k] = h.items[k], h.items[i]
-	h.places[h.items[i].slot], h.places[h.items[k].slot] = i, k
-}
-
-func (h *deadlineHeap) Push(item any) {
-	h.places[item.(deadlineItem).slot] = len(h.items)
-	h.items = append(h.items, item.(deadlineItem))
-}
-
-func (h *deadlineHeap) Pop() any {
-	last := len(h.items) - 1
-	delete(h.places, h.items[last].slot)
-	h.items = h.items[:last]
-	return nil
+func newDeadlineHeap() *deadlineHeap {
+	h := &deadlineHeap{places: map[uint32]int{}}
+	h.OnMove = func(item deadlineItem, index int) { h.places[item.slot] = index }
+	return h
 }
 
 // eachUntil calls visit for the slots whose deadline is no later than an instant, until it returns false.
 func (h *deadlineHeap) eachUntil(now int64, visit func(slot uint32) bool) {
+	items := h.Items()
 	var walk func(i int) bool
 	walk = func(i int) bool {
-		if i >= len(h.items) || h.items[i].at > now {
+		if i >= len(items) || items[i].at > now {
 			return true
 		}
-		return visit(h.items[i].slot) && walk(2*i+1) && walk(2*i+2)
+		return visit(items[i].slot) && walk(2*i+1) && walk(2*i+2)
 	}
 	walk(0)
 }

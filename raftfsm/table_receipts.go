@@ -2,12 +2,12 @@ package raftfsm
 
 import (
 	"cmp"
-	"container/heap"
 	"maps"
 	"math"
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // A receipt says how a timer ended, for as long as its Retention wants. It is a parked record under the timer's ID, in
@@ -34,7 +34,7 @@ type receipts struct {
 
 // receiptHeap has those of a namespace, the next to go first, among items of some that have gone.
 type receiptHeap struct {
-	items []receiptItem
+	minheap.Heap[receiptItem]
 	Usage
 }
 
@@ -44,12 +44,8 @@ type receiptItem struct {
 	slot     uint32
 }
 
-func (h *receiptHeap) Len() int      { return len(h.items) }
-func (h *receiptHeap) Swap(i, k int) { h.items[i], h.items[k] = h.items[k], h.items[i] }
-func (h *receiptHeap) Push(item any) { h.items = append(h.items, item.(receiptItem)) }
-func (h *receiptHeap) Pop() any      { h.items = h.items[:len(h.items)-1]; return nil }
-func (h *receiptHeap) Less(i, k int) bool {
-	return cmp.Or(cmp.Compare(h.items[i].end, h.items[k].end), cmp.Compare(h.items[i].accepted, h.items[k].accepted)) < 0
+func (r receiptItem) Less(other receiptItem) bool {
+	return cmp.Or(cmp.Compare(r.end, other.end), cmp.Compare(r.accepted, other.accepted)) < 0
 }
 
 func (s *state) hasGone(item receiptItem) bool {
@@ -79,7 +75,7 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
 	switch {
 	case n > 0:
-		heap.Push(h, receiptItem{r.nextDue, r.accepted, blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])})
+		h.Push(receiptItem{r.nextDue, r.accepted, blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])})
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
@@ -88,8 +84,7 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 			delete(all.jobs, tenantOf(namespace))
 		}
 	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
-		h.items = slices.DeleteFunc(h.items, s.hasGone)
-		heap.Init(h)
+		h.DeleteFunc(s.hasGone)
 	}
 }
 
@@ -97,9 +92,9 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 // of the next.
 func (s *state) dropReceipts(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
 	for h := s.receipts.of[namespace]; h != nil && h.Timers > 0; {
-		first := h.items[0]
+		first := h.Min()
 		if s.hasGone(first) {
-			heap.Pop(h)
+			h.Pop()
 			continue
 		}
 		if dropped == most || !goes(h.Usage, first.end) {

@@ -304,11 +304,11 @@ func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth)
 func (e *Exec) oldest(l *readyList) int64 {
 	first, found := e.first(l, &l.entries)
 	consider := func(waiting *entries) {
-		if head, ok := e.first(l, waiting); ok && (!found || head.before(first)) {
+		if head, ok := e.first(l, waiting); ok && (!found || head.Less(first)) {
 			first, found = head, true
 		}
 	}
-	for _, waiting := range l.keyQueues {
+	for _, waiting := range l.keyQueues.Items() {
 		consider(&waiting.entries)
 	}
 	for _, waiting := range l.routeQueues {
@@ -369,7 +369,7 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 
 // dropList forgets a ready list. The caller holds mu.
 func (e *Exec) dropList(l *readyList) {
-	for _, waiting := range l.keyQueues {
+	for _, waiting := range l.keyQueues.Items() {
 		waiting.throttle.leave(waiting.key, execList{exec: e, queue: l.queue})
 	}
 	delete(e.lists, l.queue)

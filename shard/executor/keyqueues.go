@@ -1,8 +1,6 @@
 package executor
 
 import (
-	"container/heap"
-	"slices"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -32,18 +30,13 @@ type keyQueue struct {
 	index int
 }
 
-// keyQueueHeap has the key queue first whose time comes next.
-type keyQueueHeap []*keyQueue
+// Less puts the key queue first whose time comes next.
+func (q *keyQueue) Less(other *keyQueue) bool { return q.at < other.at }
 
-func (h keyQueueHeap) Len() int           { return len(h) }
-func (h keyQueueHeap) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h keyQueueHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i]; h[i].index, h[j].index = i, j }
-func (h *keyQueueHeap) Push(l any)        { l.(*keyQueue).index, *h = len(*h), append(*h, l.(*keyQueue)) }
-func (h *keyQueueHeap) Pop() any          { *h = slices.Delete(*h, len(*h)-1, len(*h)); return nil }
-
-func (h *keyQueueHeap) set(l *keyQueue, at time.Duration) {
-	l.at = at
-	heap.Fix(h, l.index)
+// wakeAt sets the time of one of the list's key queues.
+func (l *readyList) wakeAt(waiting *keyQueue, at time.Duration) {
+	waiting.at = at
+	l.keyQueues.Fix(waiting.index)
 }
 
 func (e *Exec) throttleOf(q Queue) *Throttle {
@@ -66,7 +59,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 	if waiting != nil {
 		var first readyEntry
 		first, a.hasMore = e.first(l, &waiting.entries)
-		if a.hasMore && first.before(entry) {
+		if a.hasMore && first.Less(entry) {
 			waiting.push(entry)
 			l.aside++
 			return keyBlocks
@@ -88,7 +81,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		waiting.throttle = throttle
 		waiting.push(entry)
 		l.aside++
-		l.keyQueues.set(waiting, now.since+wait)
+		l.wakeAt(waiting, now.since+wait)
 	default:
 		if throttle != nil {
 			e.grant(entry.ref(), permit{throttle: throttle, queue: l.queue, key: a.key})
@@ -103,17 +96,18 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 func (l *readyList) addKeyQueue(key raftfsm.Key) *keyQueue {
 	if l.byKey == nil {
 		l.byKey = map[raftfsm.Key]*keyQueue{}
+		l.keyQueues.OnMove = func(q *keyQueue, index int) { q.index = index }
 	}
 	waiting := &keyQueue{key: key}
 	l.byKey[key] = waiting
-	heap.Push(&l.keyQueues, waiting)
+	l.keyQueues.Push(waiting)
 	return waiting
 }
 
 // wakeKeyQueues calls those whose time has come.
 func (e *Exec) wakeKeyQueues(l *readyList, now reading) {
-	for n := 0; n < keyQueueSlice && len(l.keyQueues) > 0 && l.keyQueues[0].at <= now.since; n++ {
-		e.wakeKeyQueue(l, l.keyQueues[0], now)
+	for n := 0; n < keyQueueSlice && l.keyQueues.Len() > 0 && l.keyQueues.Min().at <= now.since; n++ {
+		e.wakeKeyQueue(l, l.keyQueues.Min(), now)
 	}
 }
 
@@ -121,7 +115,7 @@ func (e *Exec) wakeKeyQueues(l *readyList, now reading) {
 func (e *Exec) wakeKeyQueue(l *readyList, waiting *keyQueue, now reading) {
 	first, ok := e.first(l, &waiting.entries)
 	if !ok {
-		heap.Remove(&l.keyQueues, waiting.index)
+		l.keyQueues.Remove(waiting.index)
 		delete(l.byKey, waiting.key)
 		waiting.throttle.leave(waiting.key, execList{exec: e, queue: l.queue})
 		return
@@ -129,5 +123,5 @@ func (e *Exec) wakeKeyQueue(l *readyList, waiting *keyQueue, now reading) {
 	waiting.pop()
 	l.aside--
 	l.push(first)
-	l.keyQueues.set(waiting, now.since+lookAgain) // should the entry go stale
+	l.wakeAt(waiting, now.since+lookAgain) // should the entry go stale
 }

@@ -1,9 +1,8 @@
 package executor
 
 import (
-	"container/heap"
-
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // readyEntry is a slot that is due and waits to be taken: 32 bytes, no payload.
@@ -20,7 +19,8 @@ func (a readyEntry) ref() raftfsm.Ref {
 	return raftfsm.Ref{Slot: a.slot, Revision: a.revision, Accepted: a.accepted}
 }
 
-func (a readyEntry) before(b readyEntry) bool {
+// Less orders entries by due time, then by acceptance.
+func (a readyEntry) Less(b readyEntry) bool {
 	if a.due != b.due {
 		return a.due < b.due
 	}
@@ -32,7 +32,7 @@ type readyList struct {
 	queue Queue
 	entries
 	// keyQueues have the entries whose keys are at a limit; byKey finds them (keyqueues.go).
-	keyQueues keyQueueHeap
+	keyQueues minheap.Heap[*keyQueue]
 	byKey     map[raftfsm.Key]*keyQueue
 	// routeQueues have the entries whose routes a Gate has refused; ties finds them by hash tag and key (routequeues.go).
 	routeQueues []*routeQueue
@@ -59,7 +59,7 @@ func (l *readyList) dropStale(live func(readyEntry) bool) {
 	}
 	l.keep(live)
 	l.stale, l.aside = 0, 0
-	for _, line := range l.keyQueues {
+	for _, line := range l.keyQueues.Items() {
 		line.keep(live)
 		l.aside += line.len()
 	}
@@ -73,23 +73,22 @@ func (l *readyList) dropStale(live func(readyEntry) bool) {
 // time in the past, lies in a heap. The smaller head is next.
 type entries struct {
 	inOrder []readyEntry
-	heap    entryHeap
+	heap    minheap.Heap[readyEntry]
 }
 
-func (l *entries) len() int { return len(l.inOrder) + len(l.heap) }
+func (l *entries) len() int { return len(l.inOrder) + l.heap.Len() }
 
 func (l *entries) push(e readyEntry) {
-	if n := len(l.inOrder); n == 0 || l.inOrder[n-1].before(e) {
+	if n := len(l.inOrder); n == 0 || l.inOrder[n-1].Less(e) {
 		l.inOrder = append(l.inOrder, e)
 		return
 	}
-	l.heap = append(l.heap, e) // heap.Push would allocate
-	heap.Fix(&l.heap, len(l.heap)-1)
+	l.heap.Push(e)
 }
 
 // heapNext says that the next entry is the heap's.
 func (l *entries) heapNext() bool {
-	return len(l.heap) > 0 && (len(l.inOrder) == 0 || l.heap[0].before(l.inOrder[0]))
+	return l.heap.Len() > 0 && (len(l.inOrder) == 0 || l.heap.Min().Less(l.inOrder[0]))
 }
 
 // head returns the next entry without taking it.
@@ -98,7 +97,7 @@ func (l *entries) head() (readyEntry, bool) {
 	case l.len() == 0:
 		return readyEntry{}, false
 	case l.heapNext():
-		return l.heap[0], true
+		return l.heap.Min(), true
 	}
 	return l.inOrder[0], true
 }
@@ -109,18 +108,12 @@ func (l *entries) pop() {
 		l.inOrder = l.inOrder[1:]
 		return
 	}
-	n := len(l.heap) - 1
-	l.heap[0], l.heap = l.heap[n], l.heap[:n]
-	if n > 0 {
-		heap.Fix(&l.heap, 0)
-	} else {
-		l.heap = nil
-	}
+	l.heap.Pop()
 }
 
 func (l *entries) keep(live func(readyEntry) bool) {
 	var fresh entries
-	for _, part := range [][]readyEntry{l.inOrder, l.heap} {
+	for _, part := range [][]readyEntry{l.inOrder, l.heap.Items()} {
 		for _, e := range part {
 			if live(e) {
 				fresh.push(e)
@@ -129,14 +122,3 @@ func (l *entries) keep(live func(readyEntry) bool) {
 	}
 	*l = fresh
 }
-
-// entryHeap is the heap of entries.
-type entryHeap []readyEntry
-
-func (h entryHeap) Len() int           { return len(h) }
-func (h entryHeap) Less(i, j int) bool { return h[i].before(h[j]) }
-func (h entryHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-
-// Push and Pop are not called: Fix needs neither.
-func (h entryHeap) Push(any) {}
-func (h entryHeap) Pop() any { return nil }

@@ -24,7 +24,7 @@ func TestReadyListModel(t *testing.T) {
 				}
 				l.push(e)
 				at, _ := slices.BinarySearchFunc(want, e, func(a, b readyEntry) int {
-					if a.before(b) {
+					if a.Less(b) {
 						return -1
 					}
 					return 1
@@ -79,7 +79,7 @@ func TestMemoryGoesBack(t *testing.T) {
 		l.push(readyEntry{due: flood + i})
 		l.pop()
 	}
-	if kept := cap(l.heap) + cap(l.inOrder); kept > 64 {
+	if kept := cap(l.heap.Items()) + cap(l.inOrder); kept > 64 {
 		t.Errorf("a list with one entry keeps room for %d", kept)
 	}
 
@@ -107,5 +107,28 @@ func TestMemoryGoesBack(t *testing.T) {
 	table.put(77, slotState{state: stateLocked})
 	if s := table.get(77); s == nil || *s != (slotState{state: stateLocked}) || table.get(78) != nil {
 		t.Errorf("a page that is used again is not clean: %+v", s)
+	}
+}
+
+// BenchmarkReadyList pushes and pops one entry in a list of 10,000, in order and through the heap.
+func BenchmarkReadyList(b *testing.B) {
+	const length = 10_000
+	for name, jitter := range map[string]uint64{"in-order": 1, "out-of-order": length} {
+		b.Run(name, func(b *testing.B) {
+			var l readyList
+			var accepted uint64
+			push := func() {
+				accepted++
+				l.push(readyEntry{due: int64(accepted + accepted*2654435761%jitter), accepted: accepted})
+			}
+			for range length {
+				push()
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				push()
+				l.pop()
+			}
+		})
 	}
 }

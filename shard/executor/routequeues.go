@@ -76,7 +76,7 @@ func (e *Exec) next(l *readyList) (head readyEntry, from *routeQueue, found bool
 		if q.closed {
 			continue
 		}
-		if first, ok := e.first(l, &q.entries); ok && (!found || first.before(head)) {
+		if first, ok := e.first(l, &q.entries); ok && (!found || first.Less(head)) {
 			head, from, found = first, q, true
 		}
 	}
@@ -156,14 +156,14 @@ func (q *routeQueue) hasBefore(entry readyEntry) bool {
 		return false
 	}
 	head, ok := q.head()
-	return ok && head.before(entry)
+	return ok && head.Less(entry)
 }
 
 // firstOf is the earliest member of a tie, which may be nil, that still waits; nil if none does.
 func (e *Exec) firstOf(t *tie) *member {
 	for t != nil && len(t.members) > 0 {
 		first := &t.members[0]
-		if head, ok := first.queue.head(); ok && !first.entry.before(head) && e.live(first.entry) {
+		if head, ok := first.queue.head(); ok && !first.entry.Less(head) && e.live(first.entry) {
 			return first
 		}
 		t.members = t.members[1:]
@@ -173,7 +173,7 @@ func (e *Exec) firstOf(t *tie) *member {
 
 // tiedTo is the route queue in which an earlier timer of a hash tag or key waits; nil if none does.
 func (e *Exec) tiedTo(l *readyList, key raftfsm.Key, entry readyEntry) *routeQueue {
-	if first := e.firstOf(l.ties[key]); first != nil && first.entry.before(entry) {
+	if first := e.firstOf(l.ties[key]); first != nil && first.entry.Less(entry) {
 		return first.queue
 	}
 	return nil
@@ -192,7 +192,7 @@ func (l *readyList) tie(key raftfsm.Key, m member) {
 		t = &tie{}
 		l.ties[key] = t
 	}
-	at := sort.Search(len(t.members), func(i int) bool { return !t.members[i].entry.before(m.entry) })
+	at := sort.Search(len(t.members), func(i int) bool { return !t.members[i].entry.Less(m.entry) })
 	if at < len(t.members) && t.members[at].entry == m.entry {
 		t.members[at] = m
 		return

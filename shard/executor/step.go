@@ -53,7 +53,7 @@ func (e *Exec) look(w *work) (term uint64, leading bool, earlier []uint32) {
 	h.turns = e.keyTurns.Drain(h.turns)
 	for _, turn := range h.turns {
 		if l := e.lists[turn.queue]; l != nil && l.byKey[turn.key] != nil {
-			l.keyQueues.set(l.byKey[turn.key], 0)
+			l.wakeAt(l.byKey[turn.key], 0)
 			e.touch(l, w)
 		}
 	}

@@ -141,8 +141,8 @@ func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResul
 	clear(t.decisions)
 	if l.len() == 0 {
 		e.dropList(l)
-	} else if len(l.keyQueues) > 0 {
-		e.retryIn(now, l.keyQueues[0].at-now.since)
+	} else if l.keyQueues.Len() > 0 {
+		e.retryIn(now, l.keyQueues.Min().at-now.since)
 	}
 	return r
 }
@@ -172,7 +172,7 @@ func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now read
 			}
 		}
 		l.popFrom(from)
-		if throttle != nil || len(l.keyQueues) > 0 {
+		if throttle != nil || l.keyQueues.Len() > 0 {
 			verdict := e.admit(l, head, throttle, now)
 			if verdict != passes && gate != nil {
 				gate.Leave(route)

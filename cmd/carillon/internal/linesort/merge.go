@@ -3,11 +3,12 @@ package linesort
 import (
 	"bytes"
 	"cmp"
-	"container/heap"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
 // entry is a line with its key.
@@ -19,22 +20,22 @@ type run func() (entry, error)
 
 // merge writes the newest line of each key. A later run is newer than an earlier one.
 func merge(ctx context.Context, runs []run, to io.Writer) error {
-	var heads headHeap
+	var heads minheap.Heap[*head]
 	for number, next := range runs {
-		if err := heads.advance(&head{next: next, number: number}); err != nil {
+		if err := advance(&heads, &head{next: next, number: number}); err != nil {
 			return err
 		}
 	}
 	var lastKey []byte
-	for first := true; len(heads) > 0 && ctx.Err() == nil; first = false {
-		lowest := heap.Pop(&heads).(*head)
+	for first := true; heads.Len() > 0 && ctx.Err() == nil; first = false {
+		lowest := heads.Pop()
 		if first || !bytes.Equal(lowest.key, lastKey) {
 			if _, err := to.Write(lowest.line); err != nil {
 				return err
 			}
 			lastKey = append(lastKey[:0], lowest.key...)
 		}
-		if err := heads.advance(lowest); err != nil {
+		if err := advance(&heads, lowest); err != nil {
 			return err
 		}
 	}
@@ -48,11 +49,13 @@ type head struct {
 	number int
 }
 
-// headHeap has the lowest key on top, and of equal keys the newest.
-type headHeap []*head
+// Less puts the lowest key first, and of equal keys the newest.
+func (h *head) Less(other *head) bool {
+	return cmp.Or(bytes.Compare(h.key, other.key), cmp.Compare(other.number, h.number)) < 0
+}
 
 // advance reads the next entry of a run into its head, and adds that to the heap unless the run has ended.
-func (h *headHeap) advance(of *head) (err error) {
+func advance(heads *minheap.Heap[*head], of *head) (err error) {
 	of.entry, err = of.next()
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -60,21 +63,6 @@ func (h *headHeap) advance(of *head) (err error) {
 	if err != nil {
 		return fmt.Errorf("read sorted lines from a temporary file: %w", err)
 	}
-	heap.Push(h, of)
+	heads.Push(of)
 	return nil
-}
-
-func (h headHeap) Len() int      { return len(h) }
-func (h headHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *headHeap) Push(x any)   { *h = append(*h, x.(*head)) }
-
-func (h headHeap) Less(i, j int) bool {
-	return cmp.Or(bytes.Compare(h[i].key, h[j].key), cmp.Compare(h[j].number, h[i].number)) < 0
-}
-
-func (h *headHeap) Pop() any {
-	last := len(*h) - 1
-	popped := (*h)[last]
-	*h = (*h)[:last]
-	return popped
 }
