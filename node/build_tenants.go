@@ -73,7 +73,6 @@ func (n *Node) buildTenants() error {
 	n.deleter = tenant.NewDeleter(tenant.DeleterDeps{
 		Directory: n.directory,
 		Router:    n.router,
-		Monotonic: n.mono,
 		Logger:    n.log,
 	})
 	n.queues = queues.New(queues.Deps{

@@ -26,10 +26,18 @@ func withStore(o Options, horizon int64) Options {
 
 func (r *replica) stores() *coldtest.Stores { return r.f.o.Cold.Stores.(*coldtest.Stores) }
 
+// paceFunc makes a function a Pace.
+type paceFunc func() bool
+
+func (p paceFunc) Rest() bool { return p() }
+
 // between is a Progress that calls a function wherever a spill or a load has let go of the lock. A rest has no name.
 type between func(step string)
 
-func (b between) Rest() { b.Step("") }
+func (b between) Rest() bool {
+	b.Step("")
+	return true
+}
 
 func (b between) Step(name string) {
 	if b != nil {

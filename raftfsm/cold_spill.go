@@ -33,8 +33,7 @@ const (
 
 // Progress follows a spill or a load. It is called without the lock.
 type Progress interface {
-	// Rest is called after each fraction of a millisecond of work.
-	Rest()
+	Pace
 	// Step is called when a step is done.
 	Step(name string)
 }
@@ -259,7 +258,7 @@ func (p *spill) write() error {
 			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name)})
 		}
 	}
-	rest := p.progress.Rest
+	rest := func() { p.progress.Rest() }
 	runs := [][]cold.Change{records, summaries, tagged, recurring}
 	for i, run := range runs {
 		runs[i] = sortChanges(run, rest)

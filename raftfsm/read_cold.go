@@ -11,11 +11,16 @@ import (
 // many fit, or that none does. The record keys are in the order of waking, and a cold timer is due at its wake time or at
 // most its queue's lead later, so a range of due times is a range of keys.
 
-// Pace is called without the lock after each fraction of a millisecond of a long read. If it returns false the read ends,
-// and its result is incomplete. nil never ends a read.
-type Pace func() bool
+// Pace sets how fast long work goes: a read, a spill, a load or the writing of a snapshot. This package has no clock, so
+// the caller decides when the work sleeps.
+type Pace interface {
+	// Rest is called without the lock after each fraction of a millisecond of work. It reports whether the work should
+	// go on. After false a read ends, and its result is incomplete. The other work cannot stop between any two steps: a
+	// snapshot ends when its writer fails, and a spill or a load runs to its end.
+	Rest() bool
+}
 
-// pacer calls a Pace once for every scanStep timers.
+// pacer counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a read.
 type pacer struct {
 	pace    Pace
 	timers  int
@@ -34,7 +39,7 @@ func (p *pacer) next() bool {
 // rest ends a step, and says whether the read goes on.
 func (p *pacer) rest() bool {
 	if p.pace != nil && !p.stopped {
-		p.stopped = !p.pace()
+		p.stopped = !p.pace.Rest()
 	}
 	return !p.stopped
 }

@@ -233,12 +233,12 @@ func TestTimersThatMoveDuringACountAreCountedOnce(t *testing.T) {
 		w.spill()
 		w.cold.load(10_000+scanStep+50, nil)
 		moves := 0
-		w.sameAnswers(ListQuery{Filter: filter, Limit: 300}, func() bool {
+		w.sameAnswers(ListQuery{Filter: filter, Limit: 300}, paceFunc(func() bool {
 			moves++
 			w.spill()
 			w.cold.load(10_000+int64(moves%2)*2*scanStep, nil)
 			return true
-		})
+		}))
 		if moves < 2 {
 			t.Errorf("the timers were moved only %d times", moves)
 		}
@@ -313,7 +313,7 @@ func TestLongReadsOfColdTimersEnd(t *testing.T) {
 	w.addPlain("default", "q", 1000, 10_000)
 	w.spill()
 	wide := ListQuery{Count: true, Filter: &logv1.Filter{HasBefore: true, BeforeMs: 20_000}}
-	never := func() bool { return false }
+	never := paceFunc(func() bool { return false })
 	for name, read := range map[string]func(){
 		"count":    func() { w.cold.f.ListAtPace(wide, never) },
 		"forecast": func() { must(w.cold.f.ForecastAtPace(ForecastQuery{From: 10_000, Step: 7, Steps: 1000}, never)) },

@@ -199,15 +199,15 @@ func TestDueIndexComesAndGoes(t *testing.T) {
 	if f.List(ListQuery{Count: true}); f.s.due != nil {
 		t.Error("a plain count has built the index")
 	}
-	if f.ListAtPace(byTime, func() bool { return false }); f.s.hasDueIndex() {
+	if f.ListAtPace(byTime, paceFunc(func() bool { return false })); f.s.hasDueIndex() {
 		t.Error("a read that was ended has built all of the index")
 	}
-	f.ListAtPace(byTime, func() bool {
+	f.ListAtPace(byTime, paceFunc(func() bool {
 		if !f.s.hasDueIndex() {
 			w.addLabelled(random, scanStep-20, 3*scanStep+20)
 		}
 		return true
-	})
+	}))
 	readsLikeScan(t, f, f, ListQuery{Limit: 10})
 
 	var cancels []*Command
@@ -242,7 +242,7 @@ func TestReadsCostByTheirAnswerInBothTiers(t *testing.T) {
 	w.cold.f.Lead(1)
 	w.spill()
 	steps := 0
-	pace := func() bool { steps++; return true }
+	pace := paceFunc(func() bool { steps++; return true })
 	byHour := ForecastQuery{Namespace: DefaultNamespace, Step: hourMillis, Steps: 720}
 	byMinute := ForecastQuery{Namespace: DefaultNamespace, Step: 60_000, Steps: 60}
 	for _, r := range []*replica{w.plain, w.cold} {
@@ -333,8 +333,8 @@ func TestMinutesAreCountedBesideMoves(t *testing.T) {
 	w.addPlain("default", "q", 3*scanStep, 59_700)
 	w.spill()
 	q, moves := ForecastQuery{Namespace: DefaultNamespace, Step: 60_000, Steps: 60}, 0
-	must(w.cold.f.ForecastAtPace(q, func() bool { return false }))
-	must(w.cold.f.ForecastAtPace(q, func() bool {
+	must(w.cold.f.ForecastAtPace(q, paceFunc(func() bool { return false })))
+	must(w.cold.f.ForecastAtPace(q, paceFunc(func() bool {
 		moves++
 		if moves == 1 {
 			w.cold.load(59_700+scanStep+100, nil)
@@ -343,7 +343,7 @@ func TestMinutesAreCountedBesideMoves(t *testing.T) {
 			w.spill()
 		}
 		return true
-	}))
+	})))
 	w.cold.checkState()
 	if minutes := w.cold.f.s.cold.counters.minutes; moves < 2 || minutes == nil || !minutes.complete {
 		t.Fatalf("after %d moves the minutes are %+v", moves, minutes)

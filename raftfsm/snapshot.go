@@ -202,7 +202,7 @@ func byDue(a, b dueItem) int {
 }
 
 // WriteTo writes the snapshot and returns the number of bytes. Beside the writing it costs the sorting of the records.
-// If w has a method Rest, that is called after each fraction of a millisecond of work.
+// If w is also a Pace, the work rests through it.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.isReleased() {
 		return 0, errReleased
@@ -272,8 +272,8 @@ type snapshotWriter struct {
 
 // rest lets others run between two steps of the work, as the writer sees fit.
 func (w *snapshotWriter) rest() {
-	if paced, ok := w.w.(interface{ Rest() }); ok {
-		paced.Rest()
+	if pace, ok := w.w.(Pace); ok {
+		pace.Rest()
 	} else {
 		runtime.Gosched()
 	}

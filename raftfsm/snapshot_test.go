@@ -260,7 +260,10 @@ type restCounter struct {
 	rests int
 }
 
-func (w *restCounter) Rest() { w.rests++ }
+func (w *restCounter) Rest() bool {
+	w.rests++
+	return true
+}
 
 // A snapshot that was written at a stretch kept the timers of other shards waiting for a processor.
 func TestSnapshotRests(t *testing.T) {

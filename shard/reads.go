@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // read waits until the table may be read. What the shard owns is asked afterwards: it only shrinks.
@@ -55,24 +55,9 @@ const (
 	readRest          = 5 * time.Millisecond
 )
 
-// readPace paces one read, and ends it with its context.
-type readPace struct {
-	ctx   context.Context
-	steps int
-	// err is why the read was ended.
-	err error
-}
-
-// rest is a raftfsm.Pace.
-func (p *readPace) rest() bool {
-	p.steps++
-	if p.steps%stepsBetweenRests == 0 {
-		time.Sleep(readRest)
-	} else {
-		runtime.Gosched()
-	}
-	p.err = p.ctx.Err()
-	return p.err == nil
+// newReadPacer paces one read, and ends it with its context.
+func newReadPacer(ctx context.Context) *pace.Pacer {
+	return pace.New(ctx, pace.Config{Rule: pace.Every(stepsBetweenRests, readRest), Yield: true})
 }
 
 // List is a linearizable read: a page of timers that are not finished, their number, or a page of dead letters. It ends
@@ -88,10 +73,10 @@ func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage
 }
 
 func (s *Shard) listPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
-	pace := readPace{ctx: ctx}
-	page := s.fsm.ListAtPace(q, pace.rest)
-	if pace.err != nil {
-		return raftfsm.ListPage{}, pace.err
+	pacer := newReadPacer(ctx)
+	page := s.fsm.ListAtPace(q, pacer)
+	if err := pacer.Err(); err != nil {
+		return raftfsm.ListPage{}, err
 	}
 	if err := s.checkRead(); err != nil {
 		return raftfsm.ListPage{}, err
@@ -105,10 +90,10 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 	if err := s.read(ctx); err != nil {
 		return nil, err
 	}
-	pace := readPace{ctx: ctx}
-	rows, err := s.fsm.ForecastAtPace(q, pace.rest)
-	if pace.err != nil {
-		return nil, pace.err
+	pacer := newReadPacer(ctx)
+	rows, err := s.fsm.ForecastAtPace(q, pacer)
+	if err := pacer.Err(); err != nil {
+		return nil, err
 	}
 	if bad, ok := errors.AsType[*raftfsm.RangeError](err); ok {
 		return nil, &InvalidError{Field: bad.Field, Value: fmt.Sprint(bad.Value), Limit: bad.Allowed}

@@ -1,6 +1,7 @@
 package coldstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -112,7 +113,7 @@ func (c *compactor) compactAll(db *pebble.DB) {
 		case <-c.stopped:
 			return
 		}
-		c.pacer = pace.New(c.mustHurry)
+		c.pacer = pace.New(context.Background(), pace.Config{IsBehind: c.mustHurry})
 		accepted := db.Schedule(c)
 		if accepted {
 			<-c.done

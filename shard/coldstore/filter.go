@@ -188,7 +188,7 @@ func (s *store) countIDs() (count int64, err error) {
 func (s *store) scanIDs(visit func(key []byte)) error {
 	view := s.View()
 	defer view.Close()
-	pacer, visited := pace.New(nil), 0
+	pacer, visited := pace.New(context.Background(), pace.Config{}), 0
 	var closed error
 	err := view.Scan(firstID, endOfIDs, func(key, _ []byte) bool {
 		visit(key)

@@ -159,8 +159,12 @@ type replica struct {
 
 	// started is closed when raft is set.
 	started chan struct{}
-	// stopping is closed first when Run ends, done last; ended when nothing runs on any more either.
-	stopping, done, ended chan struct{}
+	// beginStop ends alive, and so closes stopping, which is its Done channel. That comes first when Run ends.
+	alive     context.Context
+	beginStop context.CancelFunc
+	stopping  <-chan struct{}
+	// done is closed last when Run ends; ended when nothing runs on any more either.
+	done, ended chan struct{}
 
 	mu sync.Mutex
 	// cancel ends Run; nil before. closed says that Close was called. Guarded by mu.
@@ -200,12 +204,13 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		state:       state,
 		reads:       make(chan struct{}, 1),
 		started:     make(chan struct{}),
-		stopping:    make(chan struct{}),
 		done:        make(chan struct{}),
 		ended:       make(chan struct{}),
 		verifying:   newVerifications(),
 		shortages:   make(chan Shortage, 1),
 	}
+	r.alive, r.beginStop = context.WithCancel(context.Background())
+	r.stopping = r.alive.Done()
 	r.retention = newRetention(r)
 	r.disk = newDisk(r.stores, d.Monotonic, r.Fail)
 	r.cache = &logCache{LogStore: r.disk, readAhead: &readAhead{r: r}, retention: r.retention}

@@ -1,14 +1,15 @@
 package group
 
 import (
+	"context"
 	"fmt"
 	"io"
-	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 const (
@@ -35,7 +36,7 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 	if err != nil {
 		return fmt.Errorf("attach files: %w", err)
 	}
-	w := &paced{w: sink, stop: p.r.stopping, rate: p.r.c.SnapshotRate, haste: p.r.snapshots.haste}
+	w := newPaced(p.r.alive, sink, p.r.c.SnapshotRate, p.r.snapshots.haste)
 	n, err := p.WriteTo(w)
 	if err != nil {
 		return err
@@ -57,22 +58,28 @@ type paced struct {
 	stop  <-chan struct{}
 	rate  int64          // bytes a second
 	haste func() float64 // how many times the rate may be exceeded now
+	pacer *pace.Pacer
 
 	wait time.Duration // for what was written
 }
 
-// Rest gives the processor up for a moment, which counts as a wait for the next bytes. To yield within the process is
-// not enough: the replicas of a group sort their snapshots at the same instant, and workers may share their machines.
-func (p *paced) Rest() {
-	if p.haste() > 1 {
-		runtime.Gosched()
-		return
-	}
-	select {
-	case <-time.After(time.Millisecond):
-		p.wait = max(p.wait-time.Millisecond, -persistAhead)
-	case <-p.stop:
-	}
+// newPaced returns a writer that stops when ctx ends. The snapshot rests after every step, unless it is in haste. To
+// yield within the process is not enough: the replicas of a group sort their snapshots at the same instant, and workers
+// may share their machines.
+func newPaced(ctx context.Context, w io.Writer, rate int64, haste func() float64) *paced {
+	pacer := pace.New(ctx, pace.Config{
+		Rule:     pace.Every(1, pace.MinRest),
+		IsBehind: func() bool { return haste() > 1 },
+	})
+	return &paced{w: w, stop: ctx.Done(), rate: rate, haste: haste, pacer: pacer}
+}
+
+// Rest is called by the snapshot between its steps. A rest counts as a wait for the next bytes.
+func (p *paced) Rest() bool {
+	before := p.pacer.Rested()
+	goOn := p.pacer.Rest()
+	p.wait = max(p.wait-(p.pacer.Rested()-before), -persistAhead)
+	return goOn
 }
 
 func (p *paced) Write(b []byte) (done int, err error) {

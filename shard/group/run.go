@@ -91,7 +91,7 @@ func (r *replica) logStart() {
 // stop stops all: first what takes work, then what the leader does, then Raft, then what serves it, and the log. It
 // waits for that up to StopTimeout; the rest then ends by itself, unless it hangs for good.
 func (r *replica) stop(helpers *sync.WaitGroup, quit chan struct{}) error {
-	close(r.stopping)
+	r.beginStop()
 	r.proposals.become(stopped, 0, ErrUnavailable)
 	r.leadership.follow()
 	var shutdown raft.Future
@@ -143,7 +143,7 @@ func (r *replica) Close() error {
 	case again:
 		return nil
 	}
-	close(r.stopping)
+	r.beginStop()
 	r.proposals.become(stopped, 0, ErrUnavailable)
 	return errors.Join(r.transport.Close(), r.stores.close())
 }

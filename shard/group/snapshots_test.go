@@ -21,10 +21,10 @@ func TestSnapshotIsPaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		stop := make(chan struct{})
-		p := &paced{w: &out, stop: stop, rate: 1 << 20}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
 		haste := 1.0
-		p.haste = func() float64 { return haste }
+		p := newPaced(ctx, &out, 1<<20, func() float64 { return haste })
 		begin := time.Now()
 		if n, err := p.Write(make([]byte, 10<<20)); n != 10<<20 || err != nil || out.Len() != n {
 			t.Fatalf("%d bytes, %v", n, err)
@@ -41,7 +41,7 @@ func TestSnapshotIsPaced(t *testing.T) {
 		if _, err := p.Write(make([]byte, 1<<20)); err != nil || time.Since(begin) < time.Minute+850*time.Millisecond {
 			t.Errorf("1 MiB after a stall took %v, %v", time.Since(begin), err)
 		}
-		time.AfterFunc(1500*time.Millisecond, func() { close(stop) })
+		time.AfterFunc(1500*time.Millisecond, stop)
 		begin = time.Now()
 		if n, err := p.Write(make([]byte, 10<<20)); n > 2<<20 || !errors.Is(err, ErrUnavailable) || time.Since(begin) != 1500*time.Millisecond {
 			t.Errorf("stopped after %d bytes and %v: %v", n, time.Since(begin), err)
@@ -210,7 +210,7 @@ func TestSnapshotRests(t *testing.T) {
 			rests int
 			want  time.Duration
 		}{{1, 20, time.Second}, {1, 300, 1300*time.Millisecond - persistAhead}, {2, 300, time.Second / 2}} {
-			p, begin := &paced{w: io.Discard, rate: 1 << 20, haste: func() float64 { return c.haste }}, time.Now()
+			p, begin := newPaced(t.Context(), io.Discard, 1<<20, func() float64 { return c.haste }), time.Now()
 			for range c.rests {
 				p.Rest()
 			}

@@ -3,6 +3,8 @@ package tier
 import (
 	"context"
 	"time"
+
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 const (
@@ -30,7 +32,8 @@ func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
 		return false
 	}
 	next.use(ctx, func(ctx context.Context) {
-		err := next.table.Scrub(scrubPace(ctx)) // an error has stopped the replica, which logs it
+		pacer := pace.New(ctx, pace.Config{Rule: pace.Every(scrubPiece, scrubRest)})
+		err := next.table.Scrub(pacer.RestAfter) // an error has stopped the replica, which logs it
 		if err == nil && ctx.Err() == nil {
 			t.scrubs.Add(1)
 			progress{log: next.log}.Step("scrub-done")
@@ -38,23 +41,4 @@ func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
 	})
 	next.scrubAt = t.d.Monotonic().Add(t.c.ScrubEvery)
 	return true
-}
-
-// scrubPace returns the pace of a scrub that ends with a context.
-func scrubPace(ctx context.Context) func(bytes int) bool {
-	read := 0
-	return func(bytes int) bool {
-		read += bytes
-		if read < scrubPiece {
-			return true
-		}
-		rest := time.Duration(read/scrubPiece) * scrubRest
-		read %= scrubPiece
-		select {
-		case <-time.After(rest):
-			return true
-		case <-ctx.Done():
-			return false
-		}
-	}
 }

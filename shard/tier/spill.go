@@ -160,10 +160,8 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 	m.use(ctx, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // it ends only the wait for a checkpoint
 		defer cancel()
-		pacer := pace.New(func() bool {
-			isLeaving := ctx.Err() != nil // Leave and Run wait for the spill
-			return isLeaving || t.d.Monotonic().Sub(now) > pacedFor || t.spillsAreBehind()
-		})
+		isBehind := func() bool { return t.d.Monotonic().Sub(now) > pacedFor || t.spillsAreBehind() }
+		pacer := pace.New(ctx, pace.Config{IsBehind: isBehind}) // Leave and Run end ctx, and wait for the spill
 		before := m.table.ColdStats()
 		moved, err := m.table.Spill(ctx, limits, progress{Pacer: pacer, log: m.log})
 		after := m.table.ColdStats()

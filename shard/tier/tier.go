@@ -128,7 +128,8 @@ func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { repeat(ctx, tick, t.spillOnce) })
 	loops.Go(func() {
-		pacer := pace.New(t.loaderIsBehind) // of all rounds, since the rounds of a herd follow each other at once
+		// One pacer serves all rounds, since the rounds of a herd follow each other at once.
+		pacer := pace.New(ctx, pace.Config{IsBehind: t.loaderIsBehind})
 		repeat(ctx, tick, func(ctx context.Context) bool { return t.loadOnce(ctx, pacer) })
 	})
 	loops.Go(func() { repeat(ctx, MinScrubEvery, t.scrubOnce) })

@@ -258,7 +258,7 @@ func TestTheLoaderIsBehindIfAnyReplicaIs(t *testing.T) {
 		for _, in := range []time.Duration{48 * time.Hour, 2 * time.Minute} {
 			r := n.add()
 			r.schedule(1, in)
-			quiet := progress{Pacer: pace.New(nil), log: n.d.Logger}
+			quiet := progress{Pacer: pace.New(t.Context(), pace.Config{}), log: n.d.Logger}
 			if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 1 || err != nil {
 				t.Fatalf("%d timers were spilled: %v", moved, err)
 			}
@@ -324,7 +324,7 @@ func TestOffBringsEverythingBack(t *testing.T) {
 	inBubble(t, withBudget(Off), func(n *node) {
 		r := n.newReplica()
 		r.schedule(300, 48*time.Hour)
-		quiet := progress{Pacer: pace.New(nil), log: n.d.Logger}
+		quiet := progress{Pacer: pace.New(t.Context(), pace.Config{}), log: n.d.Logger}
 		if moved, err := r.Spill(t.Context(), raftfsm.SpillLimits{Most: 1 << 30}, quiet); moved != 300 || err != nil {
 			t.Fatalf("%d timers were spilled: %v", moved, err)
 		}

@@ -68,7 +68,7 @@ type Manager struct {
 
 // New returns a Manager.
 func New(config Config, deps Deps) *Manager {
-	return &Manager{config: config, deps: deps, scanner: scan.New(deps.Router, deps.Monotonic)}
+	return &Manager{config: config, deps: deps, scanner: scan.New(deps.Router)}
 }
 
 func (m *Manager) nowMillis() int64 { return m.deps.Now().UnixMilli() }

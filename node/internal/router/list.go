@@ -128,8 +128,8 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 		decode:  pageFromProto,
 	}
 	if query.After != "" && !query.Export {
-		began := r.deps.Monotonic()
-		defer func() { Rest(ctx, r.deps.Monotonic().Sub(began)) }()
+		pacer := NewWalkPacer(ctx)
+		defer pacer.Rest()
 	}
 	return list.run(ctx, r, s)
 }

@@ -8,11 +8,12 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/raftfsm"
+	"github.com/carillon-timers/carillon/shard/pace"
 )
 
 // To build, send and read a page takes processors for milliseconds, so a client that lists in a loop would make due timers
-// late. Two brakes prevent that. Rest follows every further page of one shard, at all times. The listPacer limits what all
-// clients of a node list together, but only while timers fire.
+// late. Two brakes prevent that. A rest follows every further page of one shard, at all times. The listPacer limits what
+// all clients of a node list together, but only while timers fire.
 //
 // An export of millions would take hours that way. It is a rare job that somebody waits for, as a backup is, so it does not
 // rest and has a much higher limit. The cost: it delays timers about as much as a backup does.
@@ -37,10 +38,10 @@ const (
 	smallPage = 128
 )
 
-// Rest pauses after one piece of a long walk over timers, given the time that the piece took. It leaves most of the
+// NewWalkPacer returns the pacer for a piece of a long walk over timers that begins now. Its rests leave most of the
 // processors' time to the timers that are due.
-func Rest(ctx context.Context, took time.Duration) {
-	loop.Sleep(ctx, min(restFactor*took, maxRest))
+func NewWalkPacer(ctx context.Context) *pace.Pacer {
+	return pace.New(ctx, pace.Config{Rule: pace.Proportional(restFactor, maxRest)})
 }
 
 // TimerDelivered tells the router that a timer of one of this node's replicas was delivered. Followers call it too, for

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/carillon-timers/carillon/node/internal/loop"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
@@ -73,7 +74,8 @@ func TestListsGiveWayThroughAPause(t *testing.T) {
 func TestListsRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := routerOver(&fakeShard{})
+		slow := &slowLister{}
+		r := routerOver(slow)
 		for _, c := range []struct {
 			query              raftfsm.ListQuery
 			takes, limit, rest time.Duration
@@ -84,16 +86,12 @@ func TestListsRest(t *testing.T) {
 			{raftfsm.ListQuery{After: "a"}, 5 * time.Millisecond, 8 * time.Millisecond, 8 * time.Millisecond},
 			{raftfsm.ListQuery{After: "a", Export: true}, 5 * time.Millisecond, time.Minute, 0},
 		} {
-			clock := time.Now()
-			r.deps.Monotonic = func() time.Time {
-				clock = clock.Add(c.takes)
-				return clock
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), c.limit)
+			slow.takes = c.takes
+			ctx, cancel := context.WithTimeout(t.Context(), c.takes+c.limit)
 			defer cancel()
 			began := time.Now()
-			if _, err := r.ListShard(ctx, 0, c.query); err != nil || time.Since(began) != c.rest {
-				t.Errorf("%+v: it rested for %v, %v", c, time.Since(began), err)
+			if _, err := r.ListShard(ctx, 0, c.query); err != nil || time.Since(began) != c.takes+c.rest {
+				t.Errorf("%+v: it rested for %v, %v", c, time.Since(began)-c.takes, err)
 			}
 		}
 	})
@@ -137,4 +135,15 @@ func TestSmallPagesOfAnExportArePaced(t *testing.T) {
 			t.Errorf("the second page waited for %v, want %v", waited, want)
 		}
 	})
+}
+
+// slowLister takes its time for a list.
+type slowLister struct {
+	fakeShard
+	takes time.Duration
+}
+
+func (s *slowLister) List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
+	loop.Sleep(ctx, s.takes)
+	return s.fakeShard.List(ctx, query)
 }

@@ -2,7 +2,7 @@
 //
 // A bulk job or the deletion of a namespace may touch millions of timers. Done at full speed, that would fill the
 // shards' logs and take the processors from the timers that fire. A scan therefore reads one small piece of one shard,
-// lets its caller act on that piece, and rests in proportion to the time this took (router.Rest).
+// lets its caller act on that piece, and rests in proportion to the time this took (router.NewWalkPacer).
 //
 // Invariants:
 //   - Shards are visited in rising order, and their number is read again before each piece. A split moves timers only

@@ -2,7 +2,6 @@ package scan
 
 import (
 	"context"
-	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/router"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -16,13 +15,12 @@ type Shards interface {
 
 // Scanner runs scans.
 type Scanner struct {
-	shards    Shards           // set before sharing
-	monotonic func() time.Time // set before sharing
+	shards Shards // set before sharing
 }
 
 // New returns a Scanner.
-func New(shards Shards, monotonic func() time.Time) *Scanner {
-	return &Scanner{shards: shards, monotonic: monotonic}
+func New(shards Shards) *Scanner {
+	return &Scanner{shards: shards}
 }
 
 // Cursor is how far a scan has come. The zero value is the beginning.
@@ -72,7 +70,7 @@ func (s *Scanner) Done(cursor Cursor) bool { return cursor.shard >= s.shards.Sha
 // Step visits the piece at a cursor, moves the cursor and rests. It is for a caller that lets several scans take turns.
 // The cursor must not be Done.
 func (s *Scanner) Step(ctx context.Context, cursor *Cursor, query raftfsm.ListQuery, visit Visitor) error {
-	began := s.monotonic()
+	pacer := router.NewWalkPacer(ctx)
 	query.After = cursor.after
 	page, err := s.shards.ListShard(ctx, cursor.shard, query)
 	if err != nil {
@@ -89,6 +87,6 @@ func (s *Scanner) Step(ctx context.Context, cursor *Cursor, query raftfsm.ListQu
 	default:
 		*cursor = Cursor{shard: cursor.shard + 1}
 	}
-	router.Rest(ctx, s.monotonic().Sub(began))
+	pacer.Rest()
 	return nil
 }

@@ -50,7 +50,7 @@ func describe(piece Piece) string {
 func checkPieces(t *testing.T, shards *fakeShards, act func(Piece) Verdict, want ...string) {
 	t.Helper()
 	var got []string
-	err := New(shards, time.Now).Run(t.Context(), twoAtATime, func(_ context.Context, piece Piece) (Verdict, error) {
+	err := New(shards).Run(t.Context(), twoAtATime, func(_ context.Context, piece Piece) (Verdict, error) {
 		got = append(got, describe(piece))
 		return act(piece), nil
 	})
@@ -92,7 +92,7 @@ func TestErrorsLeaveTheCursor(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
 	for name, c := range map[string]struct{ read, visit error }{"read": {read: broken}, "visit": {visit: broken}} {
-		scanner := New(&fakeShards{ids: [][]string{{"a"}}, err: c.read}, time.Now)
+		scanner := New(&fakeShards{ids: [][]string{{"a"}}, err: c.read})
 		visit := func(context.Context, Piece) (Verdict, error) { return Next, c.visit }
 		var cursor Cursor
 		if err := scanner.Step(t.Context(), &cursor, twoAtATime, visit); !errors.Is(err, broken) || cursor != (Cursor{}) {
@@ -110,7 +110,7 @@ func TestAScanRestsAndEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 29*time.Millisecond)
 		defer cancel()
 		pieces := 0
-		err := New(&fakeShards{ids: [][]string{{}}}, time.Now).Run(ctx, twoAtATime, func(context.Context, Piece) (Verdict, error) {
+		err := New(&fakeShards{ids: [][]string{{}}}).Run(ctx, twoAtATime, func(context.Context, Piece) (Verdict, error) {
 			pieces++
 			time.Sleep(time.Millisecond)
 			return Again, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
@@ -35,7 +34,6 @@ type Router interface {
 type DeleterDeps struct {
 	Directory Directory
 	Router    Router
-	Monotonic func() time.Time
 	Logger    *slog.Logger
 }
 
@@ -48,7 +46,7 @@ type Deleter struct {
 
 // NewDeleter returns a Deleter.
 func NewDeleter(deps DeleterDeps) *Deleter {
-	return &Deleter{deps: deps, scanner: scan.New(deps.Router, deps.Monotonic)}
+	return &Deleter{deps: deps, scanner: scan.New(deps.Router)}
 }
 
 // Run works while this node leads the metadata group, and returns when the context ends.

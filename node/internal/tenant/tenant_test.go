@@ -161,7 +161,7 @@ func TestDeletionEndsOnlyWhenNothingIsLeft(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			admin, store := newAdmin(t)
 			must(admin.DeleteNamespace(t.Context(), &carillonv1.DeleteNamespaceRequest{Name: "shop"}))
-			deleter := NewDeleter(DeleterDeps{Directory: store, Router: left, Monotonic: time.Now, Logger: quiet})
+			deleter := NewDeleter(DeleterDeps{Directory: store, Router: left, Logger: quiet})
 			ctx, stop := context.WithTimeout(t.Context(), 10*passEvery)
 			defer stop()
 			_ = deleter.Run(ctx)
