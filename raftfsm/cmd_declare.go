@@ -66,18 +66,6 @@ func (f *FSM) declare(t *target, c *command, m *logv1.Schedule) Result {
 	return r
 }
 
-// putUnderToken is put for a timer that may be ready or in flight, and stays so: its token stays valid.
-func (f *FSM) putUnderToken(t *target, e *edit) (revision uint64) {
-	e.extra.TokenRevision = f.s.table.tokenRevision(&t.record)
-	flags, dispatched := f.lead.flags.at(t.slot), f.pending(t.slot, &t.record).DispatchedAt
-	revision = f.put(t, e).Revision
-	f.lead.flags.set(t.slot, flags)
-	if flags != 0 {
-		f.lead.flags.setDispatchedAt(t.slot, dispatched)
-	}
-	return revision
-}
-
 // countReached says that a recurring timer has had all its runs.
 func countReached(r *logv1.Repeat) bool { return r.MaxCount > 0 && r.Fired >= r.MaxCount }
 

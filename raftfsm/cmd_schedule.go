@@ -149,11 +149,17 @@ func (f *FSM) add(t *target, r *record, c *body) {
 	f.arm(t.slot, r)
 }
 
-// change puts a changed timer in the target's place. Its profile has been counted.
+// change puts a changed timer in the target's place. Its profile has been counted. A delivery of the timer as it was no
+// longer counts.
 func (f *FSM) change(t *target, r *record, c *body) Result {
+	f.lead.changed(t.slot)
+	return f.rewrite(t, r, c)
+}
+
+// rewrite is the part of change that leaves a delivery in flight alone.
+func (f *FSM) rewrite(t *target, r *record, c *body) Result {
 	f.noteChangeInOverlap(t)
 	f.s.replace(t, r, c)
-	f.lead.changed(t.slot)
 	f.arm(t.slot, r)
 	return Result{Revision: r.revision, Due: r.nextDue}
 }

@@ -26,12 +26,23 @@ func (s *state) edit(t *target) *edit {
 
 // put writes the edited timer in the target's place, under a new revision.
 func (f *FSM) put(t *target, e *edit) Result {
-	s := f.s
+	f.s.seal(e)
+	return f.change(t, &e.record, &e.body)
+}
+
+// putUnderToken is put for a timer that may be ready or in flight, and stays so: its token stays valid.
+func (f *FSM) putUnderToken(t *target, e *edit) (revision uint64) {
+	e.extra.TokenRevision = f.s.table.tokenRevision(&t.record)
+	f.s.seal(e)
+	return f.rewrite(t, &e.record, &e.body).Revision
+}
+
+// seal ends an edit: the timer gets a new revision, and its record and body are ready to be written.
+func (s *state) seal(e *edit) {
 	e.record.revision = s.revise()
 	e.body.extra = encodeExtra(e.extra)
 	e.profile.mark(e.extra)
 	e.record.profile = s.table.intern(s.seed, &e.profile)
-	return f.change(t, &e.record, &e.body)
 }
 
 // accept gives the timer a new due time, and a new place in the order of acceptance.

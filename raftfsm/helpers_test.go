@@ -135,7 +135,9 @@ func newReplica(t *testing.T, o Options) *replica {
 // apply applies an entry at the next index and checks the state.
 func (r *replica) apply(e *logv1.Entry) Applied {
 	r.t.Helper()
+	restore := r.forbidClockAndRules()
 	a, err := r.f.Apply(r.next, EncodeEntry(e, nil))
+	restore()
 	if err != nil {
 		r.t.Fatalf("apply %d: %v", r.next, err)
 	}
@@ -143,6 +145,22 @@ func (r *replica) apply(e *logv1.Entry) Applied {
 	r.check()
 	return a
 }
+
+// forbidClockAndRules makes a look at the clock or at the rules fail the test, until restore is called. Replicas would
+// diverge if a command depended on either. One that changed a recurring timer with a history once read both.
+func (r *replica) forbidClockAndRules() (restore func()) {
+	o := &r.f.o
+	now, rules := o.Now, o.Repeats
+	o.Now = func() int64 {
+		r.t.Errorf("entry %d reads the clock", r.next)
+		return 0
+	}
+	o.Repeats = forbiddenRules{}
+	return func() { o.Now, o.Repeats = now, rules }
+}
+
+// forbiddenRules panics in each method.
+type forbiddenRules struct{ Repeats }
 
 func (r *replica) check() {
 	r.t.Helper()
