@@ -32,94 +32,102 @@ func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	defer f.giveBack(f.fetchForApply(e.commands))
 	var a Applied
 	if f.poison == nil {
-		a = f.applyEntry(index, e)
+		a = f.machine.applyEntry(index, e)
 	}
 	if f.poison != nil {
 		f.ops = f.ops[:0]
 		return Applied{}, f.poison
 	}
+	if !a.Stale {
+		f.leader.entryApplied(e.ClockMs)
+	}
 	f.push()
 	return a, nil
 }
 
-// applyEntry is Apply of a sound entry. Called with mu held.
-func (f *FSM) applyEntry(index uint64, e *entry) Applied {
-	s := f.s
+// applyEntry is Apply of a sound entry.
+func (sm *machine) applyEntry(index uint64, e *entry) Applied {
+	s := sm.s
 	s.index = index
 	a := Applied{Index: index, Epoch: e.Epoch, Proposer: e.Proposer, Sequence: e.Sequence, Begin: e.Begin != nil}
 	a.takeResults(len(e.commands))
-	f.readAhead(e)
+	sm.readAhead(e)
 	if e.Epoch < s.epoch {
 		a.Stale, a.Clock = true, s.clock
 		for i := range e.commands {
 			a.Results[i] = Result{Code: StaleEpoch, Detail: fmt.Sprintf("epoch %d is over, it is %d", e.Epoch, s.epoch)}
-			f.unlockOnly(e.Epoch, &e.commands[i])
+			sm.observer.releaseLocks(e.Epoch, &e.commands[i])
 		}
 		return a
 	}
 	s.level = max(s.level, e.Level)
 	s.advanceClock(e.ClockMs)
-	if !f.leadersMayOverlap(s.clock) {
-		f.changedInOverlap = nil
+	s.revision = max(s.revision, index-1)
+	if a.Begin || e.Epoch > s.epoch {
+		sm.openEpoch(e.Epoch, e.ClockMs)
 	}
-	opens := a.Begin || e.Epoch > s.epoch
-	s.enter(opens)
-	if opens {
-		s.begin(e.Epoch, e.ClockMs)
+	if s.level == 0 {
+		s.revision = index // all changes of the entry share it
 	}
-	s.told = e.ClockMs
 	if a.Begin {
 		s.rememberEpoch(e.Epoch, e.Begin.Node)
 	}
 	a.Clock = s.clock
-	f.buried, f.looked = 0, 0
+	sm.buried, sm.looked = 0, 0
 	s.expire(e.commandsIn())
 	for i := range e.commands {
-		f.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
+		sm.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
 		switch e.commands[i].message.(type) {
 		case *logv1.Complete, *logv1.Retry:
 			a.Delivered = true
 		}
 	}
-	f.s.table.compact()
+	sm.s.table.compact()
 	return a
 }
 
+// openEpoch begins an epoch. entryClock is that of the entry, as its leader wrote it.
+func (sm *machine) openEpoch(epoch uint64, entryClock int64) {
+	sm.observer.epochOpening(entryClock)
+	sm.s.epoch = epoch
+	sm.s.epochClock = sm.s.clock
+}
+
 // applyCommand applies one command; the result is zero before.
-func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
-	defer f.giveBack(f.borrow())
-	if r := f.refuseFenced(c); r != nil {
+func (sm *machine) applyCommand(epoch uint64, c *command, result *Result) {
+	defer sm.s.giveBack(sm.s.borrow())
+	if r := sm.s.refuseFenced(c); r != nil {
 		*result = *r
-		f.unlockOnly(epoch, c)
+		sm.observer.releaseLocks(epoch, c)
 		return
 	}
-	f.s.testClock = c.testClock
+	sm.s.testClock = c.testClock
 	if c.job != "" {
-		f.applyForJob(epoch, c, result)
+		sm.applyForJob(epoch, c, result)
 		return
 	}
 	switch m := c.message.(type) {
 	case *logv1.Schedule:
-		f.schedule(c, m, result)
-		f.unlockOnly(epoch, c)
+		sm.schedule(c, m, result)
+		sm.observer.releaseLocks(epoch, c)
 	case *logv1.Reschedule:
-		*result = f.reschedule(c, m)
+		*result = sm.reschedule(c, m)
 	case *logv1.Redrive:
-		*result = f.eachLetter(c, m, f.redriveOne)
+		*result = sm.eachLetter(c, m, sm.redriveOne)
 	case *logv1.Purge:
-		*result = f.purge(c, m)
+		*result = sm.purge(c, m)
 	case *logv1.KeyUse:
-		*result = f.recordKeyUse(m)
+		*result = sm.recordKeyUse(m)
 	case *logv1.Gate:
-		*result = f.applyFence(m)
+		*result = sm.applyFence(m)
 	case *logv1.Import:
-		*result = f.applyImport(m)
+		*result = sm.applyImport(m)
 	case *logv1.Merge:
-		*result = f.merge(c, m)
+		*result = sm.merge(c, m)
 	case *logv1.Atomic:
-		*result = f.atomic(epoch, c)
+		*result = sm.atomic(epoch, c)
 	default:
-		*result = f.applyFound(epoch, c)
+		*result = sm.applyFound(epoch, c)
 	}
 	if result.inFlight {
 		result.Answer = AnswerFiring
@@ -127,65 +135,55 @@ func (f *FSM) applyCommand(epoch uint64, c *command, result *Result) {
 }
 
 // applyFound applies a command to a timer that it names and that is there, as a rule.
-func (f *FSM) applyFound(epoch uint64, c *command) Result {
+func (sm *machine) applyFound(epoch uint64, c *command) Result {
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
-	f.s.look(&t)
-	unlocked := f.lead.unlockDelivery(epoch, c.lock, &t)
-	paused := t.pending && f.s.table.profiles[t.record.profile].parked
+	sm.s.look(&t)
+	unlocked := c.lock != 0 && sm.observer.unlockDelivery(epoch, c.lock, t)
+	paused := t.pending && sm.s.table.profiles[t.record.profile].parked
 	var r Result
 	switch m := c.message.(type) {
 	case *logv1.Cancel:
-		r = f.cancel(&t, c, m)
+		r = sm.cancel(&t, c, m)
 	case *logv1.Complete:
-		r = f.complete(&t, m)
+		r = sm.complete(&t, m)
 	case *logv1.Retry:
-		r = f.retry(&t, m)
+		r = sm.retry(&t, m)
 	case *logv1.Pause:
-		r = f.pause(&t, c, m)
+		r = sm.pause(&t, c, m)
 	case *logv1.Resume:
-		r = f.resume(&t, c, m)
+		r = sm.resume(&t, c, m)
 	case *logv1.Advance:
-		r = f.advance(&t, m)
+		r = sm.advance(&t, m)
 	case *logv1.Expire:
-		r = f.expire(&t, m)
+		r = sm.expire(&t, m)
 	case *logv1.Miss:
-		r = f.miss(&t, m)
+		r = sm.miss(&t, m)
 	case *logv1.Undo:
-		r = f.undo(&t, c, m)
+		r = sm.undo(&t, c, m)
 	}
 	switch {
-	case f.s.level >= ownChangesLevel && c.firesNothing():
-		f.s.keepUndoable(&t)
+	case sm.s.level >= ownChangesLevel && c.firesNothing():
+		sm.s.keepUndoable(&t)
 	case paused && c.keepsJobPause():
-		f.s.refreshPauseCopy(&t)
+		sm.s.refreshPauseCopy(&t)
 	}
 	if unlocked {
-		f.armUnchanged(&t)
+		sm.armUnchanged(&t)
 	}
 	return r
 }
 
-// armUnchanged arms the slot of a timer whose delivery lock has ended and which stayed as it was.
-func (f *FSM) armUnchanged(t *target) {
-	if f.s.unchanged(t) {
-		r := f.s.table.at(t.slot) // as it is now: what was changed may lie where it lay before
-		f.arm(t.slot, &r)
-	}
-}
-
-// unlockOnly ends the delivery lock of a command that is not applied.
-func (f *FSM) unlockOnly(epoch uint64, c *command) {
+// releaseLocks ends the delivery locks of a command and of its parts, and arms the slots that have no lock left.
+func (l *leader) releaseLocks(epoch uint64, c *command) {
 	for i := range c.parts {
-		p := &c.parts[i]
-		p.hash = f.s.hash(p.namespace, p.id)
-		f.unlockOnly(epoch, p)
+		l.releaseLocks(epoch, &c.parts[i])
 	}
 	if c.lock == 0 {
 		return
 	}
-	defer f.giveBack(f.borrow())
-	t := f.s.findHash(c.namespace, c.id, c.hash)
-	if f.lead.unlockDelivery(epoch, c.lock, &t) {
-		f.armUnchanged(&t)
+	defer l.s.giveBack(l.s.borrow())
+	t := l.s.find(c.namespace, c.id)
+	if l.unlockDelivery(epoch, c.lock, t) {
+		l.armUnchanged(&t)
 	}
 }

@@ -6,9 +6,9 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // what the commands of an entry need before the first is applied, in loops that are short, so that the processor waits
 // for many cache lines at once; one command after the other, it would wait for each.
 
-// readAhead finds the places of all timers and requests in the indexes, and loads what lies there. Called with mu held.
-func (f *FSM) readAhead(e *entry) {
-	s, sum, cmds, requests := f.s, uint64(0), e.commands, 0
+// readAhead finds the places of all timers and requests in the indexes, and loads what lies there.
+func (sm *machine) readAhead(e *entry) {
+	s, sum, cmds, requests := sm.s, uint64(0), e.commands, 0
 	for i := range cmds {
 		c := &cmds[i]
 		c.hash = s.hash(c.namespace, c.id)
@@ -37,14 +37,14 @@ func (f *FSM) readAhead(e *entry) {
 		}
 	}
 	if ends > 0 {
-		sum += f.readTimersAhead(cmds, ends)
+		sum += sm.readTimersAhead(cmds, ends)
 	}
-	f.touched = sum
+	sm.touched = sum
 }
 
 // readTimersAhead loads the timers that there may be, and the places of what so many ends push out of the window.
-func (f *FSM) readTimersAhead(cmds []command, ends int) (sum uint64) {
-	s := f.s
+func (sm *machine) readTimersAhead(cmds []command, ends int) (sum uint64) {
+	s := sm.s
 	for i := range cmds {
 		if c := &cmds[i]; c.guessed {
 			sum += uint64(s.table.where(c.guess))
@@ -84,10 +84,10 @@ func (s *state) readFinishedAhead(n uint64) (sum uint64) {
 	return sum
 }
 
-// prefetchForPrepare loads the timers of the commands that Prepare and Answer look at most. Called with mu held.
-func (f *FSM) prefetchForPrepare(cmds []*Command) {
-	s, sum := f.s, uint64(0)
-	hashes := f.hashes[:0]
+// prefetchForPrepare loads the timers of the commands that Prepare and Answer look at most.
+func (l *leader) prefetchForPrepare(cmds []*Command) {
+	s, sum := l.s, uint64(0)
+	hashes := l.hashes[:0]
 	for _, c := range cmds {
 		switch k := c.Kind.(type) {
 		case *logv1.Command_Complete:
@@ -100,16 +100,16 @@ func (f *FSM) prefetchForPrepare(cmds []*Command) {
 			hashes = append(hashes, s.hash(space(k.Cancel.Namespace), k.Cancel.Id))
 		}
 	}
-	f.hashes = hashes
+	l.hashes = hashes
 	for _, hash := range hashes {
 		sum += s.byKey.touch(hash)
 	}
-	slots := f.slots[:0]
+	slots := l.slots[:0]
 	for _, hash := range hashes {
 		if slot, ok := s.byKey.guess(hash); ok {
 			slots = append(slots, slot)
 		}
 	}
-	f.slots = slots
-	f.touched = sum + s.table.load(slots, (*view).touch)
+	l.slots = slots
+	l.touched = sum + s.table.load(slots, (*view).touch)
 }

@@ -18,7 +18,7 @@ func (f *FSM) Check() error {
 	if err := f.checkReadIndexes(); err != nil {
 		return fmt.Errorf("shard %d at index %d: indexes of readers: %w", f.o.Shard, f.s.index, err)
 	}
-	if err := f.lead.check(f.s); err != nil {
+	if err := f.leader.check(f.s); err != nil {
 		return fmt.Errorf("shard %d at index %d: leader's notes: %w", f.o.Shard, f.s.index, err)
 	}
 	return nil
@@ -269,7 +269,7 @@ func (x *index) check() error {
 	return nil
 }
 
-func (l *leaderState) check(s *state) error {
+func (l *leader) check(s *state) error {
 	held, open := 0, 0
 	var err error
 	l.flags.each(func(slot uint32, n slotFlags) {

@@ -7,20 +7,18 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// All methods here are called with mu held.
-
 // advance moves a recurring timer on from due times that were missed, or that become timers of their own.
-func (f *FSM) advance(t *target, m *logv1.Advance) Result {
-	s := f.s
-	if r := f.undelivered(t, m.Revision, m.Attempt); r != nil {
+func (sm *machine) advance(t *target, m *logv1.Advance) Result {
+	s := sm.s
+	if r := sm.s.undelivered(t, m.Revision, m.Attempt); r != nil {
 		return *r
 	}
 	if m.Rearm != nil {
-		return f.applyRearm(t, m.Rearm)
+		return sm.applyRearm(t, m.Rearm)
 	}
 	e := s.edit(t)
 	if e.extra.Repeat == nil && !e.extra.Paused && m.Next != nil && s.table.header(&t.record).leeway() > 0 {
-		return f.correct(t, e, m.Next)
+		return sm.correct(t, e, m.Next)
 	}
 	if e.extra.Repeat == nil || e.extra.Paused {
 		return *stale(t)
@@ -32,8 +30,8 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 	if r := e.validSpawn(t.id, spawn); r != nil {
 		return *r
 	}
-	f.skip(t, e, n)
-	f.recordAdvance(t, e, m)
+	sm.skip(t, e, n)
+	sm.recordAdvance(t, e, m)
 	n = s.withExtraRun(e, n)
 	repeat := e.extra.Repeat
 	if repeat.MaxCount > 0 {
@@ -46,9 +44,9 @@ func (f *FSM) advance(t *target, m *logv1.Advance) Result {
 		if due != EventTime(present) {
 			run = &logv1.Event{Id: t.id, CreatedMs: e.body.created, DueMs: due}
 		}
-		f.spawn(t, e, run, n)
+		sm.spawn(t, e, run, n)
 	}
-	return f.moveToNextRun(t, e, n, life{})
+	return sm.moveToNextRun(t, e, n, life{})
 }
 
 // validSpawn checks which due times become timers.
@@ -71,8 +69,8 @@ func (e *edit) validSpawn(id string, spawn []int64) *Result {
 }
 
 // spawn makes a timer of one run, unless that has one already. n is where the recurring timer goes on.
-func (f *FSM) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Next) {
-	s, due := f.s, EventTime(run)
+func (sm *machine) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Next) {
+	s, due := sm.s, EventTime(run)
 	t, free := s.placeForRun(parent, run)
 	if !free {
 		return
@@ -93,7 +91,7 @@ func (f *FSM) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Next) {
 	}
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = t.id, due, s.now(), "", encodeExtra(x)
-	f.addLike(&t, e, &b, x, due)
+	sm.addLike(&t, e, &b, x, due)
 }
 
 // placeForRun finds the ID under which a run becomes a timer; it is not free if the run is that timer already.
@@ -120,13 +118,13 @@ func (s *state) placeForRun(parent *target, run *logv1.Event) (t target, free bo
 }
 
 // addLike adds a timer that shares the target, policy, and content type of another. It is due at the time of its body.
-func (f *FSM) addLike(t *target, like *edit, b *body, x *logv1.Extra, due int64) Result {
-	s := f.s
+func (sm *machine) addLike(t *target, like *edit, b *body, x *logv1.Extra, due int64) Result {
+	s := sm.s
 	p := s.table.profiles[like.record.profile]
 	p.namespace = t.namespace
 	p.mark(x)
 	s.accepted++
 	r := record{nextDue: due, accepted: s.accepted, revision: s.revise(), profile: s.table.intern(s.seed, &p)}
-	f.add(t, &r, b)
+	sm.add(t, &r, b)
 	return Result{Revision: r.revision, Due: r.nextDue}
 }

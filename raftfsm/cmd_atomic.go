@@ -6,42 +6,40 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// All methods here are called with mu held.
-
 // atomic applies all commands of a batch, or none.
-func (f *FSM) atomic(epoch uint64, c *command) Result {
+func (sm *machine) atomic(epoch uint64, c *command) Result {
 	parts := c.parts
 	for i := range parts {
-		parts[i].hash = f.s.hash(parts[i].namespace, parts[i].id)
+		parts[i].hash = sm.s.hash(parts[i].namespace, parts[i].id)
 	}
-	results, refused := f.checkParts(parts)
+	results, refused := sm.checkParts(parts)
 	if refused != nil {
 		for i := range parts {
-			f.unlockOnly(epoch, &parts[i])
+			sm.observer.releaseLocks(epoch, &parts[i])
 		}
 		return *refused
 	}
 	out := Result{Items: make([]Result, len(parts))}
 	for i := range parts {
 		if r := results[i]; r != nil {
-			f.unlockOnly(epoch, &parts[i])
+			sm.observer.releaseLocks(epoch, &parts[i])
 			out.Items[i] = *r
 			continue
 		}
-		f.applyCommand(epoch, &parts[i], &out.Items[i])
+		sm.applyCommand(epoch, &parts[i], &out.Items[i])
 	}
-	out.Revision = f.s.revision
+	out.Revision = sm.s.revision
 	return out
 }
 
 func mixed() *Result { return invalid("atomic", "its commands are not all schedules, or all cancels") }
 
 // checkParts finds out, without changing a timer, whether all parts would be OK. Results has those that are remembered.
-func (f *FSM) checkParts(parts []command) (results []*Result, refused *Result) {
+func (sm *machine) checkParts(parts []command) (results []*Result, refused *Result) {
 	if len(parts) == 0 || len(parts) > MaxBatchItems {
 		return nil, invalid("atomic", "%d commands; 1 to %d are allowed", len(parts), MaxBatchItems)
 	}
-	if r := f.refusedBefore(parts); r != nil {
+	if r := sm.s.refusedBefore(parts); r != nil {
 		return nil, r
 	}
 	results = make([]*Result, len(parts))
@@ -55,7 +53,7 @@ func (f *FSM) checkParts(parts []command) (results []*Result, refused *Result) {
 		case seen[key]:
 			refused = invalid("id", "%q is there twice", c.id)
 		default:
-			results[i], refused = f.checkPart(c)
+			results[i], refused = sm.checkPart(c)
 		}
 		if refused != nil {
 			refused.FailedItem = uint32(i)
@@ -67,12 +65,12 @@ func (f *FSM) checkParts(parts []command) (results []*Result, refused *Result) {
 }
 
 // refusedBefore is the first answer to a batch that was refused, which is remembered with the part that caused it.
-func (f *FSM) refusedBefore(parts []command) *Result {
+func (s *state) refusedBefore(parts []command) *Result {
 	for i := range parts {
 		if len(parts[i].requestID) == 0 {
 			continue
 		}
-		it, ok := f.s.findRequest(parts[i].requestKey())
+		it, ok := s.findRequest(parts[i].requestKey())
 		if ok && it.code != OK {
 			r := it.result(timerResult)
 			r.FailedItem = uint32(i)
@@ -83,9 +81,9 @@ func (f *FSM) refusedBefore(parts []command) *Result {
 }
 
 // checkPart is why a part would not be OK, and its result if that is remembered.
-func (f *FSM) checkPart(c *command) (remembered, refused *Result) {
-	defer f.giveBack(f.borrow())
-	s := f.s
+func (sm *machine) checkPart(c *command) (remembered, refused *Result) {
+	defer sm.s.giveBack(sm.s.borrow())
+	s := sm.s
 	var decided func(t *target) *Result
 	switch m := c.message.(type) {
 	case *logv1.Schedule:
@@ -109,7 +107,7 @@ func (f *FSM) checkPart(c *command) (remembered, refused *Result) {
 	}
 	t := s.findHash(c.namespace, c.id, c.hash)
 	if r := decided(&t); r != nil && r.Code != OK {
-		f.keep(c, r)
+		sm.s.keep(c, r)
 		return nil, r
 	}
 	return nil, nil

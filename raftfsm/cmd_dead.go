@@ -8,8 +8,6 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// All methods here are called with mu held.
-
 const (
 	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook how many
 	// letters those without keys look at in one entry. What is left is said by AnswerMore.
@@ -25,28 +23,28 @@ type letterSelector interface {
 }
 
 // eachLetter redrives or purges dead letters.
-func (f *FSM) eachLetter(c *command, m letterSelector, one func(letter *target, namespace string) Result) Result {
+func (sm *machine) eachLetter(c *command, m letterSelector, one func(letter *target, namespace string) Result) Result {
 	if r := validLetters(c, m); r != nil {
 		return *r
 	}
 	namespace := deadNamespace(c.namespace)
-	return f.once(c, func() Result {
+	return sm.once(c, func() Result {
 		keys, more := m.GetKeys(), false
 		if len(keys) == 0 {
-			keys, more = f.lettersOf(namespace, m.GetQueue(), int(m.GetLimit()))
+			keys, more = sm.lettersOf(namespace, m.GetQueue(), int(m.GetLimit()))
 		}
 		out, moved := Result{}, 0
 		for i, key := range keys {
-			t := f.s.find(namespace, key)
+			t := sm.s.find(namespace, key)
 			if t.pending {
-				moved += len(f.s.table.body(&t.record).payload)
+				moved += len(sm.s.table.body(&t.record).payload)
 			}
 			if i > 0 && moved > lettersBytes {
 				more = true
 				break
 			}
 			r := Result{Code: NotFound}
-			if t.pending && f.owns(&t.record) {
+			if t.pending && sm.s.owns(&t.record) {
 				r = one(&t, c.namespace)
 			}
 			r.Key = strings.Clone(key)
@@ -55,7 +53,7 @@ func (f *FSM) eachLetter(c *command, m letterSelector, one func(letter *target, 
 			}
 			out.Items = append(out.Items, r)
 		}
-		out.Revision = f.s.revision
+		out.Revision = sm.s.revision
 		if more {
 			out.Answer = AnswerMore
 		}
@@ -84,23 +82,23 @@ func validLetters(c *command, m letterSelector) *Result {
 
 // lettersOf is the keys of the first letters of a namespace, for a queue if it is not empty, and whether there are
 // more.
-func (f *FSM) lettersOf(namespace, queue string, limit int) (keys []string, more bool) {
+func (sm *machine) lettersOf(namespace, queue string, limit int) (keys []string, more bool) {
 	if limit <= 0 || limit > MaxBatchItems {
 		limit = MaxBatchItems
 	}
-	s := f.s
+	s := sm.s
 	s.order.from(namespace, "", func(slot uint32) bool {
 		in := s.table.inner(s.table.where(slot))
 		p := &s.table.profiles[blobProfile(in)]
 		if p.namespace != namespace {
 			return false
 		}
-		f.looked++
-		if len(keys) == limit || f.looked > lettersLook {
+		sm.looked++
+		if len(keys) == limit || sm.looked > lettersLook {
 			more = true
 			return false
 		}
-		if r := s.table.at(slot); (queue == "" || p.queue == queue) && f.owns(&r) {
+		if r := s.table.at(slot); (queue == "" || p.queue == queue) && sm.s.owns(&r) {
 			keys = append(keys, string(blobID(in)))
 		}
 		return true
@@ -109,8 +107,8 @@ func (f *FSM) lettersOf(namespace, queue string, limit int) (keys []string, more
 }
 
 // redriveOne makes a timer of a dead letter again.
-func (f *FSM) redriveOne(letter *target, namespace string) Result {
-	s := f.s
+func (sm *machine) redriveOne(letter *target, namespace string) Result {
+	s := sm.s
 	e := s.edit(letter)
 	dead, x := e.extra.Dead, e.extra
 	id, refused := e.redrivenID()
@@ -135,8 +133,8 @@ func (f *FSM) redriveOne(letter *target, namespace string) Result {
 	s.dropReceipt(&t)
 	b := e.body
 	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
-	r := f.addLike(&t, e, &b, x, s.now())
-	f.s.remove(letter)
+	r := sm.addLike(&t, e, &b, x, s.now())
+	sm.s.remove(letter)
 	s.rememberGone(redrivenNamespace(namespace), id, e)
 	return r
 }
@@ -153,10 +151,10 @@ func (e *edit) redrivenID() (string, *Result) {
 // tells the letter and all that becomes of it from other timers of that ID.
 func (e *edit) firstCreated() int64 { return cmp.Or(e.extra.FirstCreatedMs, e.body.created) }
 
-func (f *FSM) purgeOne(letter *target, namespace string) Result {
-	e, revision := f.s.edit(letter), f.s.revise()
-	f.s.remove(letter)
-	f.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
+func (sm *machine) purgeOne(letter *target, namespace string) Result {
+	e, revision := sm.s.edit(letter), sm.s.revise()
+	sm.s.remove(letter)
+	sm.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
 	return Result{Revision: revision}
 }
 
@@ -164,30 +162,30 @@ func (f *FSM) purgeOne(letter *target, namespace string) Result {
 const deadRunsLevel = 4
 
 // die makes a dead letter of a timer whose last attempt has failed. One that repeats goes on without it.
-func (f *FSM) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
+func (sm *machine) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
 	r := e.extra.Repeat
 	event, child := e.event(), false
 	if r != nil {
-		if refused := f.s.known(t, n); refused != nil {
+		if refused := sm.s.known(t, n); refused != nil {
 			return *refused
 		}
 	}
-	f.recordLastFailure(t, e)
+	sm.recordLastFailure(t, e)
 	if r != nil {
 		r.Fired++
-		if f.s.level >= deadRunsLevel {
+		if sm.s.level >= deadRunsLevel {
 			r.DeadRuns++
 		}
-		f.skip(t, e, n)
-		n = f.s.withExtraRun(e, n)
+		sm.skip(t, e, n)
+		n = sm.s.withExtraRun(e, n)
 		child = e.lasts(n)
 	}
-	f.bury(t, e, event, reason, child)
+	sm.bury(t, e, event, reason, child)
 	if child {
-		f.move(e, n)
-		return f.put(t, e)
+		sm.s.move(e, n)
+		return sm.put(t, e)
 	}
-	return f.end(t, e, Dead, false, l)
+	return sm.end(t, e, Dead, false, l)
 }
 
 // deadNamespace is where the dead letters of a namespace lie.
@@ -199,10 +197,10 @@ func letterKey(revision uint64, place uint32) string {
 }
 
 // bury puts a dead letter of the edited timer into the table. Its key is in the order of the deaths.
-func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
-	s := f.s
-	f.buried++
-	key := letterKey(s.revise(), f.buried)
+func (sm *machine) bury(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
+	s := sm.s
+	sm.buried++
+	key := letterKey(s.revise(), sm.buried)
 	x := e.body.settings()
 	x.Failures = e.extra.Failures
 	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
@@ -233,5 +231,5 @@ func (f *FSM) bury(t *target, e *edit, event *logv1.Event, reason uint32, child 
 	}
 	letter := s.find(p.namespace, key)
 	s.insert(&letter, &r, &b)
-	f.boundRunLetters(t.namespace, x.Dead)
+	sm.boundRunLetters(t.namespace, x.Dead)
 }

@@ -14,8 +14,6 @@ import (
 
 // An apply declares a recurring timer: its settings become those of the command, and its progress stays. The leader's
 // part is in leader_prepare_apply.go; cmd_retime.go decides about the next run.
-//
-// All methods here are called with mu held.
 
 // recurringLevel is the feature level from which an apply places, ends and thaws as retime says, a leader re-arms
 // recurring timers (leader_rearm.go), and a run that became a timer keeps its limit of lateness (cmd_advance.go).
@@ -31,36 +29,36 @@ const (
 	startByLeader = 2
 )
 
-func (f *FSM) declare(t *target, c *command, m *logv1.Schedule) Result {
-	s := f.s
+func (sm *machine) declare(t *target, c *command, m *logv1.Schedule) Result {
+	s := sm.s
 	switch {
 	case !t.pending && m.Apply.Ended:
 		return Result{Answer: AnswerEnded}
 	case !t.pending:
-		return Result{Revision: f.create(t, c, m), Due: m.DueMs, Answer: AnswerMade, Warning: firstRunWarning(m)}
+		return Result{Revision: sm.create(t, c, m), Due: m.DueMs, Answer: AnswerMade, Warning: firstRunWarning(m)}
 	}
 	e := s.edit(t)
 	queue, priority, key := e.profile.queue, e.extra.Priority, e.extra.Key
 	r := s.redeclare(e, m, s.now(), m.Apply.NextMs)
 	switch repeat := e.extra.Repeat; {
 	case r.Answer == AnswerEnded:
-		r.Revision = f.end(t, e, e.endState(), false, life{}).Revision
+		r.Revision = sm.end(t, e, e.endState(), false, life{}).Revision
 		return r
 	case r.Answer != AnswerChanged:
 		r.Revision = t.record.revision
 	case countReached(repeat): // below level 4
-		r.Revision = f.end(t, e, Fired, false, life{}).Revision
+		r.Revision = sm.end(t, e, Fired, false, life{}).Revision
 	default:
 		r.Warning = e.leaveExceptedDay(c.excepted, s.now())
 		rerouted := queue != e.profile.queue || priority != e.extra.Priority || key != e.extra.Key || repeat.Overlap == overlapAllow
 		waits := m.OutRevision != s.table.tokenRevision(&t.record)
 		notDue := e.extra.Paused || e.record.nextDue != t.record.nextDue || t.record.nextDue > s.now()+stillMillis
 		if notDue || waits && rerouted {
-			r.Revision = f.put(t, e).Revision
+			r.Revision = sm.put(t, e).Revision
 		} else {
-			r.Revision = f.putUnderToken(t, e)
+			r.Revision = sm.putUnderToken(t, e)
 		}
-		*f.applied.of(t.slot) = recentApply{revision: r.Revision}
+		sm.observer.timerDeclared(t.slot, r.Revision)
 	}
 	r.Due = e.record.nextDue
 	return r

@@ -2,8 +2,6 @@ package raftfsm
 
 import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
-// All methods here are called with mu held.
-
 // exceptedLevel is the feature level of Command.excepted.
 const exceptedLevel = 5
 

@@ -63,7 +63,7 @@ func (o Ownership) message() *logv1.Ownership {
 func (f *FSM) Ownership() Ownership {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.s.owns
+	return f.s.ownership
 }
 
 // Part is the timers whose hash leaves Shard when it is divided by Modulus; all if that is 0.
@@ -98,16 +98,15 @@ func (p Part) contains(v *view, r *record) bool {
 	return p.Has(tenantOf(v.namespace(r)), borrow(v.id(r)))
 }
 
-// All methods from here on are called with mu held.
-
-func (f *FSM) part() Part { return Part{f.o.Shard, f.s.owns.Modulus} }
+// part is the timers that the shard owns.
+func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.Modulus} }
 
 // owns says that a record has not gone to another shard.
-func (f *FSM) owns(r *record) bool { return f.part().contains(&f.s.table.view, r) }
+func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
 
 // refuseFenced refuses a command that is not this shard's to apply.
-func (f *FSM) refuseFenced(c *command) *Result {
-	o := &f.s.owns
+func (s *state) refuseFenced(c *command) *Result {
+	o := &s.ownership
 	if !o.Closed && o.Modulus == 0 {
 		return nil
 	}
@@ -119,7 +118,7 @@ func (f *FSM) refuseFenced(c *command) *Result {
 		c = &c.parts[0]
 	}
 	switch {
-	case o.Adopting || c.id != "" && !f.part().Has(c.namespace, c.id):
+	case o.Adopting || c.id != "" && !s.part().Has(c.namespace, c.id):
 		return &Result{Code: Moved, Shards: o.Shards}
 	case o.Closed:
 		return &Result{Code: Closed}
@@ -132,53 +131,53 @@ func overtaken(copy uint64) Result {
 }
 
 // applyFence applies a step; each may come twice, and late.
-func (f *FSM) applyFence(m *logv1.Gate) Result {
-	o := f.s.owns
+func (sm *machine) applyFence(m *logv1.Gate) Result {
+	o := sm.s.ownership
 	switch {
-	case f.s.level < fenceLevel:
+	case sm.s.level < fenceLevel:
 		return Result{Code: StaleEpoch, Detail: "the shard has not risen to the feature level yet"}
 	case m.Step == FenceCut:
-		f.s.cold.strays = f.s.cold.strays || m.Modulus > o.Modulus && f.s.cold.timers > 0
+		sm.s.cold.strays = sm.s.cold.strays || m.Modulus > o.Modulus && sm.s.cold.timers > 0
 		o.Modulus, o.Shards = max(o.Modulus, m.Modulus), max(o.Shards, m.Shards)
 	case m.Step == FenceOpen:
-		return f.open(m)
+		return sm.open(m)
 	case m.Step == FenceAdopt && o.Modulus != 0 && !o.Adopting:
 		return Result{}
-	case m.Step != FenceDiscard && !o.Closed && f.s.records() > f.s.receipts.count:
+	case m.Step != FenceDiscard && !o.Closed && sm.s.records() > sm.s.receipts.count:
 		return Result{Code: AlreadyExists}
 	case m.Step == FenceAdopt:
-		f.empty()
+		sm.empty()
 		o = Ownership{Modulus: m.Modulus, Shards: m.Shards, Closed: true, Adopting: true, copy: o.copy + 1}
 	case m.Step != FenceClose && m.Step != FenceDiscard:
 		return *invalid("step", "%d; 1 to %d are allowed", m.Step, FenceCut)
 	case m.Copy < o.copy || o.Adopting:
 		return overtaken(m.Copy)
 	case m.Copy > o.copy || m.Step == FenceDiscard:
-		f.empty()
+		sm.empty()
 		o.Closed, o.copy, o.sequence = m.Step == FenceClose, m.Copy, 0
 	}
-	f.s.owns = o
+	sm.s.ownership = o
 	return Result{Revision: o.copy}
 }
 
 // empty drops what Imports have brought to a shard that is closed.
-func (f *FSM) empty() {
-	old := f.s
-	if old.owns.sequence == 0 {
+func (sm *machine) empty() {
+	old := sm.s
+	if old.ownership.sequence == 0 {
 		return
 	}
-	s := newState(f.o)
+	s := newState(old.stateConfig)
 	s.index, s.epoch, s.clock, s.epochClock, s.level = old.index, old.epoch, old.clock, old.epochClock, old.level
-	s.revision, s.begun, s.told, s.reached, s.seed, s.epochs = old.revision, old.begun, old.told, old.reached, old.seed, old.epochs
+	s.revision, s.seed, s.epochs = old.revision, old.seed, old.epochs
 	for i := range s.epochs {
 		s.sum += s.epochSum(&s.epochs[i])
 	}
-	f.setState(s)
+	sm.setState(s)
 }
 
 // open counts as the beginning of an epoch: what is due may be out already, from the shard that had it.
-func (f *FSM) open(m *logv1.Gate) Result {
-	s, o := f.s, &f.s.owns
+func (sm *machine) open(m *logv1.Gate) Result {
+	s, o := sm.s, &sm.s.ownership
 	switch {
 	case !o.Closed:
 		return Result{}
@@ -189,34 +188,33 @@ func (f *FSM) open(m *logv1.Gate) Result {
 	case o.Adopting:
 		o.copy = 0 // restores count by themselves
 	default:
-		f.restartDeadlines()
+		sm.restartDeadlines()
 	}
 	o.Closed, o.Adopting, o.sequence = false, false, 0
 	s.revision = max(s.revision, m.Revision)
-	s.begun = s.revision
-	s.begin(s.epoch, s.told)
+	sm.openEpoch(s.epoch, s.clock)
 	items := make([]dueItem, 0, s.table.count())
 	s.table.each(func(r *record) { items = append(items, dueItem{r.nextDue, r.accepted, r.where}) })
 	slices.SortFunc(items, byDue)
 	for _, item := range items {
 		slot := blobSlot(s.table.slabs[item.where.slab()][item.where.offset():])
 		r := s.table.at(slot)
-		f.arm(slot, &r)
+		sm.arm(slot, &r)
 	}
 	return Result{}
 }
 
 // applyImport applies an Import. The result says how many timers the shard then has.
-func (f *FSM) applyImport(m *logv1.Import) Result {
-	s := f.s
-	switch o := &s.owns; {
+func (sm *machine) applyImport(m *logv1.Import) Result {
+	s := sm.s
+	switch o := &s.ownership; {
 	case m.Copy == 0:
 		for _, key := range m.Gone {
-			borrowed := f.borrow()
-			if t := s.find(key.Key, key.Value); t.pending && !f.owns(&t.record) {
-				f.evict(key.Key, key.Value)
+			borrowed := sm.s.borrow()
+			if t := s.find(key.Key, key.Value); t.pending && !sm.s.owns(&t.record) {
+				sm.evict(key.Key, key.Value)
 			}
-			f.giveBack(borrowed)
+			sm.s.giveBack(borrowed)
 		}
 	case !o.Closed || m.Copy != o.copy || m.Sequence > o.sequence+1:
 		return overtaken(m.Copy)
@@ -226,33 +224,33 @@ func (f *FSM) applyImport(m *logv1.Import) Result {
 		}
 		o.sequence, s.revision = m.Sequence, max(s.revision, m.Revision)
 		for _, key := range m.Gone {
-			f.evict(key.Key, key.Value)
+			sm.evict(key.Key, key.Value)
 		}
 		for _, r := range m.Records {
-			f.takeRecord(r)
+			sm.takeRecord(r)
 		}
-		f.takeMemories(m)
+		sm.takeMemories(m)
 	}
 	return Result{ShardTimers: int64(s.records() - s.receipts.count)}
 }
 
 // evict leaves no trace of a timer, and returns its place.
-func (f *FSM) evict(namespace, id string) target {
-	t := f.s.find(namespace, id)
+func (sm *machine) evict(namespace, id string) target {
+	t := sm.s.find(namespace, id)
 	if t.pending {
-		f.s.remove(&t)
-		f.lead.vacate(&t)
-		f.ops = append(f.ops, Op{Kind: Disarm, Slot: t.slot})
-	} else if seq, ok := f.s.findFinished(&t); ok {
-		f.s.forget(seq)
+		sm.s.remove(&t)
+		sm.observer.timerRemoved(t.slot, t.key())
+		sm.disarm(t.slot)
+	} else if seq, ok := sm.s.findFinished(&t); ok {
+		sm.s.forget(seq)
 	}
 	return target{namespace: namespace, id: id, hash: t.hash}
 }
 
-func (f *FSM) takeRecord(m *logv1.Record) {
-	s := f.s
+func (sm *machine) takeRecord(m *logv1.Record) {
+	s := sm.s
 	r, b := s.stored(m)
-	if !s.owns.Adopting { // those of several shards come together
+	if !s.ownership.Adopting { // those of several shards come together
 		r.accepted = s.accepted + 1
 		if m.Timer.Extra.GetDead() != nil {
 			r.revision = s.revise()
@@ -260,16 +258,16 @@ func (f *FSM) takeRecord(m *logv1.Record) {
 		}
 	}
 	s.accepted = max(s.accepted, r.accepted)
-	t := f.evict(m.Timer.Namespace, b.id)
+	t := sm.evict(m.Timer.Namespace, b.id)
 	s.insert(&t, &r, &b)
-	f.lead.occupy(&t)
+	sm.observer.timerAdded(t.slot, t.key())
 }
 
-func (f *FSM) takeMemories(m *logv1.Import) {
-	s := f.s
+func (sm *machine) takeMemories(m *logv1.Import) {
+	s := sm.s
 	for _, end := range m.Finished {
 		end.FinishedMs = min(end.FinishedMs, s.clock)
-		s.keepFinished(f.evict(end.Namespace, end.Id).hash, finishedFrom(end))
+		s.keepFinished(sm.evict(end.Namespace, end.Id).hash, finishedFrom(end))
 		for s.finished.over() {
 			s.forget(s.finished.first)
 		}

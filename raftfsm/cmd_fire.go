@@ -8,21 +8,19 @@ import (
 
 // A client can fire a timer by hand. A timer that fires once, or a run that waits for its retry, is then due at once. A
 // recurring timer gets an extra run, which is due before its tick, and goes on at that tick.
-//
-// All methods here are called with mu held.
 
 // afterwardsLevel is the feature level of Repeat.fire_afterwards.
 const afterwardsLevel = 5
 
 // fireNow makes a timer due at once. One that is due, and may be in flight, stays due as it is.
-func (f *FSM) fireNow(t *target, e *edit, c *command, m *logv1.Reschedule) Result {
-	s := f.s
+func (sm *machine) fireNow(t *target, e *edit, c *command, m *logv1.Reschedule) Result {
+	s := sm.s
 	switch {
 	case e.extra.Paused:
 		return Result{Code: IsPaused, Revision: e.record.revision, Detail: revisionText(e.record.revision)}
 	case e.record.nextDue > s.now():
 	case e.extra.Repeat != nil && !c.ofJob && s.level >= afterwardsLevel:
-		return f.fireAfterwards(t, e, m.Firing && !e.extra.AtMostOnce)
+		return sm.fireAfterwards(t, e, m.Firing && !e.extra.AtMostOnce)
 	default:
 		return Result{Revision: e.record.revision, Due: e.record.nextDue}
 	}
@@ -33,12 +31,12 @@ func (f *FSM) fireNow(t *target, e *edit, c *command, m *logv1.Reschedule) Resul
 	if !isExtra {
 		s.keepEvent(e, run)
 	}
-	return f.put(t, e)
+	return sm.put(t, e)
 }
 
 // fireAfterwards is fireNow for a recurring timer whose present run is due. A run that is sure to start later stands for the
 // extra run. One that has started, or that the misfire policy may drop, does not.
-func (f *FSM) fireAfterwards(t *target, e *edit, inFlight bool) Result {
+func (sm *machine) fireAfterwards(t *target, e *edit, inFlight bool) Result {
 	r := e.extra.Repeat
 	result := Result{Revision: e.record.revision, Due: e.record.nextDue, Warning: WarnFiresAfterwards}
 	switch {
@@ -49,7 +47,7 @@ func (f *FSM) fireAfterwards(t *target, e *edit, inFlight bool) Result {
 		return *invalid("id", "the run under way is the last of its count of %d, so no extra run can follow", r.MaxCount)
 	default:
 		r.FireAfterwards = true
-		result.Revision = f.putUnderToken(t, e)
+		result.Revision = sm.putUnderToken(t, e)
 	}
 	return result
 }

@@ -12,8 +12,6 @@ import (
 // a delivery, so no failover can separate the two.
 //
 // A run that is a timer of its own counts for the health of its recurring timer, as long as that exists.
-//
-// All methods here are called with mu held.
 
 // ReportingLevel is the feature level of Reporting and Health.
 const ReportingLevel = 4
@@ -27,8 +25,8 @@ type monitored struct {
 
 // updateHealth changes the health for which the runs of an edited timer count, if any is kept. The caller writes its
 // own edit; a parent is written here.
-func (f *FSM) updateHealth(t *target, e *edit, change func(monitored)) {
-	if f.s.level < ReportingLevel || e.extra.RunOf != nil && f.updateParentHealth(t, e.extra.RunOf, change) {
+func (sm *machine) updateHealth(t *target, e *edit, change func(monitored)) {
+	if sm.s.level < ReportingLevel || e.extra.RunOf != nil && sm.updateParentHealth(t, e.extra.RunOf, change) {
 		return
 	}
 	if e.extra.Repeat != nil || e.extra.Reporting.GetKeepRuns() > 0 || e.hasDeadline() || e.notifies() || e.extra.AwaitsAnswer {
@@ -38,14 +36,14 @@ func (f *FSM) updateHealth(t *target, e *edit, change func(monitored)) {
 
 // updateParentHealth changes the health of the recurring timer that a run comes from. It returns false if that has ended
 // or was replaced.
-func (f *FSM) updateParentHealth(run *target, runOf *logv1.RunOf, change func(monitored)) bool {
-	parent := f.s.find(run.namespace, runOf.Id)
-	if !parent.pending || f.s.table.body(&parent.record).created != runOf.CreatedMs {
+func (sm *machine) updateParentHealth(run *target, runOf *logv1.RunOf, change func(monitored)) bool {
+	parent := sm.s.find(run.namespace, runOf.Id)
+	if !parent.pending || sm.s.table.body(&parent.record).created != runOf.CreatedMs {
 		return false
 	}
-	e := f.s.edit(&parent)
+	e := sm.s.edit(&parent)
 	change(e.monitored(&parent))
-	f.putHealth(&parent, e)
+	sm.putHealth(&parent, e)
 	return true
 }
 
@@ -57,16 +55,16 @@ func (e *edit) monitored(t *target) monitored {
 }
 
 // putHealth writes a timer of which only the health has changed. Its delivery, and the undo of a job, stay valid.
-func (f *FSM) putHealth(t *target, e *edit) {
+func (sm *machine) putHealth(t *target, e *edit) {
 	if e.extra.Paused {
-		f.put(t, e)
+		sm.put(t, e)
 	} else {
-		f.putUnderToken(t, e)
+		sm.putUnderToken(t, e)
 	}
-	if e.extra.Paused && f.s.level < ownChangesLevel {
-		f.s.refreshPauseCopy(t)
+	if e.extra.Paused && sm.s.level < ownChangesLevel {
+		sm.s.refreshPauseCopy(t)
 	}
-	f.s.keepUndoable(t)
+	sm.s.keepUndoable(t)
 }
 
 // markRunOf makes the settings of a recurring timer those of one of its runs, which has no history beyond itself.
@@ -81,49 +79,49 @@ func (s *state) markRunOf(settings *logv1.Extra, parent *target, e *edit) {
 }
 
 // recordSuccess is called when the present run of a timer was acked, or is completed ahead.
-func (f *FSM) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
-	if ack.Ahead && f.s.level >= answersLevel {
-		f.recordSent(t, e, ack)
+func (sm *machine) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
+	if ack.Ahead && sm.s.level >= answersLevel {
+		sm.recordSent(t, e, ack)
 		return
 	}
-	now := f.s.now()
-	f.updateHealth(t, e, func(m monitored) {
+	now := sm.s.now()
+	sm.updateHealth(t, e, func(m monitored) {
 		run := e.attemptedRun(runSucceeded, ack.HandedMs, now, ack.Note)
 		run.Attempts++
 		if ack.Ahead {
 			run.Outcome, run.StartedMs, run.DurationMs = runSent, now, 0
 		}
-		f.missIfLate(m)
+		sm.missIfLate(m)
 		m.addRun(run)
-		f.noteSuccess(m, run)
+		sm.noteSuccess(m, run)
 	})
 }
 
-func (f *FSM) noteSuccess(m monitored, run *logv1.Run) {
-	f.raiseRecovered(m, run)
-	m.health.LastSuccessMs = f.s.now()
+func (sm *machine) noteSuccess(m monitored, run *logv1.Run) {
+	sm.raiseRecovered(m, run)
+	m.health.LastSuccessMs = sm.s.now()
 	m.health.FailuresInARow = 0
 	m.health.AwaitedMs = 0
 	m.health.Missed = nil
 }
 
 // recordFailure is called when an attempt has failed and was counted, and its run may have another.
-func (f *FSM) recordFailure(t *target, e *edit) {
-	f.updateHealth(t, e, func(m monitored) {
-		f.raise(m, NoticeFailing, m.countFailure(e))
+func (sm *machine) recordFailure(t *target, e *edit) {
+	sm.updateHealth(t, e, func(m monitored) {
+		sm.raise(m, NoticeFailing, m.countFailure(e))
 	})
 }
 
 // recordLastFailure is recordFailure for a run that becomes a dead letter.
-func (f *FSM) recordLastFailure(t *target, e *edit) {
-	f.updateHealth(t, e, func(m monitored) {
+func (sm *machine) recordLastFailure(t *target, e *edit) {
+	sm.updateHealth(t, e, func(m monitored) {
 		run := m.countFailure(e)
 		m.addRun(run)
 		m.await(run.DueMs)
 		if m.extra.Repeat != nil { // a timer that fires once goes straight from healthy to dead
-			f.raise(m, NoticeFailing, run)
+			sm.raise(m, NoticeFailing, run)
 		}
-		f.raise(m, NoticeDead, run)
+		sm.raise(m, NoticeDead, run)
 	})
 }
 
@@ -149,27 +147,27 @@ func FailureText(failure *logv1.Failure) string {
 }
 
 // recordExpiry is called before a timer ends by its expiry.
-func (f *FSM) recordExpiry(t *target, e *edit) {
+func (sm *machine) recordExpiry(t *target, e *edit) {
 	run := e.unsuccessfulRun(runExpired)
-	tooLate := e.extra.LateLimitMs != 0 && (e.extra.ExpiryMs == 0 || f.s.now() < e.extra.ExpiryMs)
+	tooLate := e.extra.LateLimitMs != 0 && (e.extra.ExpiryMs == 0 || sm.s.now() < e.extra.ExpiryMs)
 	if tooLate {
 		run = &logv1.Run{DueMs: run.DueMs, Outcome: runSkipped, Skipped: 1, SkipReason: uint32(SkipLate)}
 	}
-	f.updateHealth(t, e, func(m monitored) {
+	sm.updateHealth(t, e, func(m monitored) {
 		m.addRun(run)
 		if m.edit == e {
-			f.missAtEnd(m, "the timer expired")
+			sm.missAtEnd(m, "the timer expired")
 		}
 	})
 }
 
 // recordCancel is called before a timer is cancelled.
-func (f *FSM) recordCancel(t *target, e *edit) {
-	if e.extra.Reporting.GetKeepRuns() == 0 || e.body.due > f.s.now() {
+func (sm *machine) recordCancel(t *target, e *edit) {
+	if e.extra.Reporting.GetKeepRuns() == 0 || e.body.due > sm.s.now() {
 		return
 	}
 	run := e.unsuccessfulRun(runCancelled)
-	f.updateHealth(t, e, func(m monitored) { m.addRun(run) })
+	sm.updateHealth(t, e, func(m monitored) { m.addRun(run) })
 }
 
 // fitHealth brings the health of a timer in line with settings that have changed.

@@ -4,8 +4,6 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
 // The history of a timer is part of its record, so snapshots, splits and backups carry it as they do the timer. It grows
 // without a client's call that a quota could refuse. The timer therefore counts its full size from the start.
-//
-// All methods here are called with mu held.
 
 const (
 	// MaxKeepRuns bounds the history of a timer, and MaxNoteBytes the note of a run.
@@ -75,7 +73,7 @@ func (e *edit) trimRuns() {
 }
 
 // recordSkippedRuns adds what the leader has found skipped (leader_history.go) to the history of a recurring timer.
-func (f *FSM) recordSkippedRuns(t *target, e *edit, n *logv1.Next) {
+func (sm *machine) recordSkippedRuns(t *target, e *edit, n *logv1.Next) {
 	if e.extra.Reporting.GetKeepRuns() == 0 {
 		return
 	}
@@ -84,6 +82,6 @@ func (f *FSM) recordSkippedRuns(t *target, e *edit, n *logv1.Next) {
 		m.addRun(run)
 	}
 	if e.extra.Repeat.Except != "" {
-		m.health.ExceptedUntilMs = f.s.now()
+		m.health.ExceptedUntilMs = sm.s.now()
 	}
 }

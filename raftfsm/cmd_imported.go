@@ -37,10 +37,10 @@ func (s *state) validImported(m *logv1.Schedule) *Result {
 
 // markImported lets calendar changes bring an imported run forward. An export does not say whether a client chose the
 // run, so only one that is the next of its rule counts as armed by the rule.
-func (f *FSM) markImported(r *logv1.Repeat, tick int64) {
-	next, ok := f.o.Repeats.Next(r, f.lead.now)
+func (l *leader) markImported(r *logv1.Repeat, tick int64) {
+	next, ok := l.o.Repeats.Next(r, l.now)
 	if ok && next == tick {
-		r.Armed = armedAt(tick, f.lead.now)
+		r.Armed = armedAt(tick, l.now)
 	}
 }
 

@@ -85,9 +85,9 @@ func (s *state) keyUsedAt(namespace, queue, key string) int64 {
 	return useBody.more().GetKeyUsedMs()
 }
 
-// recordKeyUse replaces the last use of a key. Called with mu held.
-func (f *FSM) recordKeyUse(m *logv1.KeyUse) Result {
-	s := f.s
+// recordKeyUse replaces the last use of a key.
+func (sm *machine) recordKeyUse(m *logv1.KeyUse) Result {
+	s := sm.s
 	if r := validKey(m.Namespace, m.Key); r != nil {
 		return *r
 	}

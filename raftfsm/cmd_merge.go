@@ -12,12 +12,10 @@ import (
 // about a timer, so the shard wins: a timer that exists stays as it is, and one that has ended since the backup stays
 // ended for as long as the shard remembers that. So does a dead letter that was redriven or purged.
 // A Merge that comes twice therefore adds nothing the second time.
-//
-// All methods here are called with mu held.
 
 // merge answers OK if it has added the record, and otherwise AlreadyExists, or NotPending with the state of the timer.
-func (f *FSM) merge(c *command, m *logv1.Merge) Result {
-	s := f.s
+func (sm *machine) merge(c *command, m *logv1.Merge) Result {
+	s := sm.s
 	if r := validMerge(c, m); r != nil {
 		return *r
 	}
@@ -32,7 +30,7 @@ func (f *FSM) merge(c *command, m *logv1.Merge) Result {
 	if x := timer.Extra; x != nil { // no token of the backup's cluster may settle the timer here
 		x.OutRevision = 0
 		endRevision(x)
-		f.recordReturn(&target{}, &edit{extra: x})
+		sm.recordReturn(&target{}, &edit{extra: x})
 	}
 	r, b := s.stored(m.Record)
 	s.accepted++
@@ -43,7 +41,7 @@ func (f *FSM) merge(c *command, m *logv1.Merge) Result {
 	}
 	t := s.find(timer.Namespace, b.id)
 	s.dropReceipt(&t)
-	f.add(&t, &r, &b)
+	sm.add(&t, &r, &b)
 	return Result{Revision: r.revision, Due: r.nextDue}
 }
 

@@ -11,8 +11,6 @@ import (
 // A timer with succeed_within is missed if no run succeeds that long after a due time. Nothing need happen to it
 // meanwhile: without workers it only waits. So the leader watches the deadlines (leader_miss.go), and proposes a Miss with
 // the reason that it sees. The timer stays missed, and has no deadline, until a run succeeds.
-//
-// All methods here are called with mu held.
 
 func (e *edit) hasDeadline() bool { return e.extra.Reporting.GetSucceedWithinMs() > 0 }
 
@@ -26,25 +24,25 @@ func (m monitored) await(due int64) {
 // recordAdvance is called before a recurring timer moves on from due times that it has not delivered. Those that were
 // skipped, or become timers, still wait for a success. One on a holiday does not, nor one that was skipped because
 // the timer was away when it was due.
-func (f *FSM) recordAdvance(t *target, e *edit, m *logv1.Advance) {
+func (sm *machine) recordAdvance(t *target, e *edit, m *logv1.Advance) {
 	if !e.hasDeadline() || m.Next.Skipped == nil && len(m.SpawnMs) == 0 {
 		return
 	}
 	timer := e.monitored(t)
-	if f.s.level >= recoveryLevel && len(m.SpawnMs) == 0 && e.body.due < timer.health.ResumedMs {
+	if sm.s.level >= recoveryLevel && len(m.SpawnMs) == 0 && e.body.due < timer.health.ResumedMs {
 		return
 	}
 	timer.await(e.body.due)
 	if len(m.SpawnMs) == 0 && !e.lasts(m.Next) {
-		f.missAtEnd(timer, "its last run was skipped")
+		sm.missAtEnd(timer, "its last run was skipped")
 	}
 }
 
 // recordResume lets the deadline of a timer count from now: what was due during a pause could not succeed.
-func (f *FSM) recordResume(t *target, e *edit) {
+func (sm *machine) recordResume(t *target, e *edit) {
 	if e.hasDeadline() {
 		health := e.monitored(t).health
-		health.AwaitedMs, health.ResumedMs = 0, f.s.now()
+		health.AwaitedMs, health.ResumedMs = 0, sm.s.now()
 	}
 }
 
@@ -53,15 +51,15 @@ func (f *FSM) recordResume(t *target, e *edit) {
 const recoveryLevel = 5
 
 // recordReturn is recordResume for a timer that an undo or a backup brings back, perhaps long after its due time.
-func (f *FSM) recordReturn(t *target, e *edit) {
-	if f.s.level >= recoveryLevel && e.extra.Dead == nil {
-		f.recordResume(t, e)
+func (sm *machine) recordReturn(t *target, e *edit) {
+	if sm.s.level >= recoveryLevel && e.extra.Dead == nil {
+		sm.recordResume(t, e)
 	}
 }
 
 // restartDeadlines is recordReturn for all timers of a restore, when their shard opens. They keep their revisions.
-func (f *FSM) restartDeadlines() {
-	s := f.s
+func (sm *machine) restartDeadlines() {
+	s := sm.s
 	if s.level < recoveryLevel {
 		return
 	}
@@ -75,7 +73,7 @@ func (f *FSM) restartDeadlines() {
 			continue
 		}
 		e := s.edit(&t)
-		f.recordResume(&t, e)
+		sm.recordResume(&t, e)
 		e.body.extra = encodeExtra(e.extra)
 		e.record.profile = s.table.intern(s.seed, &e.profile)
 		s.replace(&t, &e.record, &e.body)
@@ -83,19 +81,19 @@ func (f *FSM) restartDeadlines() {
 }
 
 // miss applies a Miss.
-func (f *FSM) miss(t *target, m *logv1.Miss) Result {
-	if standIn := f.s.standInOf(t); standIn.pending && f.s.hasPassed(&standIn, m) {
-		return f.missStandIn(t, &standIn, m.Reason)
+func (sm *machine) miss(t *target, m *logv1.Miss) Result {
+	if standIn := sm.s.standInOf(t); standIn.pending && sm.s.hasPassed(&standIn, m) {
+		return sm.missStandIn(t, &standIn, m.Reason)
 	}
 	if !t.pending {
 		return *stale(t)
 	}
-	if !f.s.hasPassed(t, m) {
+	if !sm.s.hasPassed(t, m) {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has no such deadline"}
 	}
-	e := f.s.edit(t)
-	f.markMissed(e.monitored(t), m.Reason)
-	f.putHealth(t, e)
+	e := sm.s.edit(t)
+	sm.markMissed(e.monitored(t), m.Reason)
+	sm.putHealth(t, e)
 	return Result{Revision: e.record.revision}
 }
 
@@ -107,24 +105,24 @@ func (s *state) hasPassed(t *target, m *logv1.Miss) bool {
 
 // missIfLate is called before a success is recorded. It may come after the deadline and before any leader has proposed a
 // Miss, as after an outage of the cluster.
-func (f *FSM) missIfLate(m monitored) {
-	if d, open := f.s.table.deadlineOf(&m.target.record); open && f.s.now() > d.at {
-		f.markMissed(m, "the run succeeded too late")
+func (sm *machine) missIfLate(m monitored) {
+	if d, open := sm.s.table.deadlineOf(&m.target.record); open && sm.s.now() > d.at {
+		sm.markMissed(m, "the run succeeded too late")
 	}
 }
 
 // missAtEnd is called before a timer ends with a run that was due and has not succeeded. It does not wait for the
 // deadline, because nothing would be left to miss it.
-func (f *FSM) missAtEnd(m monitored, reason string) {
-	if d, open := f.s.table.deadlineOf(&m.target.record); open && d.since <= f.s.now() {
-		f.markMissed(m, reason)
+func (sm *machine) missAtEnd(m monitored, reason string) {
+	if d, open := sm.s.table.deadlineOf(&m.target.record); open && d.since <= sm.s.now() {
+		sm.markMissed(m, reason)
 	}
 }
 
-func (f *FSM) markMissed(m monitored, reason string) {
+func (sm *machine) markMissed(m monitored, reason string) {
 	due := cmp.Or(m.health.AwaitedMs, m.body.due)
-	m.health.Missed = &logv1.Missed{DueMs: due, AtMs: f.s.now(), Reason: cutError(reason, maxReasonBytes)}
-	f.raise(m, NoticeMissed, &logv1.Run{DueMs: due, Attempts: m.record.attempt})
+	m.health.Missed = &logv1.Missed{DueMs: due, AtMs: sm.s.now(), Reason: cutError(reason, maxReasonBytes)}
+	sm.raise(m, NoticeMissed, &logv1.Run{DueMs: due, Attempts: m.record.attempt})
 }
 
 // maxReasonBytes bounds the reason for which a timer is missed. It has room for a note and for what holds the timer.

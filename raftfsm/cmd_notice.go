@@ -14,8 +14,6 @@ import (
 //
 // No quota can refuse a notice. A timer that fails and recovers in turn would fill the memory with them while nobody
 // takes any, so each takes the place of the last of its kind.
-//
-// All methods here are called with mu held.
 
 // NoticeKind is what a notice tells. The numbers are in the log.
 type NoticeKind uint32
@@ -78,36 +76,34 @@ func lastNotice(health *logv1.Health, kind NoticeKind) *logv1.Notice {
 }
 
 // raise creates a notice about a run, unless the last of its kind is still open.
-func (f *FSM) raise(m monitored, kind NoticeKind, run *logv1.Run) {
+func (sm *machine) raise(m monitored, kind NoticeKind, run *logv1.Run) {
 	last := lastNotice(m.health, kind)
 	if !m.notifies() || last.GetOpen() {
 		return
 	}
-	t, number, ok := f.s.placeForNotice(&m.target, kind, max(f.s.now(), last.GetNumber()+1))
+	t, number, ok := sm.s.placeForNotice(&m.target, kind, max(sm.s.now(), last.GetNumber()+1))
 	if !ok {
 		return // only a redriven run that has outlived its recurring timer can have too long an ID
 	}
-	content := noticeContent{kind: kind, timer: m, run: run, at: f.s.now()}
+	content := noticeContent{kind: kind, timer: m, run: run, at: sm.s.now()}
 	if last == nil {
 		last = &logv1.Notice{Kind: uint32(kind)}
 		m.health.Notices = append(m.health.Notices, last)
 	} else {
-		content.replaces = f.withdrawNotice(&m.target, kind, last.Number)
+		content.replaces = sm.withdrawNotice(&m.target, kind, last.Number)
 	}
 	notify := m.extra.Reporting.Notify
-	extra := &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention, Follows: f.s.pendingNotices(m)}
+	extra := &logv1.Extra{Webhook: notify.Webhook, Retention: m.extra.Retention, Follows: sm.s.pendingNotices(m)}
 	last.Number, last.Open = number, kind != NoticeRecovered
-	f.create(&t, &command{namespace: t.namespace, id: t.id}, &logv1.Schedule{
-		DueMs:       f.s.now(),
+	sm.create(&t, &command{namespace: t.namespace, id: t.id}, &logv1.Schedule{
+		DueMs:       sm.s.now(),
 		Queue:       notify.Queue,
 		Payload:     content.payload(),
 		ContentType: "application/json",
 		Labels:      kind.labels(),
 		Extra:       extra,
 	})
-	if f.o.Notices != nil && f.leads() {
-		f.o.Notices[kind].Add(1)
-	}
+	sm.observer.noticeRaised(kind)
 }
 
 // pendingNotices returns the IDs of a timer's notices that are still on their way to its present target.
@@ -142,22 +138,22 @@ func (s *state) placeForNotice(about *target, kind NoticeKind, from int64) (t ta
 }
 
 // withdrawNotice removes an earlier notice that nobody has acked, or its dead letter. It returns its ID if there was one.
-func (f *FSM) withdrawNotice(about *target, kind NoticeKind, number int64) (id string) {
+func (sm *machine) withdrawNotice(about *target, kind NoticeKind, number int64) (id string) {
 	id, _ = noticeID(about.id, kind, number)
-	if t := f.s.find(about.namespace, id); f.s.isNotice(&t, kind) {
+	if t := sm.s.find(about.namespace, id); sm.s.isNotice(&t, kind) {
 		const mayBeInFlight = true // only the leader could tell
-		f.end(&t, nil, Cancelled, mayBeInFlight, life{})
+		sm.end(&t, nil, Cancelled, mayBeInFlight, life{})
 		return id
 	}
-	letter := f.s.newestLetter(about.namespace, id)
+	letter := sm.s.newestLetter(about.namespace, id)
 	if letter == nil {
 		return ""
 	}
-	t := f.s.find(letter.Namespace, letter.ID)
-	if !f.s.isNotice(&t, kind) {
+	t := sm.s.find(letter.Namespace, letter.ID)
+	if !sm.s.isNotice(&t, kind) {
 		return ""
 	}
-	f.s.remove(&t)
+	sm.s.remove(&t)
 	return id
 }
 
@@ -184,14 +180,14 @@ func (s *state) inheritNotices(replaced *target, m *logv1.Schedule) {
 }
 
 // raiseRecovered closes the open notices of a timer whose run has succeeded, and says so if there were any.
-func (f *FSM) raiseRecovered(m monitored, run *logv1.Run) {
+func (sm *machine) raiseRecovered(m monitored, run *logv1.Run) {
 	if !slices.ContainsFunc(m.health.Notices, (*logv1.Notice).GetOpen) {
 		return
 	}
 	for _, notice := range m.health.Notices {
 		notice.Open = false
 	}
-	f.raise(m, NoticeRecovered, run)
+	sm.raise(m, NoticeRecovered, run)
 }
 
 // reviveNotices is for the health of a dead letter that is redriven. The timer is failing until it succeeds, and may die

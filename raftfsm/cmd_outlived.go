@@ -4,8 +4,6 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
 // A schedule that is repeated is prepared anew, so its due time may now lie after its expiry or its end. It must get
 // its first answer all the same.
-//
-// All methods here are called with mu held.
 
 // outlivedLevel is the feature level from which it does.
 const outlivedLevel = 4
@@ -30,8 +28,8 @@ func (s *state) refuseSchedule(c *command, m *logv1.Schedule) *Result {
 
 // mayBeRepeated says that Apply may remember a schedule. Until the first entry of the epoch is applied, the table
 // cannot tell.
-func (f *FSM) mayBeRepeated(m *logv1.Schedule) bool {
+func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
 	c := command{message: m, namespace: space(m.Namespace), id: m.Id, requestID: m.RequestId}
-	behind := f.lead.epoch != f.s.epoch
-	return f.s.level >= outlivedLevel && len(m.RequestId) > 0 && m.Apply == nil && (behind || f.remembers(&c))
+	behind := l.epoch != l.s.epoch
+	return l.s.level >= outlivedLevel && len(m.RequestId) > 0 && m.Apply == nil && (behind || l.s.remembers(&c))
 }

@@ -6,18 +6,16 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// All methods here are called with mu held.
-
-func (f *FSM) reschedule(c *command, m *logv1.Reschedule) Result {
+func (sm *machine) reschedule(c *command, m *logv1.Reschedule) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
 	if !m.Now {
-		if r := f.s.validDue(m.DueMs, m.IsDelay); r != nil {
+		if r := sm.s.validDue(m.DueMs, m.IsDelay); r != nil {
 			return *r
 		}
 	}
-	return f.once(c, func() Result { return f.rescheduleNow(c, m) })
+	return sm.once(c, func() Result { return sm.rescheduleNow(c, m) })
 }
 
 // validChange checks what all changes by clients have.
@@ -28,8 +26,8 @@ func validChange(c *command) *Result {
 	return validRequestID(c.requestID)
 }
 
-func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
-	s := f.s
+func (sm *machine) rescheduleNow(c *command, m *logv1.Reschedule) Result {
+	s := sm.s
 	t := s.findHash(c.namespace, c.id, c.hash)
 	if !t.pending {
 		return s.notPending(&t)
@@ -39,9 +37,9 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	}
 	e := s.edit(&t)
 	var out Result
-	f.reportInFlight(&t, m.Firing, &out)
+	sm.reportInFlight(&t, m.Firing, &out)
 	if m.Now {
-		return f.fireNow(&t, e, c, m).with(out)
+		return sm.fireNow(&t, e, c, m).with(out)
 	}
 	run, begun := e.event(), e.record.attempt > 0 || m.Firing && !e.extra.AtMostOnce
 	if r := e.extra.Repeat; r != nil {
@@ -60,7 +58,7 @@ func (f *FSM) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	e.extra.OutRevision = 0
 	s.keepLeft(e)
 	out.Warning = e.leaveExceptedDay(c.excepted, s.now())
-	return f.put(&t, e).with(out)
+	return sm.put(&t, e).with(out)
 }
 
 // with adds what reportInFlight has found, and a warning, to the answer, if the change was made.
@@ -71,15 +69,15 @@ func (r Result) with(out Result) Result {
 	return r
 }
 
-func (f *FSM) pause(t *target, c *command, m *logv1.Pause) Result {
+func (sm *machine) pause(t *target, c *command, m *logv1.Pause) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return f.once(c, func() Result { return f.pauseNow(t, m, c.knownDue) })
+	return sm.once(c, func() Result { return sm.pauseNow(t, m, c.knownDue) })
 }
 
-func (f *FSM) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result {
-	s := f.s
+func (sm *machine) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result {
+	s := sm.s
 	if !t.pending {
 		return s.notPending(t)
 	}
@@ -88,7 +86,7 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result 
 	}
 	e := s.edit(t)
 	if e.extra.Paused && s.copyAt(t, t.record.revision).pending { // the pause is the client's from now on
-		return f.put(t, e)
+		return sm.put(t, e)
 	}
 	if e.extra.Paused {
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
@@ -100,19 +98,19 @@ func (f *FSM) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result 
 	}
 	s.keepLeft(e)
 	var out Result
-	f.reportInFlight(t, m.Firing, &out)
-	return f.put(t, e).with(out)
+	sm.reportInFlight(t, m.Firing, &out)
+	return sm.put(t, e).with(out)
 }
 
-func (f *FSM) resume(t *target, c *command, m *logv1.Resume) Result {
+func (sm *machine) resume(t *target, c *command, m *logv1.Resume) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return f.once(c, func() Result { return f.resumeNow(t, m, c.excepted) })
+	return sm.once(c, func() Result { return sm.resumeNow(t, m, c.excepted) })
 }
 
-func (f *FSM) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Result {
-	s := f.s
+func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Result {
+	s := sm.s
 	if !t.pending {
 		return s.notPending(t)
 	}
@@ -145,18 +143,18 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Re
 		if r := s.known(t, n); r != nil {
 			return *r
 		}
-		f.skip(t, e, n)
+		sm.skip(t, e, n)
 		s.markArmed(repeat, n.TickMs)
 		repeat.ImportedBackoff = false // it is over, and the misfire policy may have dropped its run
 		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
 	}
 	if ended {
-		return f.end(t, e, Fired, false, life{})
+		return sm.end(t, e, Fired, false, life{})
 	}
 	var out Result
-	f.reportInFlight(t, false, &out)
+	sm.reportInFlight(t, false, &out)
 	x.Paused, x.PausedMs, x.Frozen, x.LeftMs, x.OutRevision = false, 0, false, 0, 0
-	f.recordResume(t, e)
+	sm.recordResume(t, e)
 	first := e.body.due
 	s.accept(e, due)
 	if !fresh {
@@ -166,5 +164,5 @@ func (f *FSM) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Re
 		s.keepEvent(e, run)
 		out.Warning = e.leaveExceptedDay(excepted, s.now())
 	}
-	return f.put(t, e).with(out)
+	return sm.put(t, e).with(out)
 }

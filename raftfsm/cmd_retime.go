@@ -9,8 +9,6 @@ import (
 // An apply that changes the rule, the end or the window of a recurring timer must decide what becomes of the next run.
 // The change has to take effect, but it must not take away a run that has come. A run has come as soon as its time on
 // the rule (the tick) has passed, wherever in its window it was placed.
-//
-// All methods here are called with mu held.
 
 // timeChange is what an apply changes about the times of a recurring timer.
 type timeChange struct {

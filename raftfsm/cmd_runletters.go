@@ -10,8 +10,6 @@ import (
 // A recurring timer whose runs all fail leaves a dead letter with each run, for ever, until a quota or the memory
 // refuses all new timers. So from feature level 4 on each further letter takes the place of the oldest. Dead letters of
 // other timers are never dropped.
-//
-// All methods here are called with mu held.
 
 // MaxRunLetters is how many dead letters a recurring timer keeps.
 const MaxRunLetters = 100
@@ -66,8 +64,8 @@ func (s *state) countRunLetter(namespace string, r *record, n int) {
 }
 
 // boundRunLetters drops the oldest dead letter of a recurring timer that has just got one too many.
-func (f *FSM) boundRunLetters(namespace string, newest *logv1.Dead) {
-	s := f.s
+func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
+	s := sm.s
 	series, ok := seriesOf(deadNamespace(namespace), newest)
 	if !ok || s.level < runLettersLevel || len(s.runLetters[series]) <= MaxRunLetters {
 		return
@@ -77,9 +75,7 @@ func (f *FSM) boundRunLetters(namespace string, newest *logv1.Dead) {
 	}
 	oldest := s.find(series.namespace, s.runLetters[series][0])
 	s.remove(&oldest)
-	if counts := f.counts(); counts != nil {
-		counts.Letters.Add(1)
-	}
+	sm.observer.letterDropped()
 }
 
 // hasParent says whether there is a recurring timer whose runs have IDs that begin so (childID).

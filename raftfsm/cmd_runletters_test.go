@@ -35,16 +35,16 @@ func TestDeadLettersOfARecurringTimerAreBounded(t *testing.T) {
 				job := r.f.s.find("default", "job")
 				plain := r.f.s.edit(&job)
 				plain.extra = &logv1.Extra{}
-				r.f.put(&job, plain)
+				r.f.machine.put(&job, plain)
 				r = r.restored()
 			}
 			job := r.f.s.find("default", "job")
 			e := r.f.s.edit(&job)
 			e.extra.Repeat = &logv1.Repeat{EveryMs: 1000, Overlap: c.overlap}
-			r.f.put(&job, e)
+			r.f.machine.put(&job, e)
 			letter := c.letter(run)
 			parent := r.f.s.edit(new(r.f.s.find("default", "job")))
-			r.f.bury(&target{namespace: "default", id: letter.Id}, parent, &logv1.Event{}, deadAttempts, letter.Child)
+			r.f.machine.bury(&target{namespace: "default", id: letter.Id}, parent, &logv1.Event{}, deadAttempts, letter.Child)
 		}
 		if got := r.f.Stats().Dead; got != c.want {
 			t.Errorf("%s: %d dead letters, want %d", c.name, got, c.want)

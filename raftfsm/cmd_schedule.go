@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/wheel"
 )
 
 // Values of Schedule.if_exists.
@@ -15,25 +14,23 @@ const (
 	ifExistsKeep    = 2
 )
 
-// All methods here are called with mu held.
-
 // once runs a write with a request ID only if it is not remembered, and remembers its answer.
-func (f *FSM) once(c *command, write func() Result) Result {
+func (sm *machine) once(c *command, write func() Result) Result {
 	var r Result
-	if f.again(c, &r) {
+	if sm.s.again(c, &r) {
 		return r
 	}
 	r = write()
-	f.keep(c, &r)
+	sm.s.keep(c, &r)
 	return r
 }
 
 // again answers a write that is remembered.
-func (f *FSM) again(c *command, r *Result) bool {
+func (s *state) again(c *command, r *Result) bool {
 	if len(c.requestID) == 0 {
 		return false
 	}
-	it, ok := f.s.findRequest(c.request)
+	it, ok := s.findRequest(c.request)
 	if ok {
 		*r = it.result(c.resultKind())
 	}
@@ -42,43 +39,43 @@ func (f *FSM) again(c *command, r *Result) bool {
 
 // keep remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
 // must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
-func (f *FSM) keep(c *command, r *Result) {
+func (s *state) keep(c *command, r *Result) {
 	if len(c.requestID) == 0 || r.Code == StaleEpoch {
 		return
 	}
-	it := requestItem{key: c.request, revision: r.Revision, at: f.s.clock}
+	it := requestItem{key: c.request, revision: r.Revision, at: s.clock}
 	it.due, it.answer = r.pack(c.resultKind())
-	if f.s.level >= refusalsLevel {
+	if s.level >= refusalsLevel {
 		it.code, it.detail = r.Code, r.Detail
 	} else if r.Code != OK {
 		return
 	}
-	f.s.remember(&it)
+	s.remember(&it)
 }
 
 func revisionText(revision uint64) string { return strconv.FormatUint(revision, 10) }
 
 // schedule writes its result where it stays: a Result is long, and this is the command that comes most.
-func (f *FSM) schedule(c *command, m *logv1.Schedule, r *Result) {
-	if refused := f.s.refuseSchedule(c, m); refused != nil {
+func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
+	if refused := sm.s.refuseSchedule(c, m); refused != nil {
 		*r = *refused
 		return
 	}
-	if !f.again(c, r) {
-		f.scheduleNow(c, m, r)
-		f.keep(c, r)
+	if !sm.s.again(c, r) {
+		sm.scheduleNow(c, m, r)
+		sm.s.keep(c, r)
 	}
 }
 
-func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
-	s := f.s
+func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
+	s := sm.s
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	s.look(&t)
 	switch r := scheduleDecided(&t, m); {
 	case m.Touch != nil:
-		*result = f.touch(&t, c, m)
+		*result = sm.touch(&t, c, m)
 	case m.Apply != nil:
-		*result = f.declare(&t, c, m)
+		*result = sm.declare(&t, c, m)
 	case r != nil:
 		*result = *r
 		if r.Code == OK { // the timer is kept
@@ -86,27 +83,27 @@ func (f *FSM) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 		}
 	default:
 		if t.pending {
-			f.reportInFlight(&t, m.Firing, result)
+			sm.reportInFlight(&t, m.Firing, result)
 		}
 		if m.Imported != nil {
 			s.takeImported(m)
 		}
-		result.Revision, result.Due, result.Warning = f.create(&t, c, m), m.DueMs, firstRunWarning(m)
+		result.Revision, result.Due, result.Warning = sm.create(&t, c, m), m.DueMs, firstRunWarning(m)
 	}
 }
 
 // create puts the timer of a schedule in the target's place, and returns its revision.
-func (f *FSM) create(t *target, c *command, m *logv1.Schedule) uint64 {
+func (sm *machine) create(t *target, c *command, m *logv1.Schedule) uint64 {
 	if t.pending {
-		f.s.inheritNotices(t, m)
+		sm.s.inheritNotices(t, m)
 	}
 	var r record
 	var b body
-	f.recordOf(c, m, &r, &b)
+	sm.recordOf(c, m, &r, &b)
 	if t.pending {
-		f.change(t, &r, &b)
+		sm.change(t, &r, &b)
 	} else {
-		f.add(t, &r, &b)
+		sm.add(t, &r, &b)
 	}
 	return r.revision
 }
@@ -114,9 +111,9 @@ func (f *FSM) create(t *target, c *command, m *logv1.Schedule) uint64 {
 // reportInFlight says in the answer to a change by a client that a delivery of the timer as it is before is, or may be,
 // under way. Firing is what all replicas know of that, and keep with the answer. A delivery can have begun since
 // Prepare: the caller that waits is told.
-func (f *FSM) reportInFlight(t *target, firing bool, r *Result) {
-	r.inFlight = f.lead.wasDispatched(t.slot)
-	if f.s.level > 0 && (firing || f.s.table.profiles[t.record.profile].parked && f.s.edit(t).extra.OutRevision != 0) {
+func (sm *machine) reportInFlight(t *target, firing bool, r *Result) {
+	r.inFlight = sm.observer.wasDispatched(t.slot)
+	if sm.s.level > 0 && (firing || sm.s.table.profiles[t.record.profile].parked && sm.s.edit(t).extra.OutRevision != 0) {
 		r.Answer = AnswerFiring
 	}
 }
@@ -140,48 +137,33 @@ func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 }
 
 // add puts a new timer in the target's place, also in that of one that finished. Its profile has been counted.
-func (f *FSM) add(t *target, r *record, c *body) {
-	if seq, ok := f.s.findFinished(t); ok {
-		f.s.forget(seq)
+func (sm *machine) add(t *target, r *record, c *body) {
+	if seq, ok := sm.s.findFinished(t); ok {
+		sm.s.forget(seq)
 	}
-	f.s.insert(t, r, c)
-	f.lead.occupy(t)
-	f.arm(t.slot, r)
+	sm.s.insert(t, r, c)
+	sm.observer.timerAdded(t.slot, t.key())
+	sm.arm(t.slot, r)
 }
 
 // change puts a changed timer in the target's place. Its profile has been counted. A delivery of the timer as it was no
 // longer counts.
-func (f *FSM) change(t *target, r *record, c *body) Result {
-	f.lead.changed(t.slot)
-	return f.rewrite(t, r, c)
+func (sm *machine) change(t *target, r *record, c *body) Result {
+	sm.observer.tokenEnded(t.slot)
+	return sm.rewrite(t, r, c)
 }
 
 // rewrite is the part of change that leaves a delivery in flight alone.
-func (f *FSM) rewrite(t *target, r *record, c *body) Result {
-	f.noteChangeInOverlap(t)
-	f.s.replace(t, r, c)
-	f.arm(t.slot, r)
+func (sm *machine) rewrite(t *target, r *record, c *body) Result {
+	sm.observer.timerChanging(*t)
+	sm.s.replace(t, r, c)
+	sm.arm(t.slot, r)
 	return Result{Revision: r.revision, Due: r.nextDue}
 }
 
-// arm pushes what follows from a record that has come into a slot. One that is parked is not in the wheel; one that
-// expires is looked at when it does.
-func (f *FSM) arm(slot uint32, r *record) {
-	op := Op{Kind: Arm, Slot: slot, When: wheel.Tick(r.nextDue)}
-	switch p := &f.s.table.profiles[r.profile]; {
-	case p.parked || f.s.owns.Closed:
-		op = Op{Kind: Disarm, Slot: slot}
-	case f.o.TestClock != nil:
-		op.When = 0 // Describe says when
-	case p.extra:
-		op.When = wheel.Tick(f.s.table.positionOf(r).wake)
-	}
-	f.ops = append(f.ops, op)
-}
-
 // recordOf fills in the two parts of a new timer.
-func (f *FSM) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
-	s := f.s
+func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
+	s := sm.s
 	s.accepted++
 	r.nextDue, r.accepted, r.revision, r.profile = m.DueMs, s.accepted, s.revise(), s.profileOf(c.namespace, m)
 	b.id, b.due, b.created, b.payload, b.extra = c.id, m.DueMs, s.now(), m.Payload, encodeExtra(m.Extra)
@@ -206,25 +188,25 @@ func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
 	return b[:n], b[n:]
 }
 
-func (f *FSM) cancel(t *target, c *command, m *logv1.Cancel) Result {
+func (sm *machine) cancel(t *target, c *command, m *logv1.Cancel) Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return *r
 	}
 	if r := validRequestID(c.requestID); r != nil {
 		return *r
 	}
-	dispatched := t.pending && f.lead.wasDispatched(t.slot)
-	r := f.once(c, func() Result { return f.cancelNow(t, m) })
+	dispatched := t.pending && sm.observer.wasDispatched(t.slot)
+	r := sm.once(c, func() Result { return sm.cancelNow(t, m) })
 	// Only a released delivery lock lets a timer be dispatched between Prepare and here. The caller that waits is told;
 	// what is remembered is what all replicas know.
-	if dispatched && r.Code == OK && !f.s.unchanged(t) {
+	if dispatched && r.Code == OK && !sm.s.unchanged(t) {
 		r.Answer = AnswerFiring
 	}
 	return r
 }
 
-func (f *FSM) cancelNow(t *target, m *logv1.Cancel) Result {
-	s := f.s
+func (sm *machine) cancelNow(t *target, m *logv1.Cancel) Result {
+	s := sm.s
 	if r := s.cancelDecided(t, m); r != nil {
 		if !t.pending {
 			s.void(t, s.revision+1)
@@ -236,9 +218,9 @@ func (f *FSM) cancelNow(t *target, m *logv1.Cancel) Result {
 	if s.table.profiles[t.record.profile].extra {
 		e = s.edit(t)
 		firing = firing || e.extra.OutRevision != 0
-		f.recordCancel(t, e)
+		sm.recordCancel(t, e)
 	}
-	r := f.end(t, e, Cancelled, firing, life{})
+	r := sm.end(t, e, Cancelled, firing, life{})
 	r.Answer = AnswerCancelled
 	if firing {
 		r.Answer = AnswerFiring
@@ -281,29 +263,24 @@ func (s *state) notPending(t *target) Result {
 
 // end takes a pending timer out of the table. Of its life the caller knows the last delivery; a plain timer has no
 // edit.
-func (f *FSM) end(t *target, e *edit, how State, firing bool, l life) Result {
+func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Result {
 	if l.unanswered {
-		f.s.leaveStandIn(t, e)
+		sm.s.leaveStandIn(t, e)
 	}
 	if how != Dead { // it has the revision of its letter
-		f.s.revise()
-	}
-	if counts := f.counts(); how == Expired && counts != nil {
-		counts.Expired.Add(1)
+		sm.s.revise()
 	}
 	if e != nil {
 		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
 		l.deadRuns, l.health, l.firstCreated = e.extra.Repeat.GetDeadRuns(), e.extra.Health, e.extra.FirstCreatedMs
 	}
-	f.s.finish(t, how, firing, l)
-	f.s.remove(t)
-	f.s.void(t, f.s.revision)
-	f.lead.vacate(t)
-	f.ops = append(f.ops, Op{Kind: Disarm, Slot: t.slot})
-	if len(f.lead.followers) > 0 {
-		f.armFollowers(t.slot)
-	}
-	return Result{Revision: f.s.revision}
+	sm.s.finish(t, how, firing, l)
+	sm.s.remove(t)
+	sm.s.void(t, sm.s.revision)
+	sm.observer.timerRemoved(t.slot, t.key())
+	sm.disarm(t.slot)
+	sm.observer.timerEnded(t.slot, how)
+	return Result{Revision: sm.s.revision}
 }
 
 // knownEndLevel is the feature level from which changes find an ended timer by its receipt or dead letter. From that

@@ -15,8 +15,6 @@ import (
 // A recurring timer waits for those answers itself (Extra.sent). A timer that ends leaves a stand-in among the receipts,
 // with its health and its Reporting, so that its ID is free and it can still be missed or fail. The stand-in goes with
 // the answer, or when that is no longer expected. A timer without a health or a receipt waits for nothing.
-//
-// All methods here are called with mu held.
 
 // answersLevel is the feature level from which that holds. Below it, a run that was sent counts as a success.
 const answersLevel = 5
@@ -31,12 +29,12 @@ func (r *Record) KeepsHealth() bool {
 }
 
 // recordSent is called when an at-most-once run is completed.
-func (f *FSM) recordSent(t *target, e *edit, m *logv1.Complete) {
-	run := e.attemptedRun(runSent, f.s.now(), f.s.now(), "")
+func (sm *machine) recordSent(t *target, e *edit, m *logv1.Complete) {
+	run := e.attemptedRun(runSent, sm.s.now(), sm.s.now(), "")
 	run.Attempts++
 	run.SentRevision = m.Revision
 	wantsAnswer := e.extra.Retention != nil // its receipt is to say how it went
-	f.updateHealth(t, e, func(timer monitored) {
+	sm.updateHealth(t, e, func(timer monitored) {
 		timer.addRun(run)
 		timer.await(run.DueMs)
 		wantsAnswer = true
@@ -121,30 +119,30 @@ type answer struct {
 }
 
 // recordAnswer applies the answer to an at-most-once run. If none is awaited, the result is the refusal of its token.
-func (f *FSM) recordAnswer(t *target, a answer, refusal Result) Result {
-	holder := f.s.awaitingAnswer(t, a.revision)
+func (sm *machine) recordAnswer(t *target, a answer, refusal Result) Result {
+	holder := sm.s.awaitingAnswer(t, a.revision)
 	if !holder.pending {
 		return refusal
 	}
-	e := f.s.edit(&holder)
+	e := sm.s.edit(&holder)
 	timer := target{namespace: t.namespace, id: t.id, slot: holder.slot, pending: true, record: holder.record}
-	f.updateHealth(&timer, e, func(m monitored) { f.countAnswer(m, e.extra.Sent, a) })
+	sm.updateHealth(&timer, e, func(m monitored) { sm.countAnswer(m, e.extra.Sent, a) })
 	if !e.extra.AwaitsAnswer {
-		f.putHealth(t, e)
+		sm.putHealth(t, e)
 		return Result{Revision: e.record.revision}
 	}
-	f.s.amendEnd(t, e, a)
+	sm.s.amendEnd(t, e, a)
 	if a.revision == e.extra.Sent.Revision {
-		f.s.remove(&holder)
+		sm.s.remove(&holder)
 	} else {
-		f.s.putStandIn(&holder, e)
+		sm.s.putStandIn(&holder, e)
 	}
-	return Result{Revision: f.s.revision}
+	return Result{Revision: sm.s.revision}
 }
 
 // countAnswer changes the history and the health. An answer that a later run's has overtaken changes only the history.
-func (f *FSM) countAnswer(m monitored, sent *logv1.Sent, a answer) {
-	now := f.s.now()
+func (sm *machine) countAnswer(m monitored, sent *logv1.Sent, a answer) {
+	now := sm.s.now()
 	run := cmp.Or(sentRun(m.health, a.revision), &logv1.Run{DueMs: sent.DueMs, StartedMs: now, Attempts: 1})
 	run.Outcome, run.Note, run.SentRevision = a.outcome, cutError(a.text, MaxNoteBytes), 0
 	run.DurationMs = max(0, now-run.StartedMs)
@@ -154,11 +152,11 @@ func (f *FSM) countAnswer(m monitored, sent *logv1.Sent, a answer) {
 	sent.Answered = a.revision
 	if a.outcome == runFailed {
 		m.noteFailure(now, cutError(a.text, MaxErrorBytes))
-		f.raise(m, NoticeFailing, run)
+		sm.raise(m, NoticeFailing, run)
 		return
 	}
-	f.missIfLate(m)
-	f.noteSuccess(m, run)
+	sm.missIfLate(m)
+	sm.noteSuccess(m, run)
 	if sent.Revision > a.revision {
 		m.await(sent.DueMs)
 	}
@@ -199,9 +197,9 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 }
 
 // missStandIn is miss for a timer that has ended with a run whose answer has not come.
-func (f *FSM) missStandIn(t, standIn *target, reason string) Result {
-	e := f.s.edit(standIn)
-	f.markMissed(e.monitored(t), reason)
-	f.s.putStandIn(standIn, e)
-	return Result{Revision: f.s.revision}
+func (sm *machine) missStandIn(t, standIn *target, reason string) Result {
+	e := sm.s.edit(standIn)
+	sm.markMissed(e.monitored(t), reason)
+	sm.s.putStandIn(standIn, e)
+	return Result{Revision: sm.s.revision}
 }

@@ -2,8 +2,6 @@ package raftfsm
 
 import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
-// All methods here are called with mu held.
-
 // edit is a pending timer that a command is about to change.
 type edit struct {
 	record record
@@ -25,16 +23,16 @@ func (s *state) edit(t *target) *edit {
 }
 
 // put writes the edited timer in the target's place, under a new revision.
-func (f *FSM) put(t *target, e *edit) Result {
-	f.s.seal(e)
-	return f.change(t, &e.record, &e.body)
+func (sm *machine) put(t *target, e *edit) Result {
+	sm.s.seal(e)
+	return sm.change(t, &e.record, &e.body)
 }
 
 // putUnderToken is put for a timer that may be ready or in flight, and stays so: its token stays valid.
-func (f *FSM) putUnderToken(t *target, e *edit) (revision uint64) {
-	e.extra.TokenRevision = f.s.table.tokenRevision(&t.record)
-	f.s.seal(e)
-	return f.rewrite(t, &e.record, &e.body).Revision
+func (sm *machine) putUnderToken(t *target, e *edit) (revision uint64) {
+	e.extra.TokenRevision = sm.s.table.tokenRevision(&t.record)
+	sm.s.seal(e)
+	return sm.rewrite(t, &e.record, &e.body).Revision
 }
 
 // seal ends an edit: the timer gets a new revision, and its record and body are ready to be written.
@@ -66,35 +64,35 @@ func (s *state) keepLeft(e *edit) {
 	}
 }
 
-func (f *FSM) complete(t *target, m *logv1.Complete) Result {
-	if r := f.delivered(t, m); r != nil {
+func (sm *machine) complete(t *target, m *logv1.Complete) Result {
+	if r := sm.s.delivered(t, m); r != nil {
 		if m.Ahead {
 			return *r
 		}
-		return f.recordAnswer(t, answer{revision: m.Revision, outcome: runSucceeded, text: m.Note}, *r)
+		return sm.recordAnswer(t, answer{revision: m.Revision, outcome: runSucceeded, text: m.Note}, *r)
 	}
-	l := life{dispatched: m.HandedMs, epoch: m.TokenEpoch, unanswered: m.Ahead && f.s.level >= answersLevel}
-	if !f.s.table.profiles[t.record.profile].extra {
+	l := life{dispatched: m.HandedMs, epoch: m.TokenEpoch, unanswered: m.Ahead && sm.s.level >= answersLevel}
+	if !sm.s.table.profiles[t.record.profile].extra {
 		if m.Ahead {
 			return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it is not at-most-once"}
 		}
-		return f.end(t, nil, Fired, false, l)
+		return sm.end(t, nil, Fired, false, l)
 	}
-	e := f.s.edit(t)
-	if m.Ahead && (!e.extra.AtMostOnce || e.extra.Paused || m.TokenEpoch != f.s.epoch) {
+	e := sm.s.edit(t)
+	if m.Ahead && (!e.extra.AtMostOnce || e.extra.Paused || m.TokenEpoch != sm.s.epoch) {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it is not to be completed ahead"}
 	}
 	if e.extra.Repeat == nil {
-		f.recordSuccess(t, e, m)
-		return f.end(t, e, Fired, false, l)
+		sm.recordSuccess(t, e, m)
+		return sm.end(t, e, Fired, false, l)
 	}
-	if r := f.s.known(t, m.Next); r != nil {
+	if r := sm.s.known(t, m.Next); r != nil {
 		return *r
 	}
-	f.recordSuccess(t, e, m)
+	sm.recordSuccess(t, e, m)
 	e.extra.Repeat.Fired++
-	f.skip(t, e, m.Next)
-	return f.moveToNextRun(t, e, f.s.withExtraRun(e, m.Next), l)
+	sm.skip(t, e, m.Next)
+	return sm.moveToNextRun(t, e, sm.s.withExtraRun(e, m.Next), l)
 }
 
 // known refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
@@ -112,12 +110,12 @@ const unknownRule = "the leader did not know that the timer repeats: nothing was
 func (r *Result) NeedsPrepareAgain() bool { return r.Code == StaleEpoch && r.Detail == unknownRule }
 
 // moveToNextRun moves a recurring timer on, or ends it if nothing follows.
-func (f *FSM) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Result {
+func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Result {
 	if !e.lasts(n) {
-		return f.end(t, e, Fired, false, l)
+		return sm.end(t, e, Fired, false, l)
 	}
-	f.move(e, n)
-	return f.put(t, e)
+	sm.s.move(e, n)
+	return sm.put(t, e)
 }
 
 // lasts says that a recurring timer goes on.
@@ -130,36 +128,36 @@ func (e *edit) lasts(n *logv1.Next) bool {
 }
 
 // move gives a recurring timer its next due time. A paused one stays paused.
-func (f *FSM) move(e *edit, n *logv1.Next) {
+func (s *state) move(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
 	e.dropEvent(n.TickMs)
-	f.s.markArmed(r, n.TickMs)
+	s.markArmed(r, n.TickMs)
 	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
-	f.s.accept(e, n.DueMs)
+	s.accept(e, n.DueMs)
 	e.renew()
 	e.extra.OutRevision = 0
-	f.s.keepLeft(e)
+	s.keepLeft(e)
 }
 
-func (f *FSM) retry(t *target, m *logv1.Retry) Result {
-	s := f.s
+func (sm *machine) retry(t *target, m *logv1.Retry) Result {
+	s := sm.s
 	if r := s.validDue(m.DueMs, false); r != nil && !m.Returned {
 		return *r
 	}
-	if r := f.delivered(t, m); r != nil {
+	if r := sm.s.delivered(t, m); r != nil {
 		if m.Returned {
 			return *r
 		}
-		return f.recordAnswer(t, answer{revision: m.Revision, outcome: runFailed, text: m.Error}, *r)
+		return sm.recordAnswer(t, answer{revision: m.Revision, outcome: runFailed, text: m.Error}, *r)
 	}
 	e := s.edit(t)
 	e.extra.OutRevision = 0
 	if m.Returned {
-		f.rememberReturned(t, e, m)
+		sm.observer.deliveryReturned(t.key(), e.body.created, e.body.due, m)
 		if r := e.extra.Repeat; s.level >= 2 && r.GetMisfire() == misfireOne && r.MaxLateMs == 0 && e.body.due >= r.TickMs {
 			r.BacklogMs = max(r.BacklogMs, r.TickMs) // a handler may have begun it, so no later due time stands in for it
 		}
-		return f.put(t, e)
+		return sm.put(t, e)
 	}
 	if e.record.attempt < 1<<32-1 {
 		e.record.attempt++
@@ -168,23 +166,22 @@ func (f *FSM) retry(t *target, m *logv1.Retry) Result {
 	e.fail(&logv1.Failure{AtMs: s.now(), Epoch: m.TokenEpoch, HandedMs: m.HandedMs, Error: m.Error, Lapsed: m.Lapsed})
 	l := life{dispatched: m.HandedMs, epoch: m.TokenEpoch}
 	most := e.profile.retry.MaxAttempts
-	if f.o.Failed != nil && f.leads() {
-		f.o.Failed(e.profile.namespace, e.profile.queue, m.Dead || most > 0 && e.record.attempt >= most)
-	}
+	usedUp := most > 0 && e.record.attempt >= most
+	sm.observer.attemptFailed(e.profile.queueKey(), m.Dead || usedUp)
 	switch {
 	case m.Dead:
-		return f.die(t, e, m.Next, deadRefused, l)
-	case most > 0 && e.record.attempt >= most:
-		return f.die(t, e, m.Next, deadAttempts, l)
+		return sm.die(t, e, m.Next, deadRefused, l)
+	case usedUp:
+		return sm.die(t, e, m.Next, deadAttempts, l)
 	}
-	f.recordFailure(t, e)
+	sm.recordFailure(t, e)
 	if e.extra.ExpiryMs != 0 && m.DueMs >= e.extra.ExpiryMs {
-		f.recordExpiry(t, e)
-		return f.end(t, e, Expired, false, l)
+		sm.recordExpiry(t, e)
+		return sm.end(t, e, Expired, false, l)
 	}
 	e.record.nextDue = m.DueMs
 	s.keepLeft(e)
-	return f.put(t, e)
+	return sm.put(t, e)
 }
 
 // fail notes a failed attempt.
@@ -198,21 +195,21 @@ func (e *edit) fail(failure *logv1.Failure) {
 }
 
 // expire ends a timer whose expiry has passed by the clock of the log.
-func (f *FSM) expire(t *target, m *logv1.Expire) Result {
-	if r := f.undelivered(t, m.Revision, m.Attempt); r != nil {
+func (sm *machine) expire(t *target, m *logv1.Expire) Result {
+	if r := sm.s.undelivered(t, m.Revision, m.Attempt); r != nil {
 		return *r
 	}
-	e := f.s.edit(t)
-	if expiry := f.s.table.header(&t.record).Expiry; expiry == 0 || f.s.now() < expiry || e.extra.Paused {
+	e := sm.s.edit(t)
+	if expiry := sm.s.table.header(&t.record).Expiry; expiry == 0 || sm.s.now() < expiry || e.extra.Paused {
 		return Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has not expired"}
 	}
-	f.recordExpiry(t, e)
-	return f.end(t, e, Expired, false, life{})
+	sm.recordExpiry(t, e)
+	return sm.end(t, e, Expired, false, life{})
 }
 
 // delivered says that the target is still at the delivery that a command settles, which no epoch to come can have
 // dispatched. A delivery that was in flight when its timer was paused still counts.
-func (f *FSM) delivered(t *target, m interface {
+func (s *state) delivered(t *target, m interface {
 	GetRevision() uint64
 	GetAttempt() uint32
 	GetTokenEpoch() uint64
@@ -220,11 +217,11 @@ func (f *FSM) delivered(t *target, m interface {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
-	if !f.s.isAt(t, m.GetRevision(), m.GetAttempt()) {
+	if !s.isAt(t, m.GetRevision(), m.GetAttempt()) {
 		return stale(t)
 	}
-	if epoch := m.GetTokenEpoch(); epoch > f.s.epoch {
-		return forged(t, epoch, f.s.epoch)
+	if epoch := m.GetTokenEpoch(); epoch > s.epoch {
+		return forged(t, epoch, s.epoch)
 	}
 	return nil
 }
@@ -242,11 +239,11 @@ func (s *state) isAt(t *target, revision uint64, attempt uint32) bool {
 }
 
 // undelivered says that the target is still what a command is about that no delivery stands behind.
-func (f *FSM) undelivered(t *target, revision uint64, attempt uint32) *Result {
+func (s *state) undelivered(t *target, revision uint64, attempt uint32) *Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
-	if !t.pending || f.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt {
+	if !t.pending || s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt {
 		return stale(t)
 	}
 	return nil

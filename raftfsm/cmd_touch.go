@@ -9,8 +9,6 @@ import (
 // A touch that is written makes the timer due a slack later than it asks. Touches that stay within that are only
 // remembered by the leader, which fires by the last of them (leader_correct.go). Whoever has just the log, be it a new
 // leader or a backup, fires late by the slack at most, and never early.
-//
-// All methods here are called with mu held.
 
 // unwrittenTouch is the last touch of a timer that was not written.
 type unwrittenTouch struct {
@@ -19,7 +17,7 @@ type unwrittenTouch struct {
 	closed uint64
 }
 
-func (l *leaderState) rememberTouch(slot uint32, flags unwrittenTouch) {
+func (l *leader) rememberTouch(slot uint32, flags unwrittenTouch) {
 	if l.touches == nil {
 		l.touches = map[uint32]unwrittenTouch{}
 	}
@@ -27,12 +25,12 @@ func (l *leaderState) rememberTouch(slot uint32, flags unwrittenTouch) {
 }
 
 // touchedDue is when a timer is due by its last touch, if this leader has seen that.
-func (f *FSM) touchedDue(slot uint32, r *record, written *logv1.Touched) int64 {
+func (l *leader) touchedDue(slot uint32, r *record, written *logv1.Touched) int64 {
 	due := r.nextDue - written.SlackMs
-	switch flags := f.lead.touches[slot]; {
+	switch flags := l.touches[slot]; {
 	case flags.at >= written.AtMs:
 		return min(max(due, flags.due), r.nextDue)
-	case r.revision <= f.s.begun:
+	case r.revision <= l.begun:
 		return r.nextDue
 	}
 	return due
@@ -47,64 +45,64 @@ func bounded(due, bound int64) (int64, uint32) {
 }
 
 // absorb answers a touch that need not be written; else it is nil.
-func (f *FSM) absorb(t *target, m *logv1.Schedule, now int64) *Result {
-	if !t.pending || t.record.attempt > 0 || f.s.table.profiles[t.record.profile].parked {
+func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
+	if !t.pending || t.record.attempt > 0 || l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
-	r, c := &t.record, f.s.table.body(&t.record)
-	x, flags := c.more(), f.lead.touches[t.slot]
+	r, c := &t.record, l.s.table.body(&t.record)
+	x, flags := c.more(), l.touches[t.slot]
 	written := x.GetTouched()
 	if written == nil || flags.closed == r.revision || written.BoundMs == 0 && m.Touch.MaxWaitMs != 0 {
 		return nil
 	}
-	due, answer := bounded(f.later(now, m.DelayMs), written.BoundMs)
+	due, answer := bounded(l.later(now, m.DelayMs), written.BoundMs)
 	switch {
 	case due < r.nextDue-written.SlackMs || due > r.nextDue,
-		due <= now && (f.lead.flags.at(t.slot) != 0 || f.mayBeInFlight(f.s.epoch, t)),
-		f.lead.wasDispatched(t.slot),
-		!m.Touch.KeepFirst && len(f.s.differences(r, &c, x, m)) > 0:
+		due <= now && (l.flags.at(t.slot) != 0 || l.mayBeInFlight(l.s.epoch, t)),
+		l.wasDispatched(t.slot),
+		!m.Touch.KeepFirst && len(l.s.differences(r, &c, x, m)) > 0:
 		return nil
 	}
-	if due < f.touchedDue(t.slot, r, written) {
-		f.arm(t.slot, r) // else the wheel brings it out early enough
+	if due < l.touchedDue(t.slot, r, written) {
+		l.arm(t.slot, r) // else the wheel brings it out early enough
 	}
-	f.lead.rememberTouch(t.slot, unwrittenTouch{due: due, at: max(now, written.AtMs)})
+	l.rememberTouch(t.slot, unwrittenTouch{due: due, at: max(now, written.AtMs)})
 	return &Result{Revision: r.revision, Due: due, Answer: answer}
 }
 
 // prepareTouch keeps the timer from firing until the touch is applied.
-func (f *FSM) prepareTouch(epoch uint64, m *logv1.Schedule) {
-	t := f.s.find(space(m.Namespace), m.Id)
-	m.Touch.AtMs, m.OutRevision, m.Hold = f.lead.now, f.outRevision(&t), f.lockDelivery(epoch, &t)
-	if f.o.TestClock != nil {
+func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
+	t := l.s.find(space(m.Namespace), m.Id)
+	m.Touch.AtMs, m.OutRevision, m.Hold = l.now, l.outRevision(&t), l.lockDelivery(epoch, &t)
+	if l.o.TestClock != nil {
 		m.Touch.SlackMs = 0
 	}
 }
 
 // outRevision is the one that this leader knows a consumer to have; 0 if none.
-func (f *FSM) outRevision(t *target) uint64 {
-	if !t.pending || f.lead.flags.at(t.slot)&slotInFlight == 0 {
+func (l *leader) outRevision(t *target) uint64 {
+	if !t.pending || l.flags.at(t.slot)&slotInFlight == 0 {
 		return 0
 	}
-	return f.s.table.tokenRevision(&t.record)
+	return l.s.table.tokenRevision(&t.record)
 }
 
 // touch applies one that is written.
-func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
+func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	if !t.pending {
-		if end := f.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
-			return f.touchFirst(t, c, m, AnswerFiredBefore)
+		if end := sm.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
+			return sm.touchFirst(t, c, m, AnswerFiredBefore)
 		}
-		return f.touchFirst(t, c, m, AnswerMade)
+		return sm.touchFirst(t, c, m, AnswerMade)
 	}
-	e := f.s.edit(t)
+	e := sm.s.edit(t)
 	switch {
 	case e.extra.Repeat != nil:
 		return *invalid("id", "the timer repeats; only one that fires once can be touched")
-	case m.OutRevision == f.s.table.tokenRevision(&t.record):
-		return f.touchFirst(t, c, m, AnswerFiredBefore)
+	case m.OutRevision == sm.s.table.tokenRevision(&t.record):
+		return sm.touchFirst(t, c, m, AnswerFiredBefore)
 	case !m.Touch.KeepFirst:
-		f.s.adopt(e, m)
+		sm.s.adopt(e, m)
 	case e.extra.ExpiryMs != 0:
 		return *invalid("keep_first", "the timer has an expiry, which a touch cannot keep")
 	}
@@ -118,17 +116,17 @@ func (f *FSM) touch(t *target, c *command, m *logv1.Schedule) Result {
 		written.SlackMs = 0
 	}
 	e.extra.Touched, e.extra.Local, e.extra.Event, e.extra.OutRevision = written, nil, nil, 0
-	f.s.accept(e, due+written.SlackMs)
-	f.s.keepLeft(e)
-	return Result{Revision: f.put(t, e).Revision, Due: due, Answer: answer}
+	sm.s.accept(e, due+written.SlackMs)
+	sm.s.keepLeft(e)
+	return Result{Revision: sm.put(t, e).Revision, Due: due, Answer: answer}
 }
 
 // touchFirst makes the timer.
-func (f *FSM) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
+func (sm *machine) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
 	written, due, _ := touched(m, nil)
 	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
 	m.Extra.Touched, m.DueMs = written, due+written.SlackMs
-	return Result{Revision: f.create(t, c, m), Due: due, Answer: answer}
+	return Result{Revision: sm.create(t, c, m), Due: due, Answer: answer}
 }
 
 // touched is what is kept of a touch; before is that of the one before it, or nil.

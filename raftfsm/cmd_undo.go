@@ -11,8 +11,6 @@ import (
 // A job changes timers by ordinary commands that name it. Of each timer a copy is kept as it was before, with the
 // revision of the change. It lies among the receipts, in a namespace of the job's, and goes as they do. So a job
 // changes a timer once however often it asks, the copies count how far it has come, and Undo has what it needs.
-//
-// All methods here are called with mu held.
 
 // UndoMillis is how long a copy is kept.
 const UndoMillis = 2 * 3600 * 1000
@@ -26,8 +24,8 @@ func tenantOf(namespace string) string {
 	return tenant
 }
 
-func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
-	s, before, copies := f.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
+func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
+	s, before, copies := sm.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
 	c.job, c.ofJob = "", true
 	t, id := s.find(c.namespace, c.id), c.id
 	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
@@ -35,7 +33,7 @@ func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
 	}
 	if !t.pending {
 		result.Code = NotFound
-		f.unlockOnly(epoch, c)
+		sm.observer.releaseLocks(epoch, c)
 		return
 	}
 	e, revision := s.edit(&t), s.revision
@@ -45,10 +43,10 @@ func (f *FSM) applyForJob(epoch uint64, c *command, result *Result) {
 	}
 	kept := s.find(copies, id)
 	if kept.pending {
-		f.unlockOnly(epoch, c)
+		sm.observer.releaseLocks(epoch, c)
 		return
 	}
-	f.applyCommand(epoch, c, result)
+	sm.applyCommand(epoch, c, result)
 	if s.revision == revision {
 		return
 	}
@@ -174,28 +172,28 @@ func (s *state) keepUndoable(was *target) {
 
 // keepHealth gives the copy that an undo puts back the health that its timer has now: a miss and its notice cannot be
 // taken back. The deadline counts from the undo.
-func (f *FSM) keepHealth(t *target, kept *edit) {
-	present := f.s.edit(t).extra
+func (sm *machine) keepHealth(t *target, kept *edit) {
+	present := sm.s.edit(t).extra
 	kept.extra.Health, kept.extra.Sent = present.Health, present.Sent
 	if present.Paused && !kept.extra.Paused {
-		f.recordResume(t, kept)
+		sm.recordResume(t, kept)
 	}
-	f.recordReturn(t, kept)
+	sm.recordReturn(t, kept)
 }
 
 // revisionMayBeInFlight says that a consumer may have the target's present revision. Unlike mayBeInFlight it is not
 // about earlier ones: a paused timer is never dispatched, and an at-most-once timer gets a new revision before it is.
-func (f *FSM) revisionMayBeInFlight(epoch uint64, t *target) bool {
-	if f.s.table.profiles[t.record.profile].parked || f.s.table.header(&t.record).AtMostOnce {
+func (l *leader) revisionMayBeInFlight(epoch uint64, t *target) bool {
+	if l.s.table.profiles[t.record.profile].parked || l.s.table.header(&t.record).AtMostOnce {
 		return false
 	}
-	return f.mayBeInFlight(epoch, t)
+	return l.mayBeInFlight(epoch, t)
 }
 
 // undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again
 // as it is.
-func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
-	s := f.s
+func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
+	s := sm.s
 	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
 	if !kept.pending {
 		return Result{Code: NotFound}
@@ -208,17 +206,17 @@ func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 	}
 	switch {
 	case before.GetCancelled() && !t.pending:
-		f.recordReturn(t, e)
+		sm.recordReturn(t, e)
 		s.dropReceipt(t)
 		s.refile(t, e, s.revise())
-		f.add(t, &e.record, &e.body)
+		sm.add(t, &e.record, &e.body)
 	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
 		if before.GetKey() == "" && (!before.GetResumed() || s.level >= ownChangesLevel) {
-			f.keepHealth(t, e)
+			sm.keepHealth(t, e)
 		}
-		f.putBack(t, e, before.GetKey())
+		sm.putBack(t, e, before.GetKey())
 	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
-		f.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
+		sm.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
 		before.Revision = 0
 	default:
 		return Result{Code: RevisionMismatch, Revision: t.record.revision}
@@ -233,16 +231,16 @@ func (f *FSM) undo(t *target, c *command, m *logv1.Undo) Result {
 }
 
 // putBack puts a copy in the place of its timer; one with a key among the dead letters.
-func (f *FSM) putBack(t *target, e *edit, key string) {
-	s, revision := f.s, f.s.revise()
+func (sm *machine) putBack(t *target, e *edit, key string) {
+	s, revision := sm.s, sm.s.revise()
 	e.body.payload = s.table.body(&t.record).payload
 	if key == "" {
 		s.refile(t, e, revision)
-		f.change(t, &e.record, &e.body)
+		sm.change(t, &e.record, &e.body)
 		return
 	}
 	letter := s.find(deadNamespace(t.namespace), letterKey(revision, 1))
 	s.refile(&letter, e, revision)
 	s.insert(&letter, &e.record, &e.body)
-	f.end(t, e, Dead, false, life{})
+	sm.end(t, e, Dead, false, life{})
 }

@@ -133,7 +133,7 @@ func (f *FSM) fetch(names []string) loan {
 			break
 		}
 		if f.s == s && s.cold.generation == generation {
-			borrowed := f.borrow()
+			borrowed := f.s.borrow()
 			for i, timer := range found {
 				f.takeFetched(names[i], timer)
 			}
@@ -141,7 +141,7 @@ func (f *FSM) fetch(names []string) loan {
 			return borrowed
 		}
 	}
-	return f.borrow()
+	return f.s.borrow()
 }
 
 // readForFetch reads the timers of the first names; nil stands for one that the store does not have.
@@ -167,8 +167,23 @@ func readForFetch(store cold.View, names []string) ([]*coldRecord, error) {
 // a tombstone, so it is the number of tombstones at that point.
 type loan int
 
+// lender brings cold timers into the table for a look, and takes them back. The FSM does that (cold_fetch.go).
+type lender interface {
+	// faultIn looks for a timer in the store. It says whether the table may have the timer now.
+	faultIn(namespace, id string) bool
+	// giveBack ends a loan.
+	giveBack(since loan)
+}
+
 // borrow begins a loan.
-func (f *FSM) borrow() loan { return loan(len(f.s.cold.tombstones)) }
+func (s *state) borrow() loan { return loan(len(s.cold.tombstones)) }
+
+// giveBack ends a loan. No target of a timer that was lent and has not changed is good afterwards.
+func (s *state) giveBack(since loan) {
+	if int(since) < len(s.cold.tombstones) {
+		s.lender.giveBack(since)
+	}
+}
 
 // giveBack ends a loan. A timer that is as it was leaves the table and loses its tombstone, so nothing is written. No
 // target of such a timer is good afterwards.
@@ -186,11 +201,11 @@ func (f *FSM) giveBack(since loan) {
 func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	s := f.s
 	t := s.findInTable(splitColdName(hidden.name))
-	if !t.pending || t.record.revision != hidden.revision || !s.cold.strays && !f.owns(&t.record) {
+	if !t.pending || t.record.revision != hidden.revision || !s.cold.strays && !f.s.owns(&t.record) {
 		return false
 	}
 	timer := s.table.coldRecordOf(&t.record)
-	if f.lead.needsSlot(t.slot, &t.record, &timer.body) || timer.sum(&s.scratch) != hidden.sum {
+	if f.leader.needsSlot(t.slot, &t.record, &timer.body) || timer.sum(&s.scratch) != hidden.sum {
 		return false
 	}
 	s.countFar(&t.record, -1)
@@ -208,7 +223,7 @@ func (f *FSM) fetchTimer(namespace, id string) loan { return f.fetch(f.s.want(ni
 // fetchForApply is fetch for the commands of an entry.
 func (f *FSM) fetchForApply(cmds []command) loan {
 	if f.s.cold.timers == 0 {
-		return f.borrow()
+		return f.s.borrow()
 	}
 	var names []string
 	for i := range cmds {
@@ -221,7 +236,7 @@ func (f *FSM) fetchForApply(cmds []command) loan {
 // not one of them.
 func (f *FSM) fetchForLeader(cmds []*Command) loan {
 	if f.s.cold.timers == 0 {
-		return f.borrow()
+		return f.s.borrow()
 	}
 	var names []string
 	for _, cmd := range cmds {

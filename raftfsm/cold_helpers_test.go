@@ -136,7 +136,7 @@ func (s *state) checkCold() error {
 	}
 	store := s.cold.store.View()
 	defer store.Close()
-	counted := newColdTier(Options{})
+	counted := newColdTier()
 	var wrong error
 	err := scanCold(store, []byte(recordPrefix), prefixEnd(recordPrefix), func(c *coldRecord) bool {
 		if hidden[c.name] > 0 {

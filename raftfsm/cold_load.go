@@ -99,16 +99,16 @@ func (f *FSM) moveNext(to position) {
 }
 
 // waitsForLoader says that a cold timer of its queue may come before the timer in a slot, and has the slot armed again
-// when that is over. Called with mu held.
-func (f *FSM) waitsForLoader(slot uint32, r *record) bool {
-	c, p := &f.s.cold, &f.s.table.profiles[r.profile]
+// when that is over.
+func (l *leader) waitsForLoader(slot uint32, r *record) bool {
+	c, p := &l.s.cold, &l.s.table.profiles[r.profile]
 	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
 	switch {
 	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:
 		return false
-	case f.lead.flags.at(slot)&slotInFlight != 0:
+	case l.flags.at(slot)&slotInFlight != 0:
 		return false
-	case f.o.Now != nil && r.nextDue > f.o.Now()+holdAheadMillis:
+	case l.o.Now != nil && r.nextDue > l.o.Now()+holdAheadMillis:
 		return false // it is asked about again before it fires
 	}
 	c.held.Push(positioned[uint32]{at: at, item: slot})

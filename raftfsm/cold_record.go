@@ -112,6 +112,8 @@ func (c *coldRecord) size() int {
 
 func (c *coldRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Repeats }
 
+func (c *coldRecord) key() timerKey { return timerKey{namespace: c.profile.namespace, id: c.body.id} }
+
 func (c *coldRecord) queue() queueKey {
 	return queueKey{namespace: c.profile.namespace, queue: c.profile.queue}
 }

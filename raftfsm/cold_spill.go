@@ -73,12 +73,12 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 		return 0, nil
 	}
 	p := &spill{f: f, s: s, progress: progress, view: s.table.share()}
-	beyond, part, estimate := f.readerNow(DefaultNamespace)+s.cold.horizon, f.part(), s.cold.farBytes
+	beyond, part, estimate := f.leader.readerNow(DefaultNamespace)+s.horizon, f.s.part(), s.cold.farBytes
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 
 	var far int64
-	if s.cold.horizon > 0 {
+	if s.horizon > 0 {
 		far = p.choose(beyond, part, limits.Most)
 	}
 	if !p.isWorthwhile(far-estimate, limits.Least) {
@@ -166,11 +166,11 @@ func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
 	c := p.view.body(r)
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
-	return p.f.lead.hasUnwrittenTouch(slot, r, &c)
+	return p.f.leader.hasUnwrittenTouch(slot, r, &c)
 }
 
 // hasUnwrittenTouch says that the leader knows of a touch that the record does not have, or is about to write one.
-func (l *leaderState) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
+func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	touch, ok := l.touches[slot]
 	if !ok {
 		return false
@@ -352,12 +352,12 @@ func (p *spill) isUnchanged(t *spilled) bool {
 // with mu held.
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
-	near := t.at.wake <= f.readerNow(t.profile.namespace)+f.s.cold.horizon/2
-	return !near && f.owns(&r) && f.lead.flags.at(t.slot) == 0 && !f.lead.needsSlot(t.slot, &r, &t.body)
+	near := t.at.wake <= f.leader.readerNow(t.profile.namespace)+f.s.horizon/2
+	return !near && f.s.owns(&r) && f.leader.flags.at(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
 }
 
 // needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
-func (l *leaderState) needsSlot(slot uint32, r *record, c *body) bool {
+func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
 	return l.flags.at(slot)&^slotLockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
 }
 

@@ -58,8 +58,6 @@ func (c ColdStats) Reclaimable() int64 { return c.FarBytes + int64(c.Tombstones)
 
 // coldTier is the part of the state that is about the store. Guarded by FSM.mu.
 type coldTier struct {
-	// horizon is that of ColdOptions; 0 if nothing is ever spilled.
-	horizon int64
 	// store is nil until the first spill.
 	store cold.Store
 	// generation counts the writes to the store. What was read without the lock is good while it stays the same.
@@ -153,17 +151,13 @@ type tombstone struct {
 	revision, sum uint64
 }
 
-func newColdTier(o Options) coldTier {
-	c := coldTier{
+func newColdTier() coldTier {
+	return coldTier{
 		next:       lastPosition,
 		namespaces: map[string]*int{},
 		queues:     map[queueKey]*coldCounts{},
 		hidden:     map[string]int32{},
 	}
-	if o.Cold.Stores != nil && o.TestClock == nil {
-		c.horizon = o.Cold.Horizon
-	}
-	return c
 }
 
 func (c *coldTier) hide(t tombstone) {
@@ -261,7 +255,7 @@ func (v *view) memoryOf(r *record) int64 { return int64(len(v.inner(r.where))) +
 
 // countFar keeps the estimate of what could be spilled. It drifts upwards, since far timers come near uncounted.
 func (s *state) countFar(r *record, sign int64) {
-	if c := &s.cold; c.horizon > 0 && r.nextDue-s.clock > c.horizon && s.table.maySpill(r) {
+	if c := &s.cold; s.horizon > 0 && r.nextDue-s.clock > s.horizon && s.table.maySpill(r) {
 		c.farBytes = max(0, c.farBytes+sign*s.table.memoryOf(r))
 	}
 }
@@ -274,8 +268,7 @@ func (f *FSM) bringIn(c *coldRecord) record {
 	r.profile = s.table.intern(s.seed, &c.profile)
 	slot := s.table.alloc()
 	s.table.set(slot, &r, &c.body)
-	t := target{namespace: c.profile.namespace, id: c.body.id, slot: slot}
-	s.byKey.put(s.hash(t.namespace, t.id), slot)
+	s.byKey.put(s.hash(c.profile.namespace, c.body.id), slot)
 	s.order.put(slot)
 	s.count(&r, &c.body, 1)
 	sum := c.sum(&s.scratch)
@@ -289,7 +282,7 @@ func (f *FSM) bringIn(c *coldRecord) record {
 		revision: r.revision,
 		sum:      sum,
 	})
-	f.lead.occupy(&t)
+	f.leader.timerAdded(slot, c.key())
 	f.arm(slot, &r)
 	return r
 }
@@ -308,8 +301,8 @@ func (f *FSM) takeOut(slot uint32, c *coldRecord, sum uint64) {
 	if c.at.before(s.cold.next) {
 		s.cold.next = c.at
 	}
-	f.lead.vacate(&target{namespace: c.profile.namespace, id: c.body.id, slot: slot})
-	f.ops = append(f.ops, Op{Kind: Disarm, Slot: slot})
+	f.leader.timerRemoved(slot, c.key())
+	f.disarm(slot)
 }
 
 // failCold stops the replica after the store of a state has failed. Nothing depends on a store that was replaced

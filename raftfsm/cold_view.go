@@ -31,7 +31,7 @@ type coldView struct {
 // describeCold is a view that knows the counts and the tombstones, but cannot read. Called with mu held.
 func (f *FSM) describeCold() *coldView {
 	c := &f.s.cold
-	v := &coldView{f: f, s: f.s, part: f.part()}
+	v := &coldView{f: f, s: f.s, part: f.s.part()}
 	if c.timers == 0 {
 		return v
 	}
@@ -103,7 +103,7 @@ func (v *coldView) fail(err error) error {
 // foundNoStrays notes that a scan of all timers has met none of another shard.
 func (v *coldView) foundNoStrays() {
 	v.f.locked(func() {
-		if v.f.s == v.s && v.f.part() == v.part {
+		if v.f.s == v.s && v.f.s.part() == v.part {
 			v.s.cold.strays = false
 		}
 	})
@@ -146,27 +146,35 @@ func (v *view) add(c *coldRecord) record {
 	return r
 }
 
-// readerOf returns a stand-in for the FSM whose table is a view of cold timers. The code that filters and shows timers
-// reads them through it as it reads the table, with noSlot for their slot: the leader remembers nothing of a cold timer.
-// It is called, and the stand-in is used, with mu held.
-func (f *FSM) readerOf(v *view) *FSM {
-	if f.reader == nil {
-		f.reader = &FSM{o: f.o, s: new(state)}
+// readerOf returns a reader whose table is a view of cold timers. The code that filters and shows timers reads them
+// through it as it reads the table, with noSlot for their slot: the leader remembers nothing of a cold timer. It is
+// called, and the reader is used, with mu held.
+func (f *FSM) readerOf(v *view) *reader {
+	if f.viewReader == nil {
+		live := &liveState{s: new(state)}
+		f.viewReader = &reader{liveState: live, leader: &leader{liveState: live, o: &f.o}}
 	}
-	from, to := f.s, f.reader.s
-	to.table.view = *v
-	to.epoch, to.clock, to.level, to.owns, to.begun = from.epoch, from.clock, from.level, from.owns, from.begun
-	f.reader.lead.led, f.reader.lead.epoch = f.lead.led, f.lead.epoch
-	return f.reader
+	s := f.viewReader.s
+	s.table.view = *v
+	s.shard = f.s.shard
+	s.epoch = f.s.epoch
+	s.clock = f.s.clock
+	s.level = f.s.level
+	s.ownership = f.s.ownership
+	l := f.viewReader.leader
+	l.led = f.leader.led
+	l.epoch = f.leader.epoch
+	l.begun = f.leader.begun
+	return f.viewReader
 }
 
 // newestReader says how to read the timer in a slot of a shared view of a state's table; past is the view's readerOf. What
 // the leader remembers of a slot counts as long as the timer is in it. Called with mu held.
-func (f *FSM) newestReader(past *FSM, of *state, slot uint32) (*FSM, uint32, record) {
+func (f *FSM) newestReader(past *reader, of *state, slot uint32) (*reader, uint32, record) {
 	shared := &past.s.table.view
 	r := shared.at(slot)
 	if f.s == of && f.s.table.isAt(slot, shared, &r) {
-		return f, slot, f.s.table.at(slot)
+		return &f.reader, slot, f.s.table.at(slot)
 	}
 	return past, noSlot, r
 }
@@ -180,5 +188,5 @@ func (f *FSM) coldDue(c *coldRecord) int64 {
 	r := v.add(c)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.readerOf(&v).trueDue(noSlot, &r, v.header(&r))
+	return f.readerOf(&v).leader.trueDue(noSlot, &r, v.header(&r))
 }

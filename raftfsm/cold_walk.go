@@ -83,9 +83,9 @@ type walk struct {
 	unfilled map[*Record]stretchTimer
 }
 
-// visited is a timer on a walk. in is the FSM to read it through; all of it is valid until visit returns, the ID longer.
+// visited is a timer on a walk. in is the reader for it; all of it is valid until visit returns, the ID longer.
 type visited struct {
-	in     *FSM
+	in     *reader
 	slot   uint32
 	record record
 	id     string
@@ -101,7 +101,7 @@ func (f *FSM) newWalk(q ListQuery) *walk {
 }
 
 // fits says that the query chooses the timer, and that it is this shard's.
-func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.owns(&t.record) }
+func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.s.owns(&t.record) }
 
 // size is about what the timer takes in an answer.
 func (t *visited) size() int {
@@ -144,7 +144,7 @@ func (w *walk) at(id string, visit func(*visited)) {
 		t := f.s.findInTable(w.namespace, id)
 		inTable = t.pending
 		if inTable {
-			visit(&visited{in: f, slot: t.slot, record: t.record, id: id, choose: f.choice(w.query)})
+			visit(&visited{in: &f.reader, slot: t.slot, record: t.record, id: id, choose: f.reader.choice(w.query)})
 		}
 	})
 	if inTable {
@@ -163,7 +163,7 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	f := w.f
 	w.stretch = w.read(start, most)
 	rest, last := w.stretch.timers, ""
-	hot := visited{in: f, choose: f.choice(w.query)}
+	hot := visited{in: &f.reader, choose: f.reader.choice(w.query)}
 	onDisk := visited{slot: noSlot}
 	if len(rest) > 0 {
 		_, last = splitColdName(rest[len(rest)-1].name)

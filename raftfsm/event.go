@@ -112,8 +112,6 @@ func storedEvent(run, own *logv1.Event) *logv1.Event {
 	return kept
 }
 
-// All methods from here on are called with mu held.
-
 func (e *edit) event() *logv1.Event { return eventOf(e.body.id, e.body.created, e.body.due, e.extra) }
 
 func (e *edit) ownEvent() *logv1.Event {

@@ -77,41 +77,24 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// FSM is the replicated state of one shard, with the leader's own state beside it.
+// FSM is the replicated state of one shard. It has the lock and the public methods, and divides their work among three
+// roles, each of which sees only those before it.
 type FSM struct {
 	// o is set before sharing.
 	o Options
 
+	// mu guards all fields below. The methods of machine, leader and reader are called with it held.
 	mu sync.Mutex
-	// s is replaced as a whole by Restore. Guarded by mu.
-	s *state
-	// lead is the leader's own state. Guarded by mu.
-	lead leaderState
-	// applied is what the leader remembers of recent applies. Guarded by mu.
-	applied recentApplies
-	// latest is the latest clock by which commands were prepared, since it last went back. Guarded by mu.
-	latest int64
-	// returned are deliveries that came back lately. Guarded by mu.
-	returned map[timerKey]Returned
-	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_overlap.go). Guarded by mu.
-	changedInOverlap map[uint64]struct{}
-	// poison is the error after which nothing is applied any more. Guarded by mu.
+	liveState
+	machine machine
+	leader  leader
+	reader  reader
+	// viewReader is what readerOf returns.
+	viewReader *reader
+	// poison is the error after which nothing is applied any more.
 	poison error
-	// closed says that Close was called. Guarded by mu.
+	// closed says that Close was called.
 	closed bool
-	// reader is the stand-in of readerOf. Guarded by mu.
-	reader *FSM
-	// ops collects what one call pushes. Guarded by mu.
-	ops []Op
-	// buried counts the dead letters of the entry that is being applied, looked those that were looked at. Guarded by
-	// mu.
-	buried uint32
-	looked int
-	// hashes and slots are buffers. Guarded by mu.
-	hashes []uint64
-	slots  []uint32
-	// touched keeps what is read ahead from being optimized away. Guarded by mu.
-	touched uint64
 }
 
 // applyBuffers are what Apply needs while it runs. The shards of a process share them, since buffers that another shard
@@ -139,19 +122,27 @@ func (f *FSM) returnBuffers(r *applyBuffers) {
 
 // New returns an empty state.
 func New(o Options) *FSM {
-	o = o.withDefaults()
-	f := &FSM{o: o}
-	f.setState(newState(o))
+	f := &FSM{o: o.withDefaults()}
+	f.liveState = liveState{s: f.newState(), onTestClock: o.TestClock != nil}
+	f.machine = machine{liveState: &f.liveState, observer: &f.leader}
+	f.leader = leader{liveState: &f.liveState, o: &f.o, absent: map[timerKey]slotFlags{}}
+	f.reader = reader{liveState: &f.liveState, leader: &f.leader}
 	return f
 }
 
-// setState replaces the state, and forgets what the leader knew of the one before. Called with mu held.
-func (f *FSM) setState(s *state) {
-	if f.s != nil {
-		f.s.cold.closeStore()
+// newState needs no lock.
+func (f *FSM) newState() *state {
+	config := stateConfig{
+		shard:       f.o.Shard,
+		retention:   f.o.Retention,
+		maxFinished: f.o.MaxFinished,
+		maxRequests: f.o.MaxRequests,
+		lender:      f,
 	}
-	f.s, s.faultIn = s, f.faultIn
-	f.lead.reset()
+	if f.o.Cold.Stores != nil && f.o.TestClock == nil {
+		config.horizon = f.o.Cold.Horizon
+	}
+	return newState(config)
 }
 
 // maxKeptOps is how large the buffer of ops stays.

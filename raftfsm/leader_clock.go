@@ -10,32 +10,25 @@ import "slices"
 // wrong: it comes back to the present one's, from feature level 1 on.
 const stillMillis = 1000
 
-// setClocks sets the two times for the commands that are prepared next. Called with mu held.
-func (f *FSM) setClocks(now int64) {
-	last := max(f.lead.clock, f.s.told)
-	f.lead.now, f.lead.clock = now, now
-	f.latest = max(f.latest, now)
+// setClocks sets the two times for the commands that are prepared next.
+func (l *leader) setClocks(now int64) {
+	last := max(l.clock, l.told)
+	l.now, l.clock = now, now
+	l.latest = max(l.latest, now)
 	if now < last && last-now <= stillMillis {
-		f.lead.clock = last
+		l.clock = last
 	}
 }
 
-// logClock is the clock of the log when the entry that is prepared is applied. Called with mu held.
-func (f *FSM) logClock() int64 {
-	if f.o.TestClock != nil {
-		return f.lead.now
+// logClock is the clock of the log when the entry that is prepared is applied.
+func (l *leader) logClock() int64 {
+	if l.o.TestClock != nil {
+		return l.now
 	}
-	if f.s.level == 0 {
-		return max(f.s.clock, f.lead.clock)
+	if l.s.level == 0 {
+		return max(l.s.clock, l.clock)
 	}
-	return f.lead.clock
-}
-
-// begin notes that an entry has opened an epoch, and until when, by its own clock, the leader before may have
-// dispatched.
-func (s *state) begin(epoch uint64, told int64) {
-	s.reached = max(s.told, told)
-	s.epoch, s.epochClock = epoch, s.clock
+	return l.clock
 }
 
 // advanceClock sets the clock of the log to that of an entry.

@@ -5,8 +5,6 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // Of two kinds of timers the leader knows the due time better than the log: those that are touched, and those at a
 // local time, whose zone's rules may have changed. Shortly before the true due time an Advance corrects the record, so
 // nothing fires by what only one process knows.
-//
-// All methods here are called with mu held.
 
 const (
 	// correctAhead is how long before the true due time that is, in milliseconds: a commit fits in.
@@ -27,29 +25,29 @@ func (g Header) leeway() int64 {
 }
 
 // trueDue is when a timer is due by all that this replica knows.
-func (f *FSM) trueDue(slot uint32, r *record, g Header) int64 {
-	if g.leeway() == 0 || !f.leads() {
+func (l *leader) trueDue(slot uint32, r *record, g Header) int64 {
+	if g.leeway() == 0 || !l.leads() {
 		return r.nextDue
 	}
-	c := f.s.table.body(r)
+	c := l.s.table.body(r)
 	switch x := c.more(); {
 	case g.slack > 0:
-		return f.touchedDue(slot, r, x.Touched)
-	case x.Local.DueMs == r.nextDue && r.attempt == 0 && f.o.Repeats != nil:
-		return f.o.Repeats.Instant(x.Local)
+		return l.touchedDue(slot, r, x.Touched)
+	case x.Local.DueMs == r.nextDue && r.attempt == 0 && l.o.Repeats != nil:
+		return l.o.Repeats.Instant(x.Local)
 	}
 	return r.nextDue
 }
 
 // prepareCorrection finds the true due time. Touches that come after it are written.
-func (f *FSM) prepareCorrection(t *target) *logv1.Next {
-	flags := f.lead.touches[t.slot]
+func (l *leader) prepareCorrection(t *target) *logv1.Next {
+	flags := l.touches[t.slot]
 	flags.closed = t.record.revision
-	f.lead.rememberTouch(t.slot, flags)
-	return &logv1.Next{DueMs: f.trueDue(t.slot, &t.record, f.s.table.header(&t.record))}
+	l.rememberTouch(t.slot, flags)
+	return &logv1.Next{DueMs: l.trueDue(t.slot, &t.record, l.s.table.header(&t.record))}
 }
 
-func (f *FSM) correct(t *target, e *edit, n *logv1.Next) Result {
+func (sm *machine) correct(t *target, e *edit, n *logv1.Next) Result {
 	if r := validNext(n); r != nil {
 		return *r
 	}
@@ -57,5 +55,5 @@ func (f *FSM) correct(t *target, e *edit, n *logv1.Next) Result {
 	if e.extra.Local != nil {
 		e.extra.Local.DueMs = n.DueMs
 	}
-	return f.put(t, e)
+	return sm.put(t, e)
 }

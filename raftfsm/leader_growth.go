@@ -38,40 +38,15 @@ const (
 // time.
 const sameSizeSlack = 64
 
-// GrowthOf says how a command that is not prepared yet may make the state larger.
-func (f *FSM) GrowthOf(cmd *Command) Growth {
-	if cmd.GetAtomic() == nil {
-		return f.growthOfOne(cmd)
-	}
-	growth := NoGrowth
-	for _, part := range cmd.GetAtomic().Commands {
-		switch own := f.growthOfOne(part); {
-		case own == NewTimers:
-			return own
-		case own != NoGrowth && growth != LoadedTimers:
-			growth = own
-		}
-	}
-	return growth
-}
-
-func (f *FSM) growthOfOne(cmd *Command) Growth {
-	if cmd.GetCancel() != nil && cmd.Job == "" {
-		return NoGrowth // wherever its timer lies
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var c command
-	c.of(cmd)
-	wasInTable := f.s.findInTable(c.namespace, c.id).pending
-	defer f.giveBack(f.fetchTimer(c.namespace, c.id))
-	t := f.s.find(c.namespace, c.id)
+// growthOf is FSM.GrowthOf for a command that is no batch. wasInTable is about its timer before that was fetched.
+func (l *leader) growthOf(cmd *Command, c *command, wasInTable bool) Growth {
+	t := l.s.find(c.namespace, c.id)
 	onDisk := t.pending && !wasInTable
-	isFar := t.pending && f.isFar(&t)
+	isFar := t.pending && l.isFar(&t)
 	switch {
-	case f.remembers(&c):
+	case l.s.remembers(c):
 		return NoGrowth
-	case cmd.Job != "" && (onDisk || isFar && f.s.cold.timers > 0):
+	case cmd.Job != "" && (onDisk || isFar && l.s.cold.timers > 0):
 		// Its copy takes memory that the timer has not taken. As a byproduct, the copies of a large job would fill the
 		// memory until the loader stops, and keep it full for hours.
 		return NewTimers
@@ -79,39 +54,38 @@ func (f *FSM) growthOfOne(cmd *Command) Growth {
 		return Byproducts
 	case cmd.GetImport().GetRestored(), cmd.GetMerge() != nil:
 		return RestoredTimers
-	case cmd.GetSchedule() != nil && f.enlarges(cmd.GetSchedule()):
+	case cmd.GetSchedule() != nil && l.enlarges(cmd.GetSchedule()):
 		return NewTimers
-	case cmd.GetRetry() != nil && f.leavesByproduct(cmd.GetRetry()), cmd.GetMiss() != nil:
+	case cmd.GetRetry() != nil && l.leavesByproduct(cmd.GetRetry()), cmd.GetMiss() != nil:
 		return Byproducts
-	case cmd.GetAdvance() != nil && f.spawns(cmd.GetAdvance()):
+	case cmd.GetAdvance() != nil && l.makesRuns(cmd.GetAdvance()):
 		return Byproducts
 	case !onDisk && !isFar:
 		return NoGrowth
 	}
-	growth := f.growthOfFar(&c, &t)
+	growth := l.growthOfFar(c, &t)
 	if growth == PassingTimers && !onDisk {
 		return NoGrowth
 	}
 	return growth
 }
 
-// isFar says that a timer could be spilled, so any replica may have it on disk. Called with mu held.
-func (f *FSM) isFar(t *target) bool {
-	table := &f.s.table
-	return table.maySpill(&t.record) && f.isBeyondHorizon(t.namespace, table.positionOf(&t.record).wake)
+// isFar says that a timer could be spilled, so any replica may have it on disk.
+func (l *leader) isFar(t *target) bool {
+	table := &l.s.table
+	return table.maySpill(&t.record) && l.isBeyondHorizon(t.namespace, table.positionOf(&t.record).wake)
 }
 
-// isBeyondHorizon is called with mu held.
-func (f *FSM) isBeyondHorizon(namespace string, wake int64) bool {
-	horizon := f.s.cold.horizon
-	return horizon > 0 && wake > f.readerNow(namespace)+horizon
+func (l *leader) isBeyondHorizon(namespace string, wake int64) bool {
+	horizon := l.s.horizon
+	return horizon > 0 && wake > l.readerNow(namespace)+horizon
 }
 
 // growthOfFar says what a command does to the memory of a replica that has its timer on disk. A command that is not
-// listed here counts as one that keeps the timer. Called with mu held.
-func (f *FSM) growthOfFar(c *command, t *target) Growth {
-	leeway := f.s.table.header(&t.record).leeway()
-	wakesFar := func(due int64) bool { return f.isBeyondHorizon(t.namespace, due-leeway) }
+// listed here counts as one that keeps the timer.
+func (l *leader) growthOfFar(c *command, t *target) Growth {
+	leeway := l.s.table.header(&t.record).leeway()
+	wakesFar := func(due int64) bool { return l.isBeyondHorizon(t.namespace, due-leeway) }
 	staysFar := false
 	switch m := c.message.(type) {
 	case *logv1.Complete, *logv1.Retry, *logv1.Expire:
@@ -120,21 +94,21 @@ func (f *FSM) growthOfFar(c *command, t *target) Growth {
 		if m.Touch == nil && m.Apply == nil && m.IfExists != ifExistsReplace {
 			return NoGrowth // it leaves the timer as it is
 		}
-		staysFar = f.schedulesFar(t, m)
+		staysFar = l.schedulesFar(t, m)
 	case *logv1.Reschedule:
-		staysFar = !m.Now && wakesFar(f.askedDue(t.namespace, m))
+		staysFar = !m.Now && wakesFar(l.askedDue(t.namespace, m))
 	case *logv1.Pause:
-		staysFar = !m.Freeze && f.isFar(t)
+		staysFar = !m.Freeze && l.isFar(t)
 	case *logv1.Resume:
-		staysFar = f.isFar(t)
+		staysFar = l.isFar(t)
 	case *logv1.Advance:
 		staysFar = m.Rearm != nil && wakesFar(m.Rearm.NextDueMs)
 	case *logv1.Undo:
-		kept := f.s.findInTable(JobNamespace(t.namespace, m.Job), t.id)
+		kept := l.s.findInTable(JobNamespace(t.namespace, m.Job), t.id)
 		if !kept.pending {
 			return NoGrowth
 		}
-		was := f.s.edit(&kept).extra
+		was := l.s.edit(&kept).extra
 		staysFar = !was.Frozen && wakesFar(was.Before.GetNextDueMs())
 	}
 	if staysFar {
@@ -150,26 +124,26 @@ type timed interface {
 	GetIsDelay() bool
 }
 
-// askedDue is the due time of a command that is not prepared yet. Called with mu held.
-func (f *FSM) askedDue(namespace string, m timed) int64 {
+// askedDue is the due time of a command that is not prepared yet.
+func (l *leader) askedDue(namespace string, m timed) int64 {
 	if m.GetIsDelay() {
-		return f.readerNow(namespace) + m.GetDelayMs()
+		return l.readerNow(namespace) + m.GetDelayMs()
 	}
 	return m.GetDueMs()
 }
 
-// schedulesFar says that a timer can be spilled after a schedule has replaced, touched or applied it. Called with mu held.
-func (f *FSM) schedulesFar(t *target, m *logv1.Schedule) bool {
-	x, now := m.Extra, f.readerNow(t.namespace)
+// schedulesFar says that a timer can be spilled after a schedule has replaced, touched or applied it.
+func (l *leader) schedulesFar(t *target, m *logv1.Schedule) bool {
+	x, now := m.Extra, l.readerNow(t.namespace)
 	if x.GetWindowMs() > 0 || x.GetReporting().GetSucceedWithinMs() > 0 || x.GetFrozen() || m.Imported != nil {
 		return false
 	}
-	wake := f.askedDue(t.namespace, m)
+	wake := l.askedDue(t.namespace, m)
 	if m.First {
-		if x.GetRepeat() == nil || f.o.Repeats == nil || validRule(m.Id, x.Repeat) != nil {
+		if x.GetRepeat() == nil || l.o.Repeats == nil || validRule(m.Id, x.Repeat) != nil {
 			return false
 		}
-		wake, _ = f.firstOf(proto.CloneOf(x.Repeat), now) // a rule without a run is refused, or ends the timer
+		wake, _ = l.firstOf(proto.CloneOf(x.Repeat), now) // a rule without a run is refused, or ends the timer
 	}
 	if x.GetLocal() != nil {
 		wake -= zoneShiftMillis
@@ -178,39 +152,38 @@ func (f *FSM) schedulesFar(t *target, m *logv1.Schedule) bool {
 		_, due, _ := touched(&logv1.Schedule{
 			DueMs: wake,
 			Touch: &logv1.Touch{AtMs: now, MaxWaitMs: m.Touch.MaxWaitMs},
-		}, f.s.edit(t).extra.Touched)
+		}, l.s.edit(t).extra.Touched)
 		wake = due - correctAhead
 	}
 	// An apply may keep the due time that the timer has.
-	return f.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || f.isFar(t))
+	return l.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || l.isFar(t))
 }
 
-// enlarges says whether a schedule makes a timer, or a larger one. Called with mu held.
-func (f *FSM) enlarges(m *logv1.Schedule) bool {
-	t := f.s.find(space(m.Namespace), m.Id)
+// enlarges says whether a schedule makes a timer, or a larger one.
+func (l *leader) enlarges(m *logv1.Schedule) bool {
+	t := l.s.find(space(m.Namespace), m.Id)
 	if !t.pending {
 		return true
 	}
-	old := f.s.table.body(&t.record)
+	old := l.s.table.body(&t.record)
 	return contentBytes(m)+int64(m.Extra.SizeVT()) > old.contentBytes()+int64(len(old.extra))+sameSizeSlack
 }
 
 // leavesByproduct says whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
-// Called with mu held.
-func (f *FSM) leavesByproduct(m *logv1.Retry) bool {
-	t := f.s.find(space(m.Namespace), m.Id)
+func (l *leader) leavesByproduct(m *logv1.Retry) bool {
+	t := l.s.find(space(m.Namespace), m.Id)
 	if !t.pending || m.Returned {
 		return false
 	}
-	e := f.s.edit(&t)
+	e := l.s.edit(&t)
 	most := e.profile.retry.MaxAttempts
 	return e.mayRaiseNotice() || e.extra.Repeat != nil && (m.Dead || most > 0 && e.record.attempt+1 >= most)
 }
 
-// spawns says whether an advance is that of a recurring timer whose runs become timers. Called with mu held.
-func (f *FSM) spawns(m *logv1.Advance) bool {
-	t := f.s.find(space(m.Namespace), m.Id)
-	return t.pending && f.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
+// makesRuns says whether an advance is that of a recurring timer whose runs become timers.
+func (l *leader) makesRuns(m *logv1.Advance) bool {
+	t := l.s.find(space(m.Namespace), m.Id)
+	return t.pending && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
 }
 
 // contentBytes is the size of a timer's payload, headers and labels as they are stored.
@@ -260,7 +233,7 @@ func (f *FSM) HasExpired(now int64) bool {
 func (f *FSM) Replace(r io.Reader) error {
 	f.mu.Lock()
 	if f.poison == nil {
-		f.setState(newState(f.o))
+		f.machine.setState(f.newState())
 		f.ops = append(f.ops[:0], Op{Kind: Reset})
 		f.push()
 	}

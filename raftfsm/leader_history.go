@@ -9,8 +9,6 @@ import (
 // Only the leader evaluates rules, so it writes the skipped runs of a timer's history into the command that moves the
 // timer on. Due times in a row that were skipped for one reason become one item, so that an outage or a holiday does not
 // push all other runs out.
-//
-// All methods here are called with mu held.
 
 // skipCause is the kind of command that moves a timer past due times.
 type skipCause int
@@ -24,13 +22,13 @@ const (
 )
 
 // withSkippedRuns completes where a recurring timer goes on, if it keeps its runs. n may be nil.
-func (f *FSM) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.Next {
-	if n == nil || f.s.table.reportingOf(&t.record).keepRuns == 0 {
+func (l *leader) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.Next {
+	if n == nil || l.s.table.reportingOf(&t.record).keepRuns == 0 {
 		return n
 	}
-	e := f.s.edit(t)
-	if excepted := f.exceptedRuns(e.extra, e.body.created, f.lead.now); excepted != nil {
-		excepted.Skipped = f.countExcepted(e.extra.Repeat, excepted.DueMs, f.lead.now)
+	e := l.s.edit(t)
+	if excepted := l.exceptedRuns(e.extra, e.body.created, l.now); excepted != nil {
+		excepted.Skipped = l.countExcepted(e.extra.Repeat, excepted.DueMs, l.now)
 		n.SkippedRuns = append(n.SkippedRuns, excepted)
 	}
 	if n.Skipped == nil {
@@ -43,8 +41,8 @@ func (f *FSM) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.
 	}
 	r, skipped := e.extra.Repeat, n.Skipped
 	first := r.TickMs
-	if cause == afterDelivery && !e.firedByHand() || f.excluded(r, first) {
-		first, _ = f.o.Repeats.Next(r, first) // there is one, since it was counted
+	if cause == afterDelivery && !e.firedByHand() || l.excluded(r, first) {
+		first, _ = l.o.Repeats.Next(r, first) // there is one, since it was counted
 	}
 	if cause == afterPause {
 		add(SkipPaused, first, skipped.Misfire+skipped.Late+skipped.Merged)
@@ -54,7 +52,7 @@ func (f *FSM) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *logv1.
 	add(SkipMisfire, first, skipped.Misfire)
 	add(SkipLate, first, skipped.Late)
 	if skipped.Late > 0 && skipped.Merged > 0 {
-		first, _ = f.o.Repeats.Next(r, e.lateness(f.lead.now)-r.MaxLateMs-1)
+		first, _ = l.o.Repeats.Next(r, e.lateness(l.now)-r.MaxLateMs-1)
 	}
 	add(SkipMerged, first, skipped.Merged)
 	return n
@@ -66,30 +64,30 @@ func skippedRuns(reason SkipReason, first, count int64) *logv1.Run {
 
 // exceptedRuns is the due times that the except of a rule has left out between the last run and now; nil if there are
 // none. It does not count them, which may take thousands of steps.
-func (f *FSM) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
+func (l *leader) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 	r, health := x.GetRepeat(), x.GetHealth()
-	if r.GetExcept() == "" || f.o.Repeats == nil || !f.ready(r) {
+	if r.GetExcept() == "" || l.o.Repeats == nil || !l.ready(r) {
 		return nil
 	}
 	everyDay := withoutExcept(r)
 	after := max(created, health.GetExceptedUntilMs(), health.GetLastSuccessMs())
-	first, ok := f.o.Repeats.Next(everyDay, after)
-	if ok && first <= now && !f.excluded(r, first) { // that run was late, and may have a holiday behind it
-		first, ok = f.o.Repeats.Next(everyDay, first)
+	first, ok := l.o.Repeats.Next(everyDay, after)
+	if ok && first <= now && !l.excluded(r, first) { // that run was late, and may have a holiday behind it
+		first, ok = l.o.Repeats.Next(everyDay, first)
 	}
-	if !ok || first > now || !f.excluded(r, first) {
+	if !ok || first > now || !l.excluded(r, first) {
 		return nil
 	}
 	return skippedRuns(SkipExcepted, first, 0)
 }
 
 // countExcepted counts the due times in a row that a rule leaves out, from the first until now.
-func (f *FSM) countExcepted(r *logv1.Repeat, first, now int64) int64 {
+func (l *leader) countExcepted(r *logv1.Repeat, first, now int64) int64 {
 	last := now
-	if next, ok := f.o.Repeats.Next(r, first); ok {
+	if next, ok := l.o.Repeats.Next(r, first); ok {
 		last = min(now, next-1)
 	}
-	return f.o.Repeats.Count(withoutExcept(r), first, last)
+	return l.o.Repeats.Count(withoutExcept(r), first, last)
 }
 
 func withoutExcept(r *logv1.Repeat) *logv1.Repeat {
@@ -99,32 +97,32 @@ func withoutExcept(r *logv1.Repeat) *logv1.Repeat {
 }
 
 // showExceptedRuns adds to a reader's copy of a timer the holidays that its history gets only with the next run.
-func (f *FSM) showExceptedRuns(r *Record) {
+func (rd *reader) showExceptedRuns(r *Record) {
 	x := r.Extra
 	if x.GetReporting().GetKeepRuns() == 0 || x.Paused {
 		return
 	}
-	if excepted := f.exceptedRuns(x, r.Created, f.readerNow(r.Namespace)); excepted != nil {
+	if excepted := rd.leader.exceptedRuns(x, r.Created, rd.leader.readerNow(r.Namespace)); excepted != nil {
 		e := edit{extra: x}
 		e.monitored(&target{}).addRun(excepted)
 	}
 }
 
 // countShownRuns counts what showExceptedRuns has added. A list shows only outcomes, and does without.
-func (f *FSM) countShownRuns(r *Record) {
+func (rd *reader) countShownRuns(r *Record) {
 	for _, run := range r.Extra.GetHealth().GetRuns() {
 		if SkipReason(run.SkipReason) == SkipExcepted && run.Skipped == 0 && r.Extra.Repeat != nil {
-			run.Skipped = f.countExcepted(r.Extra.Repeat, run.DueMs, f.readerNow(r.Namespace))
+			run.Skipped = rd.leader.countExcepted(r.Extra.Repeat, run.DueMs, rd.leader.readerNow(r.Namespace))
 		}
 	}
 }
 
 // prepareNote drops the note of an ack if nothing would keep it.
-func (f *FSM) prepareNote(t *target, ack *logv1.Complete) {
+func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
 	if ack.Note == "" {
 		return
 	}
-	if f.s.level < ReportingLevel || t.pending && f.s.table.reportingOf(&t.record).keepRuns == 0 {
+	if l.s.level < ReportingLevel || t.pending && l.s.table.reportingOf(&t.record).keepRuns == 0 {
 		ack.Note = ""
 	}
 }

@@ -19,19 +19,15 @@ func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
 	return out
 }
 
-// MayWait says whether it makes no difference to anybody if these answers are proposed a little later: they complete
-// deliveries whose leases last for so many milliseconds at least, of timers that end with them. Whatever is asked about
-// a recurring timer meanwhile would find it in flight.
-func (f *FSM) MayWait(lease int64, answers []*Command) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// mayWait is FSM.MayWait.
+func (l *leader) mayWait(lease int64, answers []*Command) bool {
 	for _, answer := range answers {
 		c := answer.GetComplete()
 		if c == nil {
 			return false
 		}
-		t := f.s.find(space(c.Namespace), c.Id)
-		if t.pending && (f.s.table.profiles[t.record.profile].retry.Lease < lease || f.repeats(&t, c.Revision, c.Attempt)) {
+		t := l.s.find(space(c.Namespace), c.Id)
+		if t.pending && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.repeats(&t, c.Revision, c.Attempt)) {
 			return false
 		}
 	}

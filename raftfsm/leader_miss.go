@@ -26,20 +26,18 @@ type PassedDeadline struct {
 	ledSince int64
 }
 
-// PassedDeadlines returns up to so many timers whose deadline has passed. It returns none unless this replica leads.
-func (f *FSM) PassedDeadlines(most int) []PassedDeadline {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.leads() || f.s.owns.Closed {
+// passedDeadlines is FSM.PassedDeadlines.
+func (rd *reader) passedDeadlines(most int) []PassedDeadline {
+	if !rd.leader.leads() || rd.s.ownership.Closed {
 		return nil
 	}
 	var passed []PassedDeadline
-	for namespace, deadlines := range f.s.deadlines {
-		now := f.readerNow(namespace)
+	for namespace, deadlines := range rd.s.deadlines {
+		now := rd.leader.readerNow(namespace)
 		deadlines.eachUntil(now, func(slot uint32) bool {
-			r := f.s.table.at(slot)
-			if at, open := f.missedAt(&r); open && at <= now && len(passed) < most {
-				passed = append(passed, f.passedDeadline(slot, &r))
+			r := rd.s.table.at(slot)
+			if at, open := rd.leader.missedAt(&r); open && at <= now && len(passed) < most {
+				passed = append(passed, rd.passedDeadline(slot, &r))
 			}
 			return len(passed) < most
 		})
@@ -48,33 +46,32 @@ func (f *FSM) PassedDeadlines(most int) []PassedDeadline {
 }
 
 // missedAt is when this leader makes a timer missed, unless a run succeeds. That is its deadline, but none counts from a
-// due time that a calendar has excluded since, or may have. Called with mu held.
-func (f *FSM) missedAt(r *record) (at int64, open bool) {
-	d, open := f.s.table.deadlineOf(r)
-	if !open || !f.owns(r) {
+// due time that a calendar has excluded since, or may have.
+func (l *leader) missedAt(r *record) (at int64, open bool) {
+	d, open := l.s.table.deadlineOf(r)
+	if !open || !l.s.owns(r) {
 		return 0, false
 	}
-	c := f.s.table.body(r)
+	c := l.s.table.body(r)
 	x := c.more()
 	repeat := x.Repeat
-	if repeat.GetExcept() == "" || f.o.Repeats == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
+	if repeat.GetExcept() == "" || l.o.Repeats == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
 		return d.at, true
 	}
-	if !f.ready(repeat) {
+	if !l.ready(repeat) {
 		return 0, false
 	}
-	if !f.excluded(repeat, repeat.TickMs) {
+	if !l.excluded(repeat, repeat.TickMs) {
 		return d.at, true
 	}
 	// Without a consumer the timer stays at that due time, so the run after it must be judged from here.
-	next, ok := f.o.Repeats.Next(repeat, repeat.TickMs)
+	next, ok := l.o.Repeats.Next(repeat, repeat.TickMs)
 	return max(d.at, next+x.Reporting.SucceedWithinMs), ok
 }
 
-// passedDeadline is called with mu held.
-func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
-	d, _ := f.s.table.deadlineOf(r)
-	status := f.pending(slot, r)
+func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
+	d, _ := rd.s.table.deadlineOf(r)
+	status := rd.pending(slot, r)
 	timer := status.Record
 	p := PassedDeadline{
 		ID:        timer.ID,
@@ -85,20 +82,20 @@ func (f *FSM) passedDeadline(slot uint32, r *record) PassedDeadline {
 		due:       cmp.Or(timer.Extra.Health.GetAwaitedMs(), timer.Due),
 		health:    timer.Extra.Health,
 	}
-	if f.o.TestClock == nil {
-		p.ledSince = f.s.epochClock
+	if rd.leader.o.TestClock == nil {
+		p.ledSince = rd.s.epochClock
 	}
 	if timer.Extra.Repeat.GetOverlap() != overlapAllow {
 		return p
 	}
 	// A run's ID has its time by the rule, which lies before its place in the window.
 	tick, ok := p.due, true
-	if window := timer.Extra.WindowMs; window > 0 && f.o.Repeats != nil {
-		tick, ok = f.o.Repeats.Next(timer.Extra.Repeat, p.due-window-1)
+	if window := timer.Extra.WindowMs; window > 0 && rd.leader.o.Repeats != nil {
+		tick, ok = rd.leader.o.Repeats.Next(timer.Extra.Repeat, p.due-window-1)
 	}
 	if id, refused := childID(timer.ID, tick); ok && refused == nil {
-		if run := f.s.find(timer.Namespace, id); run.pending {
-			p.Run = f.pending(run.slot, &run.record)
+		if run := rd.s.find(timer.Namespace, id); run.pending {
+			p.Run = rd.pending(run.slot, &run.record)
 		}
 	}
 	return p

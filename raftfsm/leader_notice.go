@@ -8,8 +8,6 @@ import "slices"
 //
 // A receiver of webhooks gets them strictly one after the other. The consumers of a queue choose their own concurrency,
 // and may take several in one call, so there a notice waits only for one whose attempt has failed.
-//
-// All methods here are called with mu held.
 
 // awaitedNotice finds an earlier notice that must be delivered before a timer. It is not pending if there is none.
 func (s *state) awaitedNotice(r *record) target {
@@ -25,29 +23,29 @@ func (s *state) awaitedNotice(r *record) target {
 }
 
 // waitsForNotice says that the timer in a slot is not to be dispatched yet, and has it armed again when that may be over.
-func (f *FSM) waitsForNotice(slot uint32, r *record) bool {
-	earlier := f.s.awaitedNotice(r)
+func (l *leader) waitsForNotice(slot uint32, r *record) bool {
+	earlier := l.s.awaitedNotice(r)
 	if !earlier.pending {
 		return false
 	}
-	if f.lead.followers == nil {
-		f.lead.followers = map[uint32][]uint32{}
+	if l.followers == nil {
+		l.followers = map[uint32][]uint32{}
 	}
-	if waiting := f.lead.followers[earlier.slot]; !slices.Contains(waiting, slot) {
-		f.lead.followers[earlier.slot] = append(waiting, slot)
+	if waiting := l.followers[earlier.slot]; !slices.Contains(waiting, slot) {
+		l.followers[earlier.slot] = append(waiting, slot)
 	}
 	return true
 }
 
 // armFollowers is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks at the
 // followers again after a lease.
-func (f *FSM) armFollowers(ended uint32) {
-	for _, slot := range f.lead.followers[ended] {
-		if r := f.s.table.at(slot); r.where != 0 {
-			f.arm(slot, &r)
+func (l *leader) armFollowers(ended uint32) {
+	for _, slot := range l.followers[ended] {
+		if r := l.s.table.at(slot); r.where != 0 {
+			l.arm(slot, &r)
 		}
 	}
-	delete(f.lead.followers, ended)
+	delete(l.followers, ended)
 }
 
 // noticeWaitReason says that a timer waits for an earlier notice; empty if it does not.

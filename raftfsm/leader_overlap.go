@@ -9,28 +9,36 @@ package raftfsm
 
 // failoverMargin is how far past the clock of an epoch's first entry an earlier leader may dispatch, in milliseconds by
 // its own clock.
-func (f *FSM) failoverMargin() int64 { return f.o.ClocksApart + f.o.LeaderLease }
+func (l *leader) failoverMargin() int64 { return l.o.ClocksApart + l.o.LeaderLease }
 
-// leadersMayOverlap says that an earlier leader may still dispatch at a time of the log's clock. Called with mu held.
-func (f *FSM) leadersMayOverlap(clock int64) bool { return clock <= f.s.epochClock+f.failoverMargin() }
-
-// noteChangeInOverlap is called before a timer gets a new revision. Called with mu held.
-func (f *FSM) noteChangeInOverlap(t *target) {
-	if !f.leadersMayOverlap(f.s.clock) || !f.earlierLeaderMayDispatch(f.s.epoch, t) {
-		return
-	}
-	if f.changedInOverlap == nil {
-		f.changedInOverlap = map[uint64]struct{}{}
-	}
-	f.changedInOverlap[t.hashOf(0)] = struct{}{}
+// leadersMayOverlap says that an earlier leader may still dispatch at a time of the log's clock.
+func (l *leader) leadersMayOverlap(clock int64) bool {
+	return clock <= l.s.epochClock+l.failoverMargin()
 }
 
-// oldRevisionMayStart says that an earlier leader may still dispatch the timer as it was before a change. Called with mu
-// held.
-func (f *FSM) oldRevisionMayStart(t *target) bool {
-	if f.changedInOverlap == nil || !f.leadersMayOverlap(f.lead.clock) {
+// forgetEndedOverlap drops the memory of changed timers once no earlier leader can dispatch any more.
+func (l *leader) forgetEndedOverlap() {
+	if !l.leadersMayOverlap(l.s.clock) {
+		l.changedInOverlap = nil
+	}
+}
+
+// noteChangeInOverlap is called before a timer gets a new revision.
+func (l *leader) noteChangeInOverlap(t *target) {
+	if !l.leadersMayOverlap(l.s.clock) || !l.earlierLeaderMayDispatch(l.s.epoch, t) {
+		return
+	}
+	if l.changedInOverlap == nil {
+		l.changedInOverlap = map[uint64]struct{}{}
+	}
+	l.changedInOverlap[t.hashOf(0)] = struct{}{}
+}
+
+// oldRevisionMayStart says that an earlier leader may still dispatch the timer as it was before a change.
+func (l *leader) oldRevisionMayStart(t *target) bool {
+	if l.changedInOverlap == nil || !l.leadersMayOverlap(l.clock) {
 		return false
 	}
-	_, found := f.changedInOverlap[t.hashOf(0)]
+	_, found := l.changedInOverlap[t.hashOf(0)]
 	return found
 }

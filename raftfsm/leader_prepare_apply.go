@@ -8,110 +8,108 @@ import (
 
 // What a leader computes for an apply (cmd_declare.go), and how it keeps applies and deliveries out of each other's
 // way.
-//
-// All unexported methods here are called with mu held.
 
 // prepareApply computes what the timer needs if its rule changes, and locks its delivery.
 //
 // An apply that changes the queue, the priority or the key gives a run that waits a new token, so that the executor
 // files it anew. Without the lock the run could be dispatched between Prepare and Apply. Its ack would then be stale,
 // and the run would be delivered twice.
-func (f *FSM) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Result {
-	t, now := f.s.find(space(m.Namespace), m.Id), f.lead.now
-	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
-		return f.prepareSettings(m) // it is refused there, or by Apply
+func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Result {
+	t, now := l.s.find(space(m.Namespace), m.Id), l.now
+	if m.Extra.GetRepeat() == nil || l.o.Repeats == nil {
+		return l.prepareSettings(m) // it is refused there, or by Apply
 	}
-	m.Apply.NextMs = f.nextByRule(&t, m, now)
-	if f.s.level >= recurringLevel && f.hasEnded(m, now) {
+	m.Apply.NextMs = l.nextByRule(&t, m, now)
+	if l.s.level >= recurringLevel && l.hasEnded(m, now) {
 		m.Apply.Ended, m.First, m.DueMs = true, false, now // there is no first run to look for
 	}
-	if r := f.prepareSettings(m); r != nil {
+	if r := l.prepareSettings(m); r != nil {
 		return r
 	}
-	if f.s.level >= recurringLevel {
-		m.Apply.OffsetMs = f.offsetAfter(&t, m, now)
+	if l.s.level >= recurringLevel {
+		m.Apply.OffsetMs = l.offsetAfter(&t, m, now)
 	}
-	c.Excepted = f.exceptedByApply(&t, m, m.Apply.NextMs, now)
-	m.OutRevision = f.outRevision(&t)
-	m.Hold = f.lockDelivery(epoch, &t)
+	c.Excepted = l.exceptedByApply(&t, m, m.Apply.NextMs, now)
+	m.OutRevision = l.outRevision(&t)
+	m.Hold = l.lockDelivery(epoch, &t)
 	return nil
 }
 
 // hasEnded says that a timer created by an apply would have no run before its end or its expiry.
-func (f *FSM) hasEnded(m *logv1.Schedule, now int64) bool {
+func (l *leader) hasEnded(m *logv1.Schedule, now int64) bool {
 	r, first, ok := m.Extra.Repeat, m.DueMs, true
 	switch {
 	case m.Apply.Ended: // an earlier leader has prepared it
 		return true
 	case m.First:
-		first, ok = f.firstOf(proto.CloneOf(r), now)
+		first, ok = l.firstOf(proto.CloneOf(r), now)
 	case m.IsDelay:
-		first = f.later(now, m.DelayMs)
+		first = l.later(now, m.DelayMs)
 	}
 	first = max(first, now)
 	return !ok || r.HasEnd && first > r.EndMs || m.Extra.ExpiryMs != 0 && first >= m.Extra.ExpiryMs
 }
 
 // offsetAfter is where in its window the next run lies best once the apply has changed the timer.
-func (f *FSM) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
+func (l *leader) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
 	x := m.Extra
 	if !t.pending || x.WindowMs <= 0 || x.WindowMs > MaxWindowMillis {
 		return 0
 	}
-	e := f.s.edit(t)
-	if f.s.redeclare(e, m, now, m.Apply.NextMs).Answer != AnswerChanged {
+	e := l.s.edit(t)
+	if l.s.redeclare(e, m, now, m.Apply.NextMs).Answer != AnswerChanged {
 		return 0
 	}
 	tick := e.extra.Repeat.TickMs
-	return f.s.place(tick, x.WindowMs, x.ExpiryMs, t.hashOf(t.record.revision)) - tick
+	return l.s.place(tick, x.WindowMs, x.ExpiryMs, t.hashOf(t.record.revision)) - tick
 }
 
 // nextByRule is when the rule of an apply is due next, on the timer's grid if that stays; 0 if never. A rule that comes
 // back has missed the due time that it had, if nothing has fired meanwhile.
-func (f *FSM) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
+func (l *leader) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
 	r := proto.CloneOf(m.Extra.Repeat)
 	if t.pending {
-		e := f.s.edit(t)
+		e := l.s.edit(t)
 		old := e.extra.Repeat
-		if f.s.keepsGrid(old, m, now) {
+		if l.s.keepsGrid(old, m, now) {
 			keepStart(r, old)
 		}
 		had := old.GetDisplacedMs()
-		if f.s.level >= recurringLevel {
+		if l.s.level >= recurringLevel {
 			now = e.ruleTime(now)
 			if had != 0 && e.runHasCome(now) {
 				had = 0 // the result then counts only if an ack is ahead of the apply in the log, so something has fired
 			}
 		}
 		if had != 0 && had <= now {
-			if due, ok := f.o.Repeats.Next(r, had-1); ok && due == had {
+			if due, ok := l.o.Repeats.Next(r, had-1); ok && due == had {
 				return had
 			}
 		}
 	}
-	if due, ok := f.firstOf(r, now); ok {
+	if due, ok := l.firstOf(r, now); ok {
 		return due
 	}
 	return 0
 }
 
 // plan is what an apply would answer.
-func (f *FSM) plan(t *target, m *logv1.Schedule, now int64) *Result {
-	if m.Extra.GetRepeat() == nil || f.o.Repeats == nil {
+func (l *leader) plan(t *target, m *logv1.Schedule, now int64) *Result {
+	if m.Extra.GetRepeat() == nil || l.o.Repeats == nil {
 		return invalid("repeat", "an apply has one")
 	}
-	if !t.pending && f.hasEnded(m, now) {
+	if !t.pending && l.hasEnded(m, now) {
 		return &Result{Answer: AnswerEnded}
 	}
-	next := f.nextByRule(t, m, now)
+	next := l.nextByRule(t, m, now)
 	if !t.pending {
 		return &Result{Due: next, Answer: AnswerMade}
 	}
-	e := f.s.edit(t)
-	r := f.s.redeclare(e, m, now, next)
+	e := l.s.edit(t)
+	r := l.s.redeclare(e, m, now, next)
 	r.Revision = t.record.revision
 	if r.Answer == AnswerChanged {
-		r.Warning = e.leaveExceptedDay(f.exceptedByApply(t, m, next, now), now)
+		r.Warning = e.leaveExceptedDay(l.exceptedByApply(t, m, next, now), now)
 	}
 	if r.Answer != AnswerEnded {
 		r.Due = e.record.nextDue
@@ -133,12 +131,12 @@ func (n *recentApplies) of(slot uint32) *recentApply { return &n[slot%uint32(len
 
 // applyYields says that an apply should wait a moment. Each locks its timer's delivery, so an unbroken series of them
 // would keep a run that is due from its consumers.
-func (f *FSM) applyYields(m *logv1.Schedule, now int64) bool {
-	t := f.s.find(space(m.Namespace), m.Id)
-	if !t.pending || t.record.nextDue > now || f.s.table.profiles[t.record.profile].parked {
+func (l *leader) applyYields(m *logv1.Schedule, now int64) bool {
+	t := l.s.find(space(m.Namespace), m.Id)
+	if !t.pending || t.record.nextDue > now || l.s.table.profiles[t.record.profile].parked {
 		return false
 	}
-	flags, last := f.lead.flags.at(t.slot), f.applied.of(t.slot)
+	flags, last := l.flags.at(t.slot), l.applied.of(t.slot)
 	switch {
 	case flags&slotInFlight != 0:
 		return false

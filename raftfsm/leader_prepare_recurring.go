@@ -5,48 +5,48 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // What a leader computes for timers with a rule or a window, before it proposes. All methods here are called with mu
 // held.
 
-func (f *FSM) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
-	c.Firing = c.IfExists == ifExistsReplace && f.inFlightBefore(epoch, c.Namespace, c.Id)
-	if r := f.prepareDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
+func (l *leader) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
+	c.Firing = c.IfExists == ifExistsReplace && l.inFlightBefore(epoch, c.Namespace, c.Id)
+	if r := l.prepareDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
 		return r
 	}
 	if c.Touch != nil {
-		f.prepareTouch(epoch, c)
+		l.prepareTouch(epoch, c)
 	}
 	if c.Apply != nil {
-		return f.prepareApply(epoch, command, c)
+		return l.prepareApply(epoch, command, c)
 	}
-	return f.prepareSettings(c)
+	return l.prepareSettings(c)
 }
 
 // prepareSettings finds the first run of a recurring timer, and places a due time in its window.
-func (f *FSM) prepareSettings(c *logv1.Schedule) *Result {
+func (l *leader) prepareSettings(c *logv1.Schedule) *Result {
 	x := c.Extra
 	if x == nil {
 		return nil
 	}
 	if x.Repeat != nil {
-		if r := f.prepareFirstRun(c, x.Repeat); r != nil {
+		if r := l.prepareFirstRun(c, x.Repeat); r != nil {
 			return r
 		}
 	}
-	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-f.lead.now <= MaxAheadMillis+1 {
+	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-l.now <= MaxAheadMillis+1 {
 		t := target{namespace: space(c.Namespace), id: c.Id}
-		c.DueMs = f.s.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(f.s.index))
+		c.DueMs = l.s.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(l.s.index))
 	}
 	return nil
 }
 
 // prepareFirstRun finds the first due time of a recurring timer, unless the client has set it, and anchors a period
 // without a start at it.
-func (f *FSM) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
-	if f.o.Repeats == nil {
+func (l *leader) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
+	if l.o.Repeats == nil {
 		return invalid("repeat", "not supported by this node")
 	}
 	if refused := validRule(c.Id, r); refused != nil {
 		return refused
 	}
-	marks := f.s.level >= recurringLevel
+	marks := l.s.level >= recurringLevel
 	if marks && r.StartBy == 0 && r.Cron == "" { // else an earlier leader has prepared it
 		r.StartBy = startByClient
 		if r.StartMs == 0 {
@@ -54,16 +54,16 @@ func (f *FSM) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
 		}
 	}
 	if c.First {
-		due, ok := f.firstOf(r, f.lead.now)
-		if !ok && f.mayBeRepeated(c) {
+		due, ok := l.firstOf(r, l.now)
+		if !ok && l.mayBeRepeated(c) {
 			return nil // Apply gives the first answer, or refuses it
 		}
 		if !ok {
-			return invalid("repeat", "no due time after now, %d", f.lead.now)
+			return invalid("repeat", "no due time after now, %d", l.now)
 		}
 		c.DueMs, c.First = due, false
 		if marks {
-			r.Armed = armedAt(due, f.lead.now)
+			r.Armed = armedAt(due, l.now)
 		}
 	}
 	r.TickMs = c.DueMs
@@ -74,49 +74,49 @@ func (f *FSM) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
 		}
 	}
 	if marks && c.Imported.GetPlaced() {
-		f.markImported(r, c.Imported.TickMs)
+		l.markImported(r, c.Imported.TickMs)
 	}
-	f.leaveExceptedFirstRun(c)
+	l.leaveExceptedFirstRun(c)
 	return nil
 }
 
 // firstOf is the first due time after now. A period without a start counts from now; one by the calendar gets that as
 // its start.
-func (f *FSM) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
+func (l *leader) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
 	switch {
 	case r.StartMs != 0 || r.Cron != "":
 	case r.Period != "":
 		r.StartMs = now
 	case r.Except != "":
-		r.StartMs = f.later(now, r.EveryMs)
+		r.StartMs = l.later(now, r.EveryMs)
 	default:
-		return f.later(now, r.EveryMs), true
+		return l.later(now, r.EveryMs), true
 	}
-	return f.o.Repeats.Next(r, now)
+	return l.o.Repeats.Next(r, now)
 }
 
 // repeats says that the target repeats, and is what a token is about.
-func (f *FSM) repeats(t *target, revision uint64, attempt uint32) bool {
-	return f.o.Repeats != nil && f.s.isAt(t, revision, attempt) && f.s.table.header(&t.record).Repeats
+func (l *leader) repeats(t *target, revision uint64, attempt uint32) bool {
+	return l.o.Repeats != nil && l.s.isAt(t, revision, attempt) && l.s.table.header(&t.record).Repeats
 }
 
 // nextOf is where a recurring timer goes on from a due time whose delivery is settled now.
-func (f *FSM) nextOf(t *target) *logv1.Next {
-	e := f.s.edit(t)
-	r, clock := e.extra.Repeat, f.lead.now
+func (l *leader) nextOf(t *target) *logv1.Next {
+	e := l.s.edit(t)
+	r, clock := e.extra.Repeat, l.now
 	if r.FixedDelay {
-		due := f.later(clock, r.EveryMs)
-		return f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
+		due := l.later(clock, r.EveryMs)
+		return l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 	}
 	due, ok := r.TickMs, !r.HasEnd || r.TickMs <= r.EndMs
 	if e.body.due >= r.TickMs {
-		due, ok = f.o.Repeats.Next(r, r.TickMs)
+		due, ok = l.o.Repeats.Next(r, r.TickMs)
 	} // else it was fired ahead of its time, which is still to come
 	if ok && e.clockReturned(clock) {
-		return f.afterReturn(t, e, due)
+		return l.afterReturn(t, e, due)
 	}
 	if !ok || due > clock || inBacklog(r, due) {
-		n := f.nextAt(t, e, due, ok)
+		n := l.nextAt(t, e, due, ok)
 		if ok && inBacklog(r, due) {
 			n.DueMs, n.BacklogMs = due, r.BacklogMs
 		}
@@ -124,36 +124,36 @@ func (f *FSM) nextOf(t *target) *logv1.Next {
 	}
 	// It came while the delivery was in flight.
 	if r.Overlap == overlapOne {
-		newest := f.s.edit(t).extra.Repeat // a copy
+		newest := l.s.edit(t).extra.Repeat // a copy
 		newest.TickMs, newest.Misfire, newest.MaxLateMs = due, misfireOne, 0
-		if turn := f.o.Repeats.Turn(newest, clock); len(turn.Fire) > 0 {
+		if turn := l.o.Repeats.Turn(newest, clock); len(turn.Fire) > 0 {
 			last := turn.Fire[len(turn.Fire)-1]
-			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: f.overlapped(r, due, last)}
+			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: l.overlapped(r, due, last)}
 		}
 	}
-	next, ok := f.o.Repeats.Next(r, clock)
-	n := f.nextAt(t, e, next, ok)
-	n.Skipped = f.overlapped(r, due, end(n, clock))
+	next, ok := l.o.Repeats.Next(r, clock)
+	n := l.nextAt(t, e, next, ok)
+	n.Skipped = l.overlapped(r, due, end(n, clock))
 	return n
 }
 
 // nextAt is a due time to come, placed in the window; not ok means that there is none.
-func (f *FSM) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
+func (l *leader) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
 	if !ok {
 		return &logv1.Next{Ended: true}
 	}
 	n := &logv1.Next{TickMs: due, DueMs: due}
-	if due > f.lead.now {
-		n.DueMs = f.s.place(due, e.extra.WindowMs, e.extra.ExpiryMs, t.hashOf(t.record.revision))
+	if due > l.now {
+		n.DueMs = l.s.place(due, e.extra.WindowMs, e.extra.ExpiryMs, t.hashOf(t.record.revision))
 	}
 	return n
 }
 
 // caughtUp is what follows from due times that have passed by an instant: those to fire, one after the other, or the
 // next one.
-func (f *FSM) caughtUp(t *target, e *edit, now int64) *logv1.Next {
-	if e.clockReturned(f.lead.now) {
-		return f.afterReturn(t, e, e.extra.Repeat.TickMs)
+func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
+	if e.clockReturned(l.now) {
+		return l.afterReturn(t, e, e.extra.Repeat.TickMs)
 	}
 	if r := e.extra.Repeat; r.FixedDelay {
 		if r.TickMs <= now && !tooLate(r, now) {
@@ -161,26 +161,26 @@ func (f *FSM) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 		}
 		due := r.TickMs
 		if due > now {
-			return f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
+			return l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 		}
-		due = f.later(f.lead.now, r.EveryMs)
-		n := f.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
-		n.Skipped = f.dropped(r, r.TickMs+1, now)
+		due = l.later(l.now, r.EveryMs)
+		n := l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
+		n.Skipped = l.dropped(r, r.TickMs+1, now)
 		return n
 	}
 	r := e.extra.Repeat
-	turn := f.o.Repeats.Turn(r, now)
+	turn := l.o.Repeats.Turn(r, now)
 	if n := len(turn.Fire); n > 0 {
 		// Also a single one is a backlog, which is not missed again however long this takes.
 		return &logv1.Next{
 			TickMs:    turn.Fire[0],
 			DueMs:     turn.Fire[0],
 			BacklogMs: turn.Fire[n-1],
-			Skipped:   f.dropped(r, turn.Fire[0], now),
+			Skipped:   l.dropped(r, turn.Fire[0], now),
 		}
 	}
-	n := f.nextAt(t, e, turn.Next, !turn.Ended)
-	n.Skipped = f.dropped(r, end(n, now), now)
+	n := l.nextAt(t, e, turn.Next, !turn.Ended)
+	n.Skipped = l.dropped(r, end(n, now), now)
 	return n
 }
 
@@ -196,15 +196,15 @@ func (e *edit) stands(now int64) bool {
 func inBacklog(r *logv1.Repeat, due int64) bool { return r.BacklogMs != 0 && due <= r.BacklogMs }
 
 // resumed is where a paused recurring timer goes on; nil if it does not repeat, or Apply needs no leader to know.
-func (f *FSM) resumed(t *target) *logv1.Next {
-	if !t.pending || f.o.Repeats == nil || !f.s.table.profiles[t.record.profile].parked {
+func (l *leader) resumed(t *target) *logv1.Next {
+	if !t.pending || l.o.Repeats == nil || !l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
-	e := f.s.edit(t)
-	if e.extra.Repeat == nil || e.extra.Frozen || t.record.attempt > 0 || e.stands(f.logClock()) { // as Apply asks
+	e := l.s.edit(t)
+	if e.extra.Repeat == nil || e.extra.Frozen || t.record.attempt > 0 || e.stands(l.logClock()) { // as Apply asks
 		return nil
 	}
-	return f.caughtUp(t, e, e.lateness(f.lead.now))
+	return l.caughtUp(t, e, e.lateness(l.now))
 }
 
 // lateness is the instant by which the due times of a recurring timer are judged: a window makes none of them late.
@@ -216,8 +216,8 @@ func (e *edit) lateness(now int64) int64 {
 // missed says that a recurring timer which falls due is not to be fired as it stands, but by its misfire policy. Due
 // times of a backlog, and one that was fired ahead of its time, have been decided about; but a calendar counts until
 // the last moment.
-func (f *FSM) missed(c *body, now int64) bool {
-	if f.o.Repeats == nil {
+func (l *leader) missed(c *body, now int64) bool {
+	if l.o.Repeats == nil {
 		return false
 	}
 	e := edit{body: *c, extra: c.more()}
@@ -225,7 +225,7 @@ func (f *FSM) missed(c *body, now int64) bool {
 	switch {
 	case e.firedByHand() || e.body.due > now:
 		return false
-	case !f.ready(r) || f.excluded(r, r.TickMs) || e.clockReturned(now):
+	case !l.ready(r) || l.excluded(r, r.TickMs) || e.clockReturned(now):
 		return true
 	case inBacklog(r, r.TickMs):
 		return false
@@ -234,7 +234,7 @@ func (f *FSM) missed(c *body, now int64) bool {
 		return tooLate(r, e.lateness(now))
 	}
 	r.MaxCatchUp = min(r.MaxCatchUp, 2) // what else was missed is for Prepare to find
-	turn := f.o.Repeats.Turn(r, e.lateness(now))
+	turn := l.o.Repeats.Turn(r, e.lateness(now))
 	return len(turn.Fire) != 1 || turn.Fire[0] != r.TickMs
 }
 
@@ -258,36 +258,36 @@ func tooLate(r *logv1.Repeat, now int64) bool {
 }
 
 // prepareAdvance finds out what follows from due times that were missed or become timers.
-func (f *FSM) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
-	t := f.s.find(space(c.Namespace), c.Id)
-	if r := f.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
+func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
+	t := l.s.find(space(c.Namespace), c.Id)
+	if r := l.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
 		return r
 	}
 	if c.Rearm != nil {
-		return f.prepareRearm(epoch, &t, c)
+		return l.prepareRearm(epoch, &t, c)
 	}
 	admitted := int(c.Admitted)
 	c.Next, c.SpawnMs, c.Admitted = nil, nil, 0
-	if f.repeats(&t, c.Revision, c.Attempt) {
-		e := f.s.edit(&t)
+	if l.repeats(&t, c.Revision, c.Attempt) {
+		e := l.s.edit(&t)
 		switch r := e.extra.Repeat; {
-		case !f.ready(r):
+		case !l.ready(r):
 			return &Result{Code: StaleEpoch, Detail: "its calendars are not loaded yet"}
-		case r.Overlap != overlapAllow || e.clockReturned(f.lead.now):
-			c.Next = f.caughtUp(&t, e, e.lateness(f.lead.now))
+		case r.Overlap != overlapAllow || e.clockReturned(l.now):
+			c.Next = l.caughtUp(&t, e, e.lateness(l.now))
 		default:
-			if refused := f.prepareRuns(&t, e, c, admitted); refused != nil {
+			if refused := l.prepareRuns(&t, e, c, admitted); refused != nil {
 				return refused
 			}
 		}
-		c.Next = f.withSkippedRuns(&t, c.Next, afterMisfire)
-		c.Next.Rule = f.s.appliedRule(&t)
-		if f.s.level >= ReportingLevel { // the result of a run may be applied first, and give the timer a token revision
-			c.Next.Rule = ruleHash(f.s.edit(&t).extra.Repeat)
+		c.Next = l.withSkippedRuns(&t, c.Next, afterMisfire)
+		c.Next.Rule = l.s.appliedRule(&t)
+		if l.s.level >= ReportingLevel { // the result of a run may be applied first, and give the timer a token revision
+			c.Next.Rule = ruleHash(l.s.edit(&t).extra.Repeat)
 		}
-	} else if t.pending && f.s.table.header(&t.record).leeway() > 0 {
-		c.Next = f.prepareCorrection(&t)
+	} else if t.pending && l.s.table.header(&t.record).leeway() > 0 {
+		c.Next = l.prepareCorrection(&t)
 	}
-	c.Hold = f.lockDelivery(epoch, &t)
+	c.Hold = l.lockDelivery(epoch, &t)
 	return nil
 }

@@ -10,8 +10,6 @@ import (
 // nothing on a client's path could refuse them. The leader therefore asks its node before it creates any
 // (Options.AdmitRuns). While the node says no, the recurring timer stays overdue, and its misfire policy decides about
 // the runs afterwards.
-//
-// All methods here are called with mu held.
 
 // RunRequest asks whether runs of a recurring timer may become timers.
 type RunRequest struct {
@@ -32,36 +30,36 @@ func (r RunRequest) Command(admitted int) *Command {
 }
 
 // prepareRuns decides which runs become timers in this entry, and where the recurring timer goes on.
-func (f *FSM) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int) *Result {
-	r, now := e.extra.Repeat, e.lateness(f.lead.now)
+func (l *leader) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int) *Result {
+	r, now := e.extra.Repeat, e.lateness(l.now)
 	turn := Turn{Fire: []int64{e.body.due}, Next: r.TickMs, Ended: r.HasEnd && r.TickMs > r.EndMs}
 	if !e.firedByHand() {
-		turn = f.o.Repeats.Turn(r, now)
+		turn = l.o.Repeats.Turn(r, now)
 	}
 	runs := len(turn.Fire)
 	if admitted > 0 {
 		runs = min(runs, admitted)
-	} else if runs > 0 && !f.admitsRuns(e, c, runs) {
+	} else if runs > 0 && !l.admitsRuns(e, c, runs) {
 		return &Result{Code: StaleEpoch, Detail: "its runs wait for their queue or their quota"}
 	}
-	runs = f.lead.spawns.take(&e.body, runs)
+	runs = l.spawns.take(&e.body, runs)
 	c.SpawnMs = turn.Fire[:runs]
 	if runs < len(turn.Fire) {
 		c.Next = &logv1.Next{TickMs: turn.Fire[runs], DueMs: turn.Fire[runs]} // it is due, and goes on there in the next entry
 	} else {
-		c.Next = f.nextAt(t, e, turn.Next, !turn.Ended)
+		c.Next = l.nextAt(t, e, turn.Next, !turn.Ended)
 	}
 	if len(turn.Fire) > 0 {
-		c.Next.Skipped = f.dropped(r, turn.Fire[0], now)
+		c.Next.Skipped = l.dropped(r, turn.Fire[0], now)
 	} else {
-		c.Next.Skipped = f.dropped(r, end(c.Next, now), now)
+		c.Next.Skipped = l.dropped(r, end(c.Next, now), now)
 	}
 	return nil
 }
 
-func (f *FSM) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
-	return f.o.AdmitRuns == nil || f.o.AdmitRuns(RunRequest{
-		Shard:      f.o.Shard,
+func (l *leader) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
+	return l.o.AdmitRuns == nil || l.o.AdmitRuns(RunRequest{
+		Shard:      l.o.Shard,
 		Namespace:  e.profile.namespace,
 		ID:         strings.Clone(c.Id),
 		Queue:      e.profile.queue,
@@ -75,16 +73,16 @@ func (f *FSM) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
 // awaitsEarlierAnswer says that a run which is past its limit of lateness must not expire yet. The leader before may
 // have delivered it in time and crashed, and the log does not show that. The run is too late to be delivered again, but
 // its consumer gets one lease from the failover on to ack or nack it. The executor asks again every second.
-func (f *FSM) awaitsEarlierAnswer(epoch uint64, t *target) bool {
-	if !t.pending || f.o.TestClock != nil || !f.mayBeInFlight(epoch, t) {
+func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {
+	if !t.pending || l.o.TestClock != nil || !l.mayBeInFlight(epoch, t) {
 		return false
 	}
-	e := f.s.edit(t)
-	expired := e.extra.ExpiryMs != 0 && f.lead.now >= e.extra.ExpiryMs
+	e := l.s.edit(t)
+	expired := e.extra.ExpiryMs != 0 && l.now >= e.extra.ExpiryMs
 	if e.extra.LateLimitMs == 0 || expired {
 		return false
 	}
-	return epoch != f.s.epoch || f.lead.now < f.s.epochClock+e.profile.retry.Lease
+	return epoch != l.s.epoch || l.now < l.s.epochClock+e.profile.retry.Lease
 }
 
 // spawns is what the due times of one entry that become timers take.

@@ -12,8 +12,6 @@ import (
 //
 // A client may have moved a run on purpose, and that must stay. So a run that follows from the rule is marked
 // (Repeat.armed), and no other is ever brought forward to a run of the rule.
-//
-// All unexported methods here are called with mu held.
 
 const (
 	// ClockBackMillis is how far a clock must go back before timers are re-armed. They wait out a smaller step.
@@ -34,13 +32,13 @@ type Rules interface {
 }
 
 // ready is Rules.Ready.
-func (f *FSM) ready(r *logv1.Repeat) bool {
-	return r.Except == "" || f.o.Rules == nil || f.o.Rules.Ready(r)
+func (l *leader) ready(r *logv1.Repeat) bool {
+	return r.Except == "" || l.o.Rules == nil || l.o.Rules.Ready(r)
 }
 
 // excluded says that an instant is on a day which a rule leaves out.
-func (f *FSM) excluded(r *logv1.Repeat, at int64) bool {
-	return r.Except != "" && f.o.Repeats.Count(r, at, at) == 0
+func (l *leader) excluded(r *logv1.Repeat, at int64) bool {
+	return r.Except != "" && l.o.Repeats.Count(r, at, at) == 0
 }
 
 // armedAt marks a run as the first that the rule has after an instant.
@@ -77,17 +75,6 @@ func armedOf(r *logv1.Repeat) *logv1.Armed {
 	return r.Armed
 }
 
-// ClockWentBack says, once for each step, that the clock is far behind a time by which this replica has armed timers.
-func (f *FSM) ClockWentBack(now int64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.latest-now <= ClockBackMillis {
-		return false
-	}
-	f.latest = now
-	return true
-}
-
 // OutdatedPage is what one call of Outdated has found.
 type OutdatedPage struct {
 	// Commands re-arm timers.
@@ -101,12 +88,10 @@ type OutdatedPage struct {
 	More     bool
 }
 
-// Outdated looks for timers to re-arm, from a slot on, at an instant of the leader's clock.
-func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	table := &f.s.table
-	if f.s.level < recurringLevel || f.s.owns.Closed || f.o.Repeats == nil {
+// outdated is FSM.Outdated.
+func (l *leader) outdated(from uint32, now int64) (page OutdatedPage) {
+	table := &l.s.table
+	if l.s.level < recurringLevel || l.s.ownership.Closed || l.o.Repeats == nil {
 		return OutdatedPage{Postponed: true}
 	}
 	if from == 0 && !slices.ContainsFunc(table.profiles, func(p profile) bool { return p.extra }) {
@@ -116,70 +101,38 @@ func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
 	page.More = page.Next < table.length
 	for slot := from; slot < page.Next; slot++ {
 		t := target{slot: slot, pending: true, record: table.at(slot)}
-		if t.record.where != 0 && f.mayBeOutdated(&t.record) {
-			f.collectOutdated(&t, now, &page)
+		if t.record.where != 0 && l.mayBeOutdated(&t.record) {
+			l.collectOutdated(&t, now, &page)
 		}
 	}
 	return page
-}
-
-// OutdatedCold is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
-// at the table, so that it also sees a timer that is loaded meanwhile. It can miss one that is spilled meanwhile: see
-// RecurringSpilled.
-func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	st := f.readStretch([]byte(recurringPrefix+from), prefixEnd(recurringPrefix), outdatedStep)
-	defer st.close()
-	if len(st.timers) == 0 {
-		return OutdatedPage{}
-	}
-	if f.s.owns.Closed || f.o.Repeats == nil {
-		return OutdatedPage{Postponed: true}
-	}
-	reader := f.readerOf(&st.view)
-	for _, timer := range st.timers {
-		t := target{slot: noSlot, pending: true, record: timer.record}
-		if f.s.cold.hidden[timer.name] == 0 && reader.mayBeOutdated(&t.record) {
-			reader.collectOutdated(&t, now, &page)
-		}
-	}
-	page.NextCold, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
-	return page
-}
-
-// RecurringSpilled changes whenever a recurring timer leaves the table for the store.
-func (f *FSM) RecurringSpilled() uint64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.cold.recurringSpilled
 }
 
 // mayBeOutdated says that a record is a timer which recurs or backs off.
-func (f *FSM) mayBeOutdated(r *record) bool {
-	p := &f.s.table.profiles[r.profile]
+func (l *leader) mayBeOutdated(r *record) bool {
+	p := &l.s.table.profiles[r.profile]
 	if !p.extra || p.isDead() || p.isReceipt() {
 		return false
 	}
-	return (r.attempt > 0 || f.s.table.header(r).Repeats) && f.owns(r)
+	return (r.attempt > 0 || l.s.table.header(r).Repeats) && l.s.owns(r)
 }
 
-func (f *FSM) collectOutdated(t *target, now int64, page *OutdatedPage) {
-	e := f.s.edit(t)
-	if f.o.TestClock != nil {
-		now = f.o.TestClock(e.profile.namespace)
+func (l *leader) collectOutdated(t *target, now int64, page *OutdatedPage) {
+	e := l.s.edit(t)
+	if l.o.TestClock != nil {
+		now = l.o.TestClock(e.profile.namespace)
 	}
 	switch r := e.extra.Repeat; {
-	case r != nil && !f.ready(r):
+	case r != nil && !l.ready(r):
 		page.Postponed = true
-	case !f.rearmEdit(e, now, func(tick, _ int64) int64 { return tick }):
-	case f.lead.flags.at(t.slot)&(slotInFlight|slotLockCount) != 0:
+	case !l.rearmEdit(e, now, func(tick, _ int64) int64 { return tick }):
+	case l.flags.at(t.slot)&(slotInFlight|slotLockCount) != 0:
 		page.Postponed = true
 	default:
 		page.Commands = append(page.Commands, &Command{Kind: &logv1.Command_Advance{Advance: &logv1.Advance{
 			Namespace: e.profile.namespace,
-			Id:        string(f.s.table.id(&t.record)),
-			Revision:  f.s.table.tokenRevision(&t.record),
+			Id:        string(l.s.table.id(&t.record)),
+			Revision:  l.s.table.tokenRevision(&t.record),
 			Attempt:   t.record.attempt,
 			Rearm:     &logv1.Rearm{},
 		}}})
@@ -187,44 +140,44 @@ func (f *FSM) collectOutdated(t *target, now int64, page *OutdatedPage) {
 }
 
 // prepareRearm computes the new times of a timer, or refuses the command if the timer needs none.
-func (f *FSM) prepareRearm(epoch uint64, t *target, c *logv1.Advance) *Result {
-	if !t.pending || epoch != f.s.epoch {
+func (l *leader) prepareRearm(epoch uint64, t *target, c *logv1.Advance) *Result {
+	if !t.pending || epoch != l.s.epoch {
 		return stale(t)
 	}
-	rearm := f.rearmOf(t, f.s.edit(t))
+	rearm := l.rearmOf(t, l.s.edit(t))
 	if rearm == nil {
 		return stale(t)
 	}
 	c.Rearm = rearm
-	c.Hold = f.lockDelivery(epoch, t)
+	c.Hold = l.lockDelivery(epoch, t)
 	return nil
 }
 
 // rearmOfCopy is rearmOf for the copy that an undo is about to bring back. The job's copy is as old as the job, and no
 // pass over the table looks at it.
-func (f *FSM) rearmOfCopy(m *logv1.Undo) *logv1.Rearm {
-	kept := f.s.find(JobNamespace(space(m.Namespace), m.Job), m.Id)
+func (l *leader) rearmOfCopy(m *logv1.Undo) *logv1.Rearm {
+	kept := l.s.find(JobNamespace(space(m.Namespace), m.Job), m.Id)
 	if !kept.pending {
 		return nil
 	}
-	e := f.s.edit(&kept)
+	e := l.s.edit(&kept)
 	if e.extra.Before == nil || e.extra.Dead != nil {
 		return nil
 	}
 	e.record.nextDue = e.extra.Before.NextDueMs
-	return f.rearmOf(&kept, e)
+	return l.rearmOf(&kept, e)
 }
 
 // rearmOf computes the new times of an edited record; nil if it needs none, or they cannot be computed now.
-func (f *FSM) rearmOf(t *target, e *edit) *logv1.Rearm {
-	if f.s.level < recurringLevel || f.o.Repeats == nil {
+func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
+	if l.s.level < recurringLevel || l.o.Repeats == nil {
 		return nil
 	}
-	if r := e.extra.Repeat; r != nil && !f.ready(r) {
+	if r := e.extra.Repeat; r != nil && !l.ready(r) {
 		return nil
 	}
-	place := func(first, last int64) int64 { return f.s.place(first, last-first, 0, t.hashOf(t.record.revision)) }
-	if !f.rearmEdit(e, f.lead.now, place) {
+	place := func(first, last int64) int64 { return l.s.place(first, last-first, 0, t.hashOf(t.record.revision)) }
+	if !l.rearmEdit(e, l.now, place) {
 		return nil
 	}
 	return &logv1.Rearm{
@@ -237,12 +190,12 @@ func (f *FSM) rearmOf(t *target, e *edit) *logv1.Rearm {
 }
 
 // applyRearm gives a timer the times that the leader has computed.
-func (f *FSM) applyRearm(t *target, m *logv1.Rearm) Result {
-	e := f.s.edit(t)
-	if refused := f.s.takeRearm(t, e, m); refused != nil {
+func (sm *machine) applyRearm(t *target, m *logv1.Rearm) Result {
+	e := sm.s.edit(t)
+	if refused := sm.s.takeRearm(t, e, m); refused != nil {
 		return *refused
 	}
-	return f.put(t, e)
+	return sm.put(t, e)
 }
 
 // takeRearm writes the leader's times into the edit of a target. It changes nothing if they are for another revision.
@@ -276,12 +229,12 @@ func (e *edit) lastFailure() *logv1.Failure {
 type placer func(first, last int64) int64
 
 // rearmEdit corrects the times of an edited timer, and says whether anything was outdated.
-func (f *FSM) rearmEdit(e *edit, now int64, place placer) bool {
+func (l *leader) rearmEdit(e *edit, now int64, place placer) bool {
 	changed := e.rewindBackoff(now)
 	if e.extra.Repeat == nil {
 		return changed
 	}
-	return f.rewindRuns(e, now, place) || f.followCalendars(e, now, place) || changed
+	return l.rewindRuns(e, now, place) || l.followCalendars(e, now, place) || changed
 }
 
 // rewindBackoff has a back-off that began by a clock which was ahead count from now.
@@ -295,7 +248,7 @@ func (e *edit) rewindBackoff(now int64) bool {
 }
 
 // rewindRuns re-arms a timer that was armed by a clock which was ahead.
-func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
+func (l *leader) rewindRuns(e *edit, now int64, place placer) bool {
 	r := e.extra.Repeat
 	armed := armedOf(r)
 	if armed == nil || !e.needsRewind(armed.AfterMs, now) {
@@ -306,10 +259,10 @@ func (f *FSM) rewindRuns(e *edit, now int64, place placer) bool {
 		return false
 	}
 	start := r.StartMs
-	if r.StartBy == startByLeader && r.StartMs > now && f.o.Rules != nil {
-		r.StartMs = f.o.Rules.Anchor(r, now)
+	if r.StartBy == startByLeader && r.StartMs > now && l.o.Rules != nil {
+		r.StartMs = l.o.Rules.Anchor(r, now)
 	}
-	tick, ok := f.o.Repeats.Next(r, now)
+	tick, ok := l.o.Repeats.Next(r, now)
 	if resumed {
 		tick, ok = now+armed.TickMs-armed.AfterMs, true // the time that it had left
 	}
@@ -376,15 +329,15 @@ func (e *edit) clockReturned(now int64) bool {
 
 // afterReturn is where such a timer goes on: at the run that it waited for before the clock went back. The runs that it
 // passes over, beginning with first, count as merged into those that fired before.
-func (f *FSM) afterReturn(t *target, e *edit, first int64) *logv1.Next {
+func (l *leader) afterReturn(t *target, e *edit, first int64) *logv1.Next {
 	r := e.extra.Repeat
-	tick, ok := f.o.Repeats.Next(r, r.RewoundMs)
-	n := f.nextAt(t, e, tick, ok)
+	tick, ok := l.o.Repeats.Next(r, r.RewoundMs)
+	n := l.nextAt(t, e, tick, ok)
 	last := r.RewoundMs
 	if r.FixedDelay {
 		last = first // it never misses more than one
 	}
-	if passed := f.between(r, first, last+1); passed > 0 {
+	if passed := l.between(r, first, last+1); passed > 0 {
 		n.Skipped = &logv1.Skipped{Merged: passed}
 	}
 	return n
@@ -392,7 +345,7 @@ func (f *FSM) afterReturn(t *target, e *edit, first int64) *logv1.Next {
 
 // followCalendars moves a run that is still to come off a day that is now excluded, or back to a day that no longer is.
 // It never ends a timer, since the calendar may be corrected in time. What is overdue is judged when it is dispatched.
-func (f *FSM) followCalendars(e *edit, now int64, place placer) bool {
+func (l *leader) followCalendars(e *edit, now int64, place placer) bool {
 	r, from := e.extra.Repeat, e.ruleTime(now)
 	if r.Except == "" || max(r.TickMs, e.body.due) <= from {
 		return false
@@ -400,7 +353,7 @@ func (f *FSM) followCalendars(e *edit, now int64, place placer) bool {
 	if e.hasFailed() && !e.firedByHand() {
 		return false // the run has come, and only its back-off lies ahead
 	}
-	armed, excluded := armedOf(r), !e.extra.Frozen && f.excluded(r, r.TickMs)
+	armed, excluded := armedOf(r), !e.extra.Frozen && l.excluded(r, r.TickMs)
 	switch {
 	case armed == nil && !excluded:
 		return false
@@ -408,10 +361,10 @@ func (f *FSM) followCalendars(e *edit, now int64, place placer) bool {
 		armed = &logv1.Armed{AfterMs: from, ChosenMs: r.TickMs}
 	}
 	chosen := armed.ChosenMs
-	restored := chosen > from && !f.excluded(r, chosen)
+	restored := chosen > from && !l.excluded(r, chosen)
 	tick, ok := chosen, true
 	if !restored {
-		tick, ok = f.o.Repeats.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))
+		tick, ok = l.o.Repeats.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))
 	}
 	if expiry := e.extra.ExpiryMs; !ok || !excluded && tick >= r.TickMs || expiry != 0 && tick >= expiry {
 		return false

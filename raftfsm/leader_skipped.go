@@ -14,12 +14,10 @@ type Skips struct {
 	Letters atomic.Int64
 }
 
-// All methods here are called with mu held.
-
 // dropped counts the due times of a recurring timer from its tick on that are before an end and are not fired, as its
 // misfire policy has it. They are judged by an instant.
-func (f *FSM) dropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
-	n := f.between(r, r.TickMs, end)
+func (l *leader) dropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
+	n := l.between(r, r.TickMs, end)
 	switch {
 	case n == 0:
 		return nil
@@ -28,24 +26,24 @@ func (f *FSM) dropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
 	case r.MaxLateMs <= 0:
 		return &logv1.Skipped{Merged: n}
 	}
-	late := f.between(r, r.TickMs, min(end, now-r.MaxLateMs))
+	late := l.between(r, r.TickMs, min(end, now-r.MaxLateMs))
 	return &logv1.Skipped{Late: late, Merged: n - late}
 }
 
 // overlapped counts the due times from one on that are before an end and came while a delivery was in flight.
-func (f *FSM) overlapped(r *logv1.Repeat, due, end int64) *logv1.Skipped {
-	if n := f.between(r, due, end); n > 0 {
+func (l *leader) overlapped(r *logv1.Repeat, due, end int64) *logv1.Skipped {
+	if n := l.between(r, due, end); n > 0 {
 		return &logv1.Skipped{Overlap: n}
 	}
 	return nil
 }
 
 // between counts the due times from one on that are before an end. Below level 1 the log has no place for them.
-func (f *FSM) between(r *logv1.Repeat, from, end int64) int64 {
-	if f.s.level == 0 || end <= from {
+func (l *leader) between(r *logv1.Repeat, from, end int64) int64 {
+	if l.s.level == 0 || end <= from {
 		return 0
 	}
-	return f.o.Repeats.Count(r, from, end-1)
+	return l.o.Repeats.Count(r, from, end-1)
 }
 
 // end is where the due times that are not fired end: at the next one, or, if there is none, now.
@@ -57,8 +55,8 @@ func end(n *logv1.Next, now int64) int64 {
 }
 
 // skip notes the due times of a recurring timer that are not fired.
-func (f *FSM) skip(t *target, e *edit, n *logv1.Next) {
-	f.recordSkippedRuns(t, e, n)
+func (sm *machine) skip(t *target, e *edit, n *logv1.Next) {
+	sm.recordSkippedRuns(t, e, n)
 	k := n.GetSkipped()
 	if k == nil {
 		return
@@ -66,23 +64,10 @@ func (f *FSM) skip(t *target, e *edit, n *logv1.Next) {
 	sum := e.extra.Repeat.GetSkipped()
 	e.extra.Repeat.Skipped = &logv1.Skipped{
 		Overlap: sum.GetOverlap() + k.Overlap, Misfire: sum.GetMisfire() + k.Misfire, Merged: sum.GetMerged() + k.Merged,
-		Late: sum.GetLate() + k.Late, LastMs: f.s.now(),
+		Late: sum.GetLate() + k.Late, LastMs: sm.s.now(),
 	}
-	if s := f.counts(); s != nil {
-		s.Overlap.Add(k.Overlap)
-		s.Misfire.Add(k.Misfire)
-		s.Merged.Add(k.Merged)
-		s.Late.Add(k.Late)
-	}
+	sm.observer.runsSkipped(k)
 }
 
 // leads says that this replica does, under the epoch of the table.
-func (f *FSM) leads() bool { return f.lead.led != 0 && f.lead.led == f.s.epoch }
-
-// counts is nil unless this replica leads.
-func (f *FSM) counts() *Skips {
-	if !f.leads() {
-		return nil
-	}
-	return f.o.Skips
-}
+func (l *leader) leads() bool { return l.led != 0 && l.led == l.s.epoch }

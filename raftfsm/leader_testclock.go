@@ -24,12 +24,11 @@ func (s *state) testEnd() int64 {
 	return s.testClock
 }
 
-// prepareTestClock is called with mu held, as the next.
-func (f *FSM) prepareTestClock(m *Command) {
+func (l *leader) prepareTestClock(m *Command) {
 	var c command
 	c.of(m)
-	m.TestClockMs = f.o.TestClock(c.namespace)
-	f.lead.now = m.TestClockMs
+	m.TestClockMs = l.o.TestClock(c.namespace)
+	l.now = m.TestClockMs
 	switch k := c.message.(type) { // the clock has stood still since
 	case *logv1.Complete:
 		k.HandedMs = m.TestClockMs
@@ -38,8 +37,8 @@ func (f *FSM) prepareTestClock(m *Command) {
 	}
 }
 
-func (f *FSM) describeTestTime(info *DueInfo) {
-	now := f.o.TestClock(info.Namespace)
+func (l *leader) describeTestTime(info *DueInfo) {
+	now := l.o.TestClock(info.Namespace)
 	for _, at := range []*int64{&info.NextDue, &info.Expiry} {
 		if *at > now {
 			*at = maxDueMillis
@@ -62,15 +61,10 @@ type TestClockScan struct {
 	Sum uint64
 }
 
-// ScanTestClock has the executor look at the timers of a namespace that are due by its test clock, and adds what it
-// finds to an outlook. None is due before its queue opens, and the clock does not wait for runs that the capacity left by
-// the quotas has no place for. It takes as long as the namespace is large.
-func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, quotaLeft Usage, o *TestClockScan) {
-	f.needOrder()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	t, now := &f.s.table, f.o.TestClock(namespace)
-	f.s.order.from(namespace, "", func(slot uint32) bool {
+// scanTestClock is FSM.ScanTestClock.
+func (l *leader) scanTestClock(namespace string, opens func(queue string) int64, quotaLeft Usage, o *TestClockScan) {
+	t, now := &l.s.table, l.o.TestClock(namespace)
+	l.s.order.from(namespace, "", func(slot uint32) bool {
 		r := t.at(slot)
 		p := &t.profiles[r.profile]
 		if p.namespace != namespace || p.parked {
@@ -78,9 +72,9 @@ func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, qu
 		}
 		g := t.header(&r)
 		expiry := cmp.Or(g.Expiry, maxDueMillis)
-		due := min(max(f.trueDue(slot, &r, g), opens(p.queue)), expiry)
-		if due <= now && f.lead.flags.at(slot) == 0 {
-			f.arm(slot, &r)
+		due := min(max(l.trueDue(slot, &r, g), opens(p.queue)), expiry)
+		if due <= now && l.flags.at(slot) == 0 {
+			l.arm(slot, &r)
 		}
 		if g.Spawns {
 			c := t.body(&r)
@@ -88,7 +82,7 @@ func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, qu
 				due = expiry
 			}
 		}
-		if at, open := f.missedAt(&r); open && at > now { // the caller has seen to those that have passed
+		if at, open := l.missedAt(&r); open && at > now { // the caller has seen to those that have passed
 			due = min(due, at)
 		}
 		o.Sum += r.revision * r.accepted
@@ -97,5 +91,4 @@ func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, qu
 		}
 		return true
 	})
-	f.push()
 }

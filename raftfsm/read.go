@@ -7,34 +7,37 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Get returns a timer that is pending, that finished within the retention, or that has a dead letter.
-func (f *FSM) Get(namespace, id string) (Status, bool) {
-	namespace = space(namespace)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	defer f.giveBack(f.fetchTimer(namespace, id))
-	t := f.s.find(namespace, id)
+// reader shows timers and tells which of them a filter chooses. It asks the leader what the table cannot tell: whether a
+// timer is in flight, and when it is truly due. Guarded by FSM.mu.
+type reader struct {
+	*liveState
+	leader *leader
+}
+
+// get is FSM.Get.
+func (rd *reader) get(namespace, id string) (Status, bool) {
+	t := rd.s.find(namespace, id)
 	if t.pending {
-		st := f.pending(t.slot, &t.record)
-		f.countShownRuns(st.Record)
-		st.Epochs, st.Returned = f.s.epochs, f.returnedOf(namespace, id, st.Record.Created)
+		st := rd.pending(t.slot, &t.record)
+		rd.countShownRuns(st.Record)
+		st.Epochs, st.Returned = rd.s.epochs, rd.leader.returnedOf(namespace, id, st.Record.Created)
 		if st.State == Pending && len(st.Record.Extra.GetFollows()) > 0 {
-			st.Waits = f.s.noticeWaitReason(&t.record)
+			st.Waits = rd.s.noticeWaitReason(&t.record)
 		}
 		return st, true
 	}
-	it := f.s.finishedItem(&t)
+	it := rd.s.finishedItem(&t)
 	if it == nil {
-		it = f.s.receipt(namespace, id)
+		it = rd.s.receipt(namespace, id)
 		if it == nil {
-			return f.deadStatus(namespace, id)
+			return rd.deadStatus(namespace, id)
 		}
 	}
-	return f.finishedStatus(namespace, id, it), true
+	return rd.finishedStatus(namespace, id, it), true
 }
 
-// finishedStatus is the status of a timer that has finished. Called with mu held.
-func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
+// finishedStatus is the status of a timer that has finished.
+func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status {
 	l := it.known()
 	record := &Record{
 		Namespace: strings.Clone(namespace),
@@ -50,7 +53,7 @@ func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 		record.Extra = &logv1.Extra{Failures: l.failures, Health: l.health, AtMostOnce: l.unanswered}
 	}
 	if it.state == Dead {
-		if letter := f.s.letterOf(namespace, id, it.revision); letter != nil {
+		if letter := rd.s.letterOf(namespace, id, it.revision); letter != nil {
 			record.LastError, record.Extra, record.Retry = letter.LastError, letter.Extra, letter.Retry
 		}
 	}
@@ -61,9 +64,9 @@ func (f *FSM) finishedStatus(namespace, id string, it *finishedItem) Status {
 		DispatchedAt:  l.dispatched,
 		DispatchEpoch: l.epoch,
 		Fired:         l.fired,
-		Epochs:        f.s.epochs,
+		Epochs:        rd.s.epochs,
 		DeadRuns:      l.deadRuns,
-		Returned:      f.returnedOf(namespace, id, it.created),
+		Returned:      rd.leader.returnedOf(namespace, id, it.created),
 	}
 }
 
@@ -85,21 +88,21 @@ func (s *state) letterOf(namespace, id string, revision uint64) *Record {
 	return letter
 }
 
-// pending is the status of a record in the table. Called with mu held.
-func (f *FSM) pending(slot uint32, r *record) Status {
-	st := Status{Record: f.s.table.build(r), State: f.stateOf(slot, r)}
+// pending is the status of a record in the table.
+func (rd *reader) pending(slot uint32, r *record) Status {
+	st := Status{Record: rd.s.table.build(r), State: rd.stateOf(slot, r)}
 	if st.State == Firing {
-		st.DispatchedAt = f.lead.flags.dispatchedAt(slot)
-		if f.lead.wasDispatched(slot) { // else under an epoch before
-			st.DispatchEpoch = f.lead.epoch
+		st.DispatchedAt = rd.leader.flags.dispatchedAt(slot)
+		if rd.leader.wasDispatched(slot) { // else under an epoch before
+			st.DispatchEpoch = rd.leader.epoch
 		}
 	}
 	if x := st.Record.Extra; x.GetRepeat() != nil {
 		st.Fired, st.DeadRuns = x.Repeat.Fired, x.Repeat.DeadRuns
-		f.showExceptedRuns(st.Record)
+		rd.showExceptedRuns(st.Record)
 	}
 	shown := st.Record
-	shown.NextDue = f.dueOf(slot, r)
+	shown.NextDue = rd.dueOf(slot, r)
 	if shown.NextDue != r.nextDue && !shown.Extra.Frozen {
 		shown.Due = shown.NextDue
 		if shown.Extra.Local != nil {
@@ -109,15 +112,15 @@ func (f *FSM) pending(slot uint32, r *record) Status {
 	return st
 }
 
-// stateOf is how far a record in the table has come. Called with mu held.
-func (f *FSM) stateOf(slot uint32, r *record) State {
-	p := &f.s.table.profiles[r.profile]
+// stateOf is how far a record in the table has come.
+func (rd *reader) stateOf(slot uint32, r *record) State {
+	p := &rd.s.table.profiles[r.profile]
 	switch {
 	case p.isDead():
 		return Dead
 	case p.parked:
 		return Paused
-	case f.lead.flags.at(slot)&slotInFlight != 0:
+	case rd.leader.flags.at(slot)&slotInFlight != 0:
 		return Firing
 	}
 	return Pending

@@ -96,7 +96,7 @@ func (s *timeScan) step(records int) {
 }
 
 // consider counts a record that fits, and keeps it if it may belong to the page. Called with mu held.
-func (s *timeScan) consider(in *FSM, slot uint32, r *record) {
+func (s *timeScan) consider(in *reader, slot uint32, r *record) {
 	t := &in.s.table
 	s.page.Count++
 	if !s.wantsTimers() {
@@ -124,7 +124,7 @@ func (s *timeScan) wantsTimers() bool { return s.query.ByTime != nil || s.query.
 
 // positionOf is Status.Position for a record; but the first timer of a count goes by its due time even if it is frozen.
 // The name may lie in the table. Called with mu held.
-func (s *timeScan) positionOf(in *FSM, slot uint32, r *record) (ms int64, name string) {
+func (s *timeScan) positionOf(in *reader, slot uint32, r *record) (ms int64, name string) {
 	t := &in.s.table
 	switch {
 	case s.query.Dead:
@@ -185,7 +185,7 @@ func (s *timeScan) statusOf(t *visited) Status {
 		return s.show(t)
 	}
 	c := s.f.s.table.body(&t.record)
-	status := s.f.finishedStatus(space(s.query.Namespace), t.id, finishedFrom(c.more().Receipt))
+	status := s.f.reader.finishedStatus(space(s.query.Namespace), t.id, finishedFrom(c.more().Receipt))
 	status.Epochs, status.Returned = nil, nil
 	return status
 }

@@ -11,7 +11,7 @@ import (
 func (f *FSM) checkReadIndexes() error {
 	s := f.s
 	for slot := range s.table.allSlots() {
-		if r := s.table.at(slot); s.ownsAll() && s.table.profiles[r.profile].isTimer() && !f.owns(&r) {
+		if r := s.table.at(slot); s.ownsAll() && s.table.profiles[r.profile].isTimer() && !f.s.owns(&r) {
 			return fmt.Errorf("slot %d has a timer of another shard, and none is expected", slot)
 		}
 	}

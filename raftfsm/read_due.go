@@ -17,31 +17,30 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // knownDueLevel is the feature level of Command.known_due.
 const knownDueLevel = 4
 
-// dueOf is when the next delivery of a timer may start. A paused timer counts as if it were resumed now. Called with mu
-// held.
-func (f *FSM) dueOf(slot uint32, r *record) int64 {
-	p := &f.s.table.profiles[r.profile]
+// dueOf is when the next delivery of a timer may start. A paused timer counts as if it were resumed now.
+func (rd *reader) dueOf(slot uint32, r *record) int64 {
+	p := &rd.s.table.profiles[r.profile]
 	if !p.extra || p.isDead() || p.isReceipt() {
 		return r.nextDue
 	}
 	if p.parked {
-		c := f.s.table.body(r)
+		c := rd.s.table.body(r)
 		if x := c.more(); x.Frozen {
-			return f.readerNow(p.namespace) + x.LeftMs
+			return rd.leader.readerNow(p.namespace) + x.LeftMs
 		}
 	}
-	return f.trueDue(slot, r, f.s.table.header(r))
+	return rd.leader.trueDue(slot, r, rd.s.table.header(r))
 }
 
-// readerNow is the present time of a namespace for a reader. Apply never asks for it. Called with mu held.
-func (f *FSM) readerNow(namespace string) int64 {
+// readerNow is the present time of a namespace for a reader. Apply never asks for it.
+func (l *leader) readerNow(namespace string) int64 {
 	switch {
-	case f.o.TestClock != nil:
-		return f.o.TestClock(namespace)
-	case f.o.Now != nil:
-		return f.o.Now()
+	case l.o.TestClock != nil:
+		return l.o.TestClock(namespace)
+	case l.o.Now != nil:
+		return l.o.Now()
 	}
-	return f.s.clock
+	return l.s.clock
 }
 
 // sharedDue is dueOf for a record of a shared view, which is read without the lock. It takes the lock only for a timer
@@ -58,7 +57,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 	if !t.pending || f.s.table.profiles[t.record.profile].parked {
 		return r.nextDue
 	}
-	return f.dueOf(t.slot, &t.record)
+	return f.reader.dueOf(t.slot, &t.record)
 }
 
 // unchangedDue is the true due time of a snapshot's record. It is known only while the timer is still at that revision;
@@ -74,7 +73,7 @@ func (f *FSM) unchangedDue(v *view, r *record) int64 {
 	if !t.pending || t.record.revision != r.revision {
 		return r.nextDue
 	}
-	return f.trueDue(t.slot, &t.record, g)
+	return f.leader.trueDue(t.slot, &t.record, g)
 }
 
 // EarliestDue is the first instant at which a timer of a backup may have been delivered by the cluster that it comes
@@ -99,32 +98,32 @@ func endRevision(x *logv1.Extra) {
 }
 
 // prepareKnownDue writes the true due time into a command that keeps or answers its timer's due time: a pause, a change
-// that a job may have to undo, and a schedule that leaves an existing timer alone. Called with mu held.
-func (f *FSM) prepareKnownDue(epoch uint64, m *Command) {
+// that a job may have to undo, and a schedule that leaves an existing timer alone.
+func (l *leader) prepareKnownDue(epoch uint64, m *Command) {
 	m.KnownDue = nil
 	keeps := m.GetSchedule().GetIfExists() == ifExistsKeep
 	if !keeps && m.Job == "" && m.GetPause() == nil && m.GetUndo() == nil {
 		return
 	}
-	if f.s.level < knownDueLevel || epoch != f.s.epoch {
+	if l.s.level < knownDueLevel || epoch != l.s.epoch {
 		return
 	}
 	var c command
 	c.of(m)
-	t := f.s.find(c.namespace, c.id)
+	t := l.s.find(c.namespace, c.id)
 	if !t.pending {
 		return
 	}
-	due := f.trueDue(t.slot, &t.record, f.s.table.header(&t.record))
+	due := l.trueDue(t.slot, &t.record, l.s.table.header(&t.record))
 	if due == t.record.nextDue {
 		return
 	}
 	m.KnownDue = &logv1.KnownDue{Revision: t.record.revision, DueMs: due}
 	if !keeps {
 		// A touch that was only remembered from here on would be lost, and the timer would fire early.
-		flags := f.lead.touches[t.slot]
+		flags := l.touches[t.slot]
 		flags.closed = t.record.revision
-		f.lead.rememberTouch(t.slot, flags)
+		l.rememberTouch(t.slot, flags)
 	}
 }
 

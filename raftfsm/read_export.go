@@ -82,7 +82,7 @@ func (e *Export) releaseTable() {
 	e.table = nil
 	e.f.locked(func() {
 		e.onDisk.s.table.release()
-		e.f.reader = nil // it may refer to the view
+		e.f.viewReader = nil // it may refer to the view
 	})
 }
 

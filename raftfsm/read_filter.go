@@ -9,29 +9,28 @@ import (
 )
 
 // choice is filter for a query, which may be for dead letters or finished timers, and may search for a text.
-func (f *FSM) choice(q ListQuery) func(slot uint32, r *record) bool {
+func (rd *reader) choice(q ListQuery) func(slot uint32, r *record) bool {
 	switch {
 	case q.Finished:
-		return f.finishedFilter(q.Filter)
+		return rd.finishedFilter(q.Filter)
 	case q.Dead && q.Filter.GetOfLetters():
-		return f.letterFilter(q.Filter, q.Prefix)
+		return rd.letterFilter(q.Filter, q.Prefix)
 	case q.Dead:
-		return f.filter(&logv1.Filter{Queue: q.Filter.GetQueue()})
+		return rd.filter(&logv1.Filter{Queue: q.Filter.GetQueue()})
 	}
-	fits, search := f.filter(q.Filter), newSearch(q.Filter)
+	fits, search := rd.filter(q.Filter), newSearch(q.Filter)
 	if search == "" {
 		return fits
 	}
-	return func(slot uint32, r *record) bool { return search.finds(borrow(f.s.table.id(r))) && fits(slot, r) }
+	return func(slot uint32, r *record) bool { return search.finds(borrow(rd.s.table.id(r))) && fits(slot, r) }
 }
 
-// filter tells which records are chosen. What a profile or a record tells is looked at before the blob. Called with mu
-// held; so is what it returns.
-func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
+// filter tells which records are chosen. What a profile or a record tells is looked at before the blob.
+func (rd *reader) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	if q == nil {
 		return func(uint32, *record) bool { return true }
 	}
-	t := &f.s.table
+	t := &rd.s.table
 	states := uint32(0)
 	for _, s := range q.States {
 		states |= 1 << min(s, 31)
@@ -42,8 +41,8 @@ func (f *FSM) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	return func(slot uint32, r *record) bool {
 		switch {
 		case q.Queue != "" && t.profiles[r.profile].queue != q.Queue,
-			states != 0 && states>>f.stateOf(slot, r)&1 == 0,
-			(q.HasFrom || q.HasBefore) && !inDueRange(q, f.dueOf(slot, r)),
+			states != 0 && states>>rd.stateOf(slot, r)&1 == 0,
+			(q.HasFrom || q.HasBefore) && !inDueRange(q, rd.dueOf(slot, r)),
 			(q.Failing || q.Missed || q.Recurring) && !t.hasHealth(q, r):
 			return false
 		case len(want) == 0:

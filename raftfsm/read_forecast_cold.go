@@ -34,7 +34,7 @@ func (m *minuteCounters) of(key queueKey) dueCounts {
 func (f *FSM) needMinutes(q *ForecastQuery, pace *pacer) {
 	f.mu.Lock()
 	c, end := &f.s.cold, q.end()
-	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.readerNow(DefaultNamespace)+maxMinutesAhead
+	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.leader.readerNow(DefaultNamespace)+maxMinutesAhead
 	exist := c.counters.minutes != nil && c.counters.minutes.before >= end
 	if f.poison != nil || !useful || exist || c.timers == 0 || c.next.wake >= end {
 		f.mu.Unlock()

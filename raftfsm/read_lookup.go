@@ -74,7 +74,7 @@ func (s *survey) planLookup() (l lookup) {
 	f, filter := s.f, s.query.Filter
 	profiles, ok := f.s.table.profilesOf(s.namespace, filter.GetQueue())
 	looksAtFlights := wantsState(filter, Pending) != wantsState(filter, Firing)
-	if !ok || !f.s.ownsAll() || looksAtFlights && f.lead.flags.used > MaxScan {
+	if !ok || !f.s.ownsAll() || looksAtFlights && f.leader.flags.used > MaxScan {
 		return lookup{way: lookAtAll}
 	}
 	l.profiles = slices.DeleteFunc(profiles, func(n uint32) bool {
@@ -220,11 +220,11 @@ func (s *survey) correctForFlights(l *lookup) {
 	if wantsFiring == wantsState(s.query.Filter, Pending) {
 		return
 	}
-	fits := f.choice(s.query)
-	f.lead.flags.each(func(slot uint32, _ slotFlags) {
+	fits := f.reader.choice(s.query)
+	f.leader.flags.each(func(slot uint32, _ slotFlags) {
 		r := table.at(slot)
 		switch {
-		case f.stateOf(slot, &r) != Firing || table.namespace(&r) != s.namespace:
+		case f.reader.stateOf(slot, &r) != Firing || table.namespace(&r) != s.namespace:
 		case wantsFiring:
 			l.uncounted = append(l.uncounted, slot)
 		case l.way != lookAtLabelled && s.canCount(table.dueKeyOf(&r).group) && fits(noSlot, &r): // as if it were pending
@@ -271,7 +271,7 @@ func (s *survey) considerFirst(g dueGroup, looks *int) (rest dueKey, more bool) 
 	if after := s.query.ByTime.GetAfter(); after != nil && after.Ms >= from {
 		first.due, first.id = after.Ms, after.Name
 	}
-	fits := f.choice(s.query)
+	fits := f.reader.choice(s.query)
 	for e := range x.between(first, before) {
 		if s.until != nil && x.compare(e, &dueKey{dueEntry: g.at(s.until.Ms).dueEntry, id: s.until.Name}) > 0 {
 			break
@@ -281,7 +281,7 @@ func (s *survey) considerFirst(g dueGroup, looks *int) (rest dueKey, more bool) 
 		}
 		*looks--
 		if r := f.s.table.at(e.slot); fits(e.slot, &r) {
-			s.consider(f, e.slot, &r)
+			s.consider(&f.reader, e.slot, &r)
 		}
 		if len(s.candidates) > s.query.Limit && s.until == nil || len(s.candidates) > 2*s.query.Limit {
 			s.trim()

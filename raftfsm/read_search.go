@@ -36,15 +36,14 @@ func (s search) finds(text string) bool {
 	return s == "" || strings.Contains(strings.ToLower(text), string(s))
 }
 
-// letterFilter is filter for dead letters, whose timers' IDs must have a prefix. Called with mu held; so is what it
-// returns.
-func (f *FSM) letterFilter(q *logv1.Filter, prefix string) func(slot uint32, r *record) bool {
-	fits, search := f.filter(q), newSearch(q)
+// letterFilter is filter for dead letters, whose timers' IDs must have a prefix.
+func (rd *reader) letterFilter(q *logv1.Filter, prefix string) func(slot uint32, r *record) bool {
+	fits, search := rd.filter(q), newSearch(q)
 	return func(slot uint32, r *record) bool {
 		if !fits(slot, r) {
 			return false
 		}
-		c := f.s.table.body(r)
+		c := rd.s.table.body(r)
 		id, _ := c.death()
 		return strings.HasPrefix(id, prefix) &&
 			(search.finds(id) || search.finds(c.lastError)) &&
@@ -52,15 +51,15 @@ func (f *FSM) letterFilter(q *logv1.Filter, prefix string) func(slot uint32, r *
 	}
 }
 
-// finishedFilter is filter for receipts. Called with mu held; so is what it returns.
-func (f *FSM) finishedFilter(q *logv1.Filter) func(slot uint32, r *record) bool {
+// finishedFilter is filter for receipts.
+func (rd *reader) finishedFilter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	if q == nil {
 		q = &logv1.Filter{}
 	}
 	search := newSearch(q)
 	return func(_ uint32, r *record) bool {
-		c := f.s.table.body(r)
-		if r.nextDue <= f.s.clock || !inDueRange(q, c.created) || !search.finds(c.id) {
+		c := rd.s.table.body(r)
+		if r.nextDue <= rd.s.clock || !inDueRange(q, c.created) || !search.finds(c.id) {
 			return false
 		}
 		state, queue := c.outcome()

@@ -4,7 +4,7 @@ package raftfsm
 // strays, so a read relies on them only once it knows that all strays are gone.
 
 // ownsAll says that neither tier has strays.
-func (s *state) ownsAll() bool { return s.owns.Modulus == s.cleanModulus }
+func (s *state) ownsAll() bool { return s.ownership.Modulus == s.cleanModulus }
 
 // lookForStrays finds out whether the strays are gone, unless that is known. It stops at the first one.
 func (f *FSM) lookForStrays(pace *pacer) {
@@ -36,7 +36,7 @@ func (f *FSM) lookForStrays(pace *pacer) {
 		clean = clean && err == nil // an error has stopped the replica
 	}
 	f.locked(func() {
-		if clean && s.owns.Modulus == part.Modulus {
+		if clean && s.ownership.Modulus == part.Modulus {
 			s.cleanModulus, s.cold.strays = part.Modulus, false
 		}
 	})

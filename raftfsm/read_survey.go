@@ -94,7 +94,7 @@ func (s *survey) begin() {
 func (s *survey) end() {
 	s.onDisk.close()
 	s.onDisk.s.table.release()
-	s.f.reader = nil // it may refer to the view of the table
+	s.f.viewReader = nil // it may refer to the view of the table
 }
 
 // hasDueRange says that the query may leave cold timers out for their due time.
@@ -151,14 +151,14 @@ func (s *survey) considerSlots(slots []uint32) {
 	f := s.f
 	f.locked(func() {
 		past := f.readerOf(&s.table)
-		fitsNow, fitted := f.choice(s.query), past.choice(s.query)
+		fitsNow, fitted := f.reader.choice(s.query), past.choice(s.query)
 		for _, slot := range slots {
 			in, slot, r := f.newestReader(past, s.onDisk.s, slot)
 			fits := fitted
-			if in == f {
+			if in == &f.reader {
 				fits = fitsNow
 			}
-			if fits(slot, &r) && in.owns(&r) {
+			if fits(slot, &r) && in.s.owns(&r) {
 				s.consider(in, slot, &r)
 			}
 		}
@@ -238,7 +238,7 @@ func (s *survey) considerCold(batch *view, records []record) {
 		in := s.f.readerOf(batch)
 		fits := in.choice(s.query)
 		for i := range records {
-			if r := &records[i]; fits(noSlot, r) && in.owns(r) {
+			if r := &records[i]; fits(noSlot, r) && in.s.owns(r) {
 				s.consider(in, noSlot, r)
 			}
 		}

@@ -113,7 +113,7 @@ func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
 	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.live), uint64(s.requests.live)
 	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.last, s.requests.last, s.level
 	if s.level > 0 {
-		h.Revision, h.Ownership = s.revision, s.owns.message()
+		h.Revision, h.Ownership = s.revision, s.ownership.message()
 	}
 	for _, r := range s.epochs {
 		h.Epochs = append(h.Epochs, &logv1.EpochStart{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})

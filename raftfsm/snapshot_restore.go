@@ -20,7 +20,7 @@ import (
 //
 // If the snapshot has cold timers, the reader must have a method AttachedDir that returns the directory given to Attach.
 func (f *FSM) Restore(r io.Reader) error {
-	s, err := readSnapshot(r, f.o)
+	s, err := readSnapshot(r, &f.o, f.newState())
 	if err == nil {
 		err = s.openCheckpoint(r, f.o.Cold.Stores)
 	}
@@ -33,7 +33,7 @@ func (f *FSM) Restore(r io.Reader) error {
 		s.cold.closeStore()
 		return fmt.Errorf("restore: %w", cmp.Or(f.poison, errClosed))
 	}
-	f.setState(s)
+	f.machine.setState(s)
 	f.ops = append(f.ops[:0], Op{Kind: Reset})
 	for slot := range s.table.length {
 		if r := s.table.at(slot); !s.table.profiles[r.profile].parked {
@@ -56,7 +56,7 @@ type restoring struct {
 	checksum uint32
 	chunk    []byte // buffer
 	rest     []byte // what is left of the chunk
-	o        Options
+	o        *Options
 	s        *state
 	header   *logv1.SnapshotHeader
 	// last is the record before.
@@ -65,8 +65,9 @@ type restoring struct {
 	records, finished, requests uint64
 }
 
-func readSnapshot(r io.Reader, o Options) (*state, error) {
-	d := &restoring{in: bufio.NewReaderSize(r, 64<<10), o: o, s: newState(o)}
+// readSnapshot fills an empty state.
+func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
+	d := &restoring{in: bufio.NewReaderSize(r, 64<<10), o: o, s: empty}
 	if err := d.magic(); err != nil {
 		return nil, err
 	}
@@ -201,11 +202,11 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 		return fmt.Errorf("the header counts more than its sequences: %w", ErrCorrupt)
 	}
 	s.index, s.epoch, s.clock, s.epochClock, s.accepted = h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted
-	s.told, s.reached, s.level, s.revision = h.ClockMs, h.EpochClockMs, h.Level, h.Revision
+	s.level, s.revision = h.Level, h.Revision
 	if s.level == 0 {
 		s.revision = s.index
 	}
-	s.begun, s.owns = s.revision, ownershipOf(h.Ownership)
+	s.ownership = ownershipOf(h.Ownership)
 	for i, r := range h.Epochs {
 		if i > 0 && r.Epoch <= h.Epochs[i-1].Epoch || r.Epoch > h.Epoch || i >= maxEpochs {
 			return fmt.Errorf("the epochs are not in order: %w", ErrCorrupt)

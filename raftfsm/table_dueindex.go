@@ -277,7 +277,7 @@ func (f *FSM) dueIndexStep() bool {
 		s.due = &dueIndex{table: &s.table}
 	}
 	x := s.due
-	x.keepUntil = max(s.clock, f.readerNow(DefaultNamespace)) + dueIndexKeptMillis
+	x.keepUntil = max(s.clock, f.leader.readerNow(DefaultNamespace)) + dueIndexKeptMillis
 	for n := 0; n < scanStep && x.covered < s.table.length; n++ {
 		if r := s.table.at(x.covered); r.where != 0 && s.table.profiles[r.profile].isTimer() {
 			x.add(s.table.dueKeyOf(&r))

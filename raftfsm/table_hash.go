@@ -106,7 +106,7 @@ func (s *state) digest() uint64 {
 	if s.level > 0 {
 		b = appendNumbers(b, uint64(s.level), s.revision)
 	}
-	if m := s.owns.message(); m != nil {
+	if m := s.ownership.message(); m != nil {
 		owns, _ := m.MarshalVT() // numbers cannot fail
 		b = append(b, owns...)
 	}

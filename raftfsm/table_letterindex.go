@@ -92,15 +92,15 @@ func (s *state) newestLetter(namespace, id string) *Record {
 }
 
 // deadStatus is what Get answers for a timer of which only a dead letter is left. It has the same form as the answer
-// within the retention. Called with mu held.
-func (f *FSM) deadStatus(namespace, id string) (Status, bool) {
-	r := f.s.newestLetter(namespace, id)
+// within the retention.
+func (rd *reader) deadStatus(namespace, id string) (Status, bool) {
+	r := rd.s.newestLetter(namespace, id)
 	if r == nil {
 		return Status{}, false
 	}
 	r.Namespace, r.ID = strings.Clone(namespace), strings.Clone(id)
 	r.Payload, r.ContentType, r.Headers, r.Labels = nil, "", nil, nil
-	status := Status{Record: r, State: Dead, FinishedAt: r.Extra.Dead.AtMs, Epochs: f.s.epochs}
+	status := Status{Record: r, State: Dead, FinishedAt: r.Extra.Dead.AtMs, Epochs: rd.s.epochs}
 	if failures := r.Extra.Failures; len(failures) > 0 {
 		last := failures[len(failures)-1]
 		status.DispatchedAt, status.DispatchEpoch = last.HandedMs, last.Epoch

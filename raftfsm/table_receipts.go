@@ -202,17 +202,17 @@ func (s *state) receipt(namespace, id string) *finishedItem {
 	return finishedFrom(c.more().Receipt)
 }
 
-// purge is a Purge of dead letters or of receipts. Called with mu held.
-func (f *FSM) purge(c *command, m *logv1.Purge) Result {
+// purge is a Purge of dead letters or of receipts.
+func (sm *machine) purge(c *command, m *logv1.Purge) Result {
 	if !m.Receipts {
-		return f.eachLetter(c, m, f.purgeOne)
+		return sm.eachLetter(c, m, sm.purgeOne)
 	}
 	dropped := 0
-	for _, namespace := range slices.Sorted(maps.Keys(f.s.receipts.of)) {
+	for _, namespace := range slices.Sorted(maps.Keys(sm.s.receipts.of)) {
 		if tenantOf(namespace) == c.namespace {
-			n, _ := f.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
+			n, _ := sm.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
 			dropped += n
 		}
 	}
-	return Result{Revision: f.s.revision, Count: int64(dropped)}
+	return Result{Revision: sm.s.revision, Count: int64(dropped)}
 }

@@ -24,45 +24,45 @@ type Returned struct {
 // maxReturned bounds what is remembered: then it begins anew.
 const maxReturned = 4096
 
-// rememberReturned remembers a delivery that has come back. Called with mu held.
-func (f *FSM) rememberReturned(t *target, e *edit, m *logv1.Retry) {
-	if f.returned == nil || len(f.returned) >= maxReturned {
-		f.returned = map[timerKey]Returned{}
+// deliveryReturned remembers a delivery that has come back.
+func (l *leader) deliveryReturned(key timerKey, created, due int64, m *logv1.Retry) {
+	if l.returned == nil || len(l.returned) >= maxReturned {
+		l.returned = map[timerKey]Returned{}
 	}
 	r := Returned{
-		At:           f.s.clock,
+		At:           l.s.clock,
 		DispatchedAt: m.HandedMs,
 		Epoch:        m.TokenEpoch,
 		Attempt:      m.Attempt,
 		Count:        1,
 		Why:          strings.Clone(m.Error),
-		created:      e.body.created,
+		created:      created,
 	}
-	if before := f.returned[timerKey{t.namespace, t.id}]; before.created == r.created {
+	if before := l.returned[key]; before.created == r.created {
 		r.Count += before.Count
 		r.unansweredDue = before.unansweredDue
 	}
 	if m.Lapsed {
-		r.unansweredDue = e.body.due
+		r.unansweredDue = due
 	}
-	f.returned[t.key()] = r
+	l.returned[key.clone()] = r
 }
 
-// returnedOf is what is remembered of a timer; nil if that is nothing. Called with mu held.
-func (f *FSM) returnedOf(namespace, id string, created int64) *Returned {
-	if r, ok := f.returned[timerKey{namespace, id}]; ok && r.created == created {
+// returnedOf is what is remembered of a timer; nil if that is nothing.
+func (l *leader) returnedOf(namespace, id string, created int64) *Returned {
+	if r, ok := l.returned[timerKey{namespace, id}]; ok && r.created == created {
 		return &r
 	}
 	return nil
 }
 
 // wasReturnedUnanswered says that the timer's present run was released because its consumer was lost. That consumer may
-// have done the work, or still be at it. Called with mu held.
-func (f *FSM) wasReturnedUnanswered(t *target) bool {
-	r := f.returned[t.key()]
+// have done the work, or still be at it.
+func (l *leader) wasReturnedUnanswered(t *target) bool {
+	r := l.returned[t.key()]
 	if r.unansweredDue == 0 {
 		return false
 	}
-	stored := f.s.table.body(&t.record)
+	stored := l.s.table.body(&t.record)
 	return r.created == stored.created && r.unansweredDue == stored.due
 }

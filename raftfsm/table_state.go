@@ -5,26 +5,24 @@ import (
 	"math/bits"
 	"slices"
 	"strings"
+
+	"github.com/carillon-timers/carillon/wheel"
 )
 
 // state is what is replicated, with its indexes. Guarded by FSM.mu; one that is being restored belongs to Restore
 // alone.
 type state struct {
+	stateConfig
+
 	// index is that of the last entry; the epoch, its clock and the clock of the last entry are as in Stats.
 	index, epoch      uint64
 	clock, epochClock int64
 	// level is the feature level. It never falls.
-	level uint32
-	owns  Ownership
+	level     uint32
+	ownership Ownership
 	// revision is the last that was given. It grows with each change of a timer and is never below the index of the
 	// change's entry; at level 0 it is that index, which the changes of an entry share.
 	revision uint64
-	// begun is the last revision before the entry that opened the epoch, as far as this process knows: a record of a
-	// later one cannot have been dispatched under an older epoch. Not replicated.
-	begun uint64
-	// told is the clock of the last entry as it was written, reached how far that of the epoch before had come. Not
-	// replicated.
-	told, reached int64
 	// testClock is that of the command that is being applied; 0 if it has none.
 	testClock int64
 	// accepted is the last place in the order of acceptance.
@@ -52,12 +50,10 @@ type state struct {
 	// cleanModulus is the last modulus of owns for which no timer of another shard was found. Not replicated.
 	cleanModulus uint32
 
-	retention int64
-	table     table
-	// cold is about the timers that are not in the table; faultIn brings one of them there. payloads, sum and usages
-	// count them too, all other counts and indexes do not.
-	cold    coldTier
-	faultIn func(namespace, id string) bool
+	table table
+	// cold is about the timers that are not in the table. payloads, sum and usages count them too, all other
+	// counts and indexes do not.
+	cold coldTier
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
 	finished, requests window
 
@@ -72,28 +68,65 @@ type state struct {
 	scratch, attributes []byte
 }
 
-func newState(o Options) *state {
+// stateConfig is what a state knows of Options. It has no clock and no rules.
+type stateConfig struct {
+	shard                    uint32
+	retention                int64
+	maxFinished, maxRequests int
+	// horizon is that of ColdOptions; 0 if nothing is ever spilled.
+	horizon int64
+	lender  lender
+}
+
+func newState(config stateConfig) *state {
 	s := &state{
-		retention: o.Retention,
-		cold:      newColdTier(o),
-		finished:  newWindow(o.MaxFinished),
-		requests:  newWindow(o.MaxRequests),
-		seed:      maphash.MakeSeed(),
-		unhealthy: map[queueKey]QueueHealth{},
-		deadlines: map[string]*deadlineHeap{},
+		stateConfig: config,
+		cold:        newColdTier(),
+		finished:    newWindow(config.maxFinished),
+		requests:    newWindow(config.maxRequests),
+		seed:        maphash.MakeSeed(),
+		unhealthy:   map[queueKey]QueueHealth{},
+		deadlines:   map[string]*deadlineHeap{},
 	}
 	s.order = newOrder(&s.table)
 	return s
 }
 
-// enter begins an entry; opens says that it opens an epoch.
-func (s *state) enter(opens bool) {
-	s.revision = max(s.revision, s.index-1)
-	if opens {
-		s.begun = s.revision
+// liveState is the state that is in force, which a restore replaces, and the ops that keep the wheel in step with it.
+// Machine, leader, reader and FSM share one. Guarded by FSM.mu.
+type liveState struct {
+	s *state
+	// ops collects what one call pushes.
+	ops []Op
+	// onTestClock says that namespaces have clocks of their own, so the wheel cannot know when a timer is due.
+	onTestClock bool
+	// touched keeps what is read ahead from being optimized away.
+	touched uint64
+}
+
+// arm pushes what follows from a record that has come into a slot. One that is parked is not in the wheel; one that
+// expires is looked at when it does.
+func (live *liveState) arm(slot uint32, r *record) {
+	op := Op{Kind: Arm, Slot: slot, When: wheel.Tick(r.nextDue)}
+	switch p := &live.s.table.profiles[r.profile]; {
+	case p.parked || live.s.ownership.Closed:
+		op = Op{Kind: Disarm, Slot: slot}
+	case live.onTestClock:
+		op.When = 0 // Describe says when
+	case p.extra:
+		op.When = wheel.Tick(live.s.table.positionOf(r).wake)
 	}
-	if s.level == 0 {
-		s.revision = s.index
+	live.ops = append(live.ops, op)
+}
+
+// disarm pushes that a slot is free.
+func (live *liveState) disarm(slot uint32) { live.ops = append(live.ops, Op{Kind: Disarm, Slot: slot}) }
+
+// armUnchanged arms the slot of a timer whose delivery lock has ended, if the timer has stayed as it was.
+func (live *liveState) armUnchanged(t *target) {
+	if live.s.unchanged(t) {
+		r := live.s.table.at(t.slot) // as it is now: what was changed may lie where it lay before
+		live.arm(t.slot, &r)
 	}
 }
 
@@ -147,7 +180,7 @@ func (s *state) look(t *target) {
 	if t.pending || s.cold.store == nil {
 		return
 	}
-	if s.faultIn(t.namespace, t.id) { // passing t to a function value would move every target to the heap
+	if s.lender.faultIn(t.namespace, t.id) { // passing t to an interface would move every target to the heap
 		s.lookInTable(t)
 	}
 }

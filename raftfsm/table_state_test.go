@@ -4,7 +4,7 @@ import "testing"
 
 // Each command looks for its timer. An allocation there once cost whole lives several percent of their throughput.
 func TestLookingForATimerAllocatesNothing(t *testing.T) {
-	s := newState(Options{})
+	s := newState(stateConfig{})
 	allocations := testing.AllocsPerRun(100, func() {
 		if s.find(DefaultNamespace, "absent").pending {
 			t.Error("an empty table has a timer")

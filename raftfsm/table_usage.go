@@ -124,12 +124,9 @@ func (u *usages) entry(namespace string) *namespaceUsage {
 	return u.all[namespace]
 }
 
-// Usage is what a namespace has in timers and dead letters, with the bytes that are kept to undo a cancel; of each
-// namespace if none is named. A name may come several times.
-func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	answer := &logv1.ShardUsage{Shard: f.o.Shard, Index: f.s.index}
+// usage is FSM.Usage.
+func (rd *reader) usage(namespace string) *logv1.ShardUsage {
+	answer := &logv1.ShardUsage{Shard: rd.s.shard, Index: rd.s.index}
 	report := func(name string, u namespaceUsage) {
 		answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{
 			Name:           name,
@@ -138,8 +135,8 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 			AttributeBytes: u.attributeBytes,
 		})
 	}
-	all := f.s.usages.all
-	for tenant, jobs := range f.s.receipts.jobs {
+	all := rd.s.usages.all
+	for tenant, jobs := range rd.s.receipts.jobs {
 		if namespace != "" && namespace != tenant {
 			continue
 		}
@@ -176,12 +173,10 @@ func (f *FSM) UsageOf(namespace, id string) Usage {
 	return Usage{Timers: 1, Bytes: c.quotaBytes()}
 }
 
-// EachQueue tells how many timers and dead letters the queues of a namespace have. A queue may come several times.
-func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead int64)) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for n, count := range f.s.table.index.refs {
-		switch p := &f.s.table.profiles[n]; {
+// eachQueue is FSM.EachQueue.
+func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, dead int64)) {
+	for n, count := range rd.s.table.index.refs {
+		switch p := &rd.s.table.profiles[n]; {
 		case count == 0:
 		case p.namespace == namespace:
 			tell(p.queue, int64(count), 0)
@@ -189,7 +184,7 @@ func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead i
 			tell(p.queue, 0, int64(count))
 		}
 	}
-	for key, counts := range f.s.cold.queues {
+	for key, counts := range rd.s.cold.queues {
 		if key.namespace == namespace {
 			tell(key.queue, counts.timers, 0)
 		}

@@ -1,0 +1,225 @@
+package raftfsm
+
+import "slices"
+
+// Prepare makes commands ready for one log entry. Apply reads no clock and none of the leader's memory, so the leader
+// writes what it knows into the commands: a delay becomes a due time (rounded up, never early), Cancel and Pause learn
+// whether the timer may have been dispatched, Retry gets the due time of its next attempt, a timer with a window gets
+// its place in it, and a command that moves a recurring timer gets the next run. nowMs is the leader's clock, and the
+// result is the clock for the entry, both Unix milliseconds.
+//
+// rejected has one place for each command; one that is not nil is the command's result, and the command is not to be
+// proposed: a token that is known to be old (StaleToken), or a delay or a recurring timer out of range (Invalid).
+//
+// Cancel, Pause, Complete, Retry, Advance and Expire lock their timer's delivery until the command is applied or
+// released, or another epoch begins. So the caller must either propose each command that was not rejected under this
+// epoch, or give it to ReleaseLocks.
+func (f *FSM) Prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer f.giveBack(f.fetchForLeader(cmds))
+	clock, rejected = f.leader.prepare(epoch, nowMs, cmds)
+	f.push()
+	for i := 0; f.poison != nil && i < len(cmds); i++ { // a timer that was not found may exist
+		rejected[i] = &Result{Code: StaleEpoch, Detail: "the replica has stopped"}
+	}
+	return clock, rejected
+}
+
+// ReleaseLocks ends the delivery locks of prepared commands that will not be applied under their epoch, and arms their
+// slots again. Do not release a command whose outcome is unknown while this replica still leads: its timer could be
+// dispatched before a Cancel takes effect. Apply or the next epoch ends such a lock.
+func (f *FSM) ReleaseLocks(cmds []*Command) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader.release(cmds)
+	f.push()
+}
+
+// Answer answers, at an instant of the leader's clock, what needs no entry: touches within their slack, applies that
+// change nothing, and plans. It has a place for each command, nil for those that are to be proposed. The caller must
+// find afterwards that it still leads under the epoch. It is not ok if the table does not lead under it.
+func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Result, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer f.giveBack(f.fetchForLeader(cmds))
+	if !f.leader.leads() || epoch != f.s.epoch {
+		return nil, false
+	}
+	answers = f.leader.answer(now, cmds)
+	f.push()
+	return answers, f.poison == nil
+}
+
+// Yields says that commands should wait a moment: a touch locks its timer's delivery, and one after the other would
+// keep it from firing at its bound. The same goes for applies.
+func (f *FSM) Yields(now int64, cmds []*Command) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.o.TestClock == nil && slices.ContainsFunc(cmds, func(c *Command) bool { return f.leader.yields(c, now) })
+}
+
+// GrowthOf says how a command that is not prepared yet may make the state larger.
+func (f *FSM) GrowthOf(cmd *Command) Growth {
+	if cmd.GetAtomic() == nil {
+		return f.growthOfOne(cmd)
+	}
+	growth := NoGrowth
+	for _, part := range cmd.GetAtomic().Commands {
+		switch own := f.growthOfOne(part); {
+		case own == NewTimers:
+			return own
+		case own != NoGrowth && growth != LoadedTimers:
+			growth = own
+		}
+	}
+	return growth
+}
+
+func (f *FSM) growthOfOne(cmd *Command) Growth {
+	if cmd.GetCancel() != nil && cmd.Job == "" {
+		return NoGrowth // wherever its timer lies
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var c command
+	c.of(cmd)
+	wasInTable := f.s.findInTable(c.namespace, c.id).pending
+	defer f.giveBack(f.fetchTimer(c.namespace, c.id))
+	return f.leader.growthOf(cmd, &c, wasInTable)
+}
+
+// Lead allows dispatching under the epoch. The flags and locks of another epoch are forgotten, and their slots are
+// armed again. Commands that were prepared under this epoch before Lead keep their locks.
+func (f *FSM) Lead(epoch uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader.enter(epoch)
+	f.leader.led = epoch
+	f.push()
+}
+
+// TakeOver marks the deliveries that the previous leader had in flight at a leadership transfer, so that they are not
+// dispatched again and their tokens stay valid. It returns false, and marks nothing, if another epoch lies between from
+// and the present one.
+func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := len(f.s.epochs)
+	if f.leader.led == 0 || n < 2 || f.s.epochs[n-1].Epoch != f.leader.led || f.s.epochs[n-2].Epoch != from {
+		return false
+	}
+	f.leader.markInFlight(tokens)
+	return true
+}
+
+// TakeOverFromParent is TakeOver for the new shard of a split that has just opened: the tokens are those of the shard
+// that was split. It says no if this replica does not lead.
+func (f *FSM) TakeOverFromParent(tokens []Token) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.leader.led == 0 {
+		return false
+	}
+	f.leader.markInFlight(tokens)
+	return true
+}
+
+// Follow ends dispatching. Timers that were in flight count as due again and are armed. A delivery lock stays until its
+// command is applied or released, or another epoch begins.
+func (f *FSM) Follow() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader.led = 0
+	f.leader.rearm(func(n slotFlags) slotFlags { return n &^ slotInFlight })
+	f.push()
+}
+
+// Describe appends one DueInfo for each slot to out.
+func (f *FSM) Describe(slots []uint32, out []DueInfo) []DueInfo {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.leader.describe(slots, out)
+}
+
+// Dispatch decides about each ref at an instant in Unix milliseconds, appends the Decision to out, and marks the timers
+// that it delivers as in flight. The records belong to the caller. All refs are Refused unless this replica leads under
+// the epoch.
+func (f *FSM) Dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []Decision {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.poison != nil {
+		return append(out, make([]Decision, len(refs))...)
+	}
+	return f.leader.dispatch(epoch, now, refs, out)
+}
+
+// Outdated looks for timers to re-arm, from a slot on, at an instant of the leader's clock.
+func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.leader.outdated(from, now)
+}
+
+// OutdatedCold is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
+// at the table, so that it also sees a timer that is loaded meanwhile. It can miss one that is spilled meanwhile: see
+// RecurringSpilled.
+func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	st := f.readStretch([]byte(recurringPrefix+from), prefixEnd(recurringPrefix), outdatedStep)
+	defer st.close()
+	if len(st.timers) == 0 {
+		return OutdatedPage{}
+	}
+	if f.s.ownership.Closed || f.o.Repeats == nil {
+		return OutdatedPage{Postponed: true}
+	}
+	l := f.readerOf(&st.view).leader
+	for _, timer := range st.timers {
+		t := target{slot: noSlot, pending: true, record: timer.record}
+		if f.s.cold.hidden[timer.name] == 0 && l.mayBeOutdated(&t.record) {
+			l.collectOutdated(&t, now, &page)
+		}
+	}
+	page.NextCold, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
+	return page
+}
+
+// RecurringSpilled changes whenever a recurring timer leaves the table for the store.
+func (f *FSM) RecurringSpilled() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.cold.recurringSpilled
+}
+
+// ClockWentBack says, once for each step, that the clock is far behind a time by which this replica has armed timers.
+func (f *FSM) ClockWentBack(now int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.leader.latest-now <= ClockBackMillis {
+		return false
+	}
+	f.leader.latest = now
+	return true
+}
+
+// ScanTestClock has the executor look at the timers of a namespace that are due by its test clock, and adds what it
+// finds to an outlook. None is due before its queue opens, and the clock does not wait for runs that the capacity left by
+// the quotas has no place for. It takes as long as the namespace is large.
+func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, quotaLeft Usage, o *TestClockScan) {
+	f.needOrder()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader.scanTestClock(namespace, opens, quotaLeft, o)
+	f.push()
+}
+
+// MayWait says whether it makes no difference to anybody if these answers are proposed a little later: they complete
+// deliveries whose leases last for so many milliseconds at least, of timers that end with them. Whatever is asked about
+// a recurring timer meanwhile would find it in flight.
+func (f *FSM) MayWait(lease int64, answers []*Command) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.leader.mayWait(lease, answers)
+}
