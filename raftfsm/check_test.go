@@ -90,9 +90,9 @@ func (s *state) checkRecords(sum *uint64) error {
 			return fmt.Errorf("%s/%s: %w", namespace, c.id, err)
 		}
 		switch p := &s.table.profiles[r.profile]; {
-		case p.isDead():
+		case p.isDeadLetter():
 			dead++
-		case p.isReceipt():
+		case p.isSideRecord():
 		case p.parked:
 			paused++
 		}
@@ -133,15 +133,13 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		return fmt.Errorf("its profile says extra %v, parked %v, its blob %v, %v", p.extra, p.parked, want.extra, want.parked)
 	case !bytes.Equal(encodeExtra(x), c.extra):
 		return errors.New("its extra part is not in the one form")
-	case (isAside(x) || x.GetReceipt() != nil) != p.isReceipt():
-		return errors.New("it is a receipt or a job's copy, or lies among them, but not both")
+	case kindOfExtra(x) != p.kind():
+		return fmt.Errorf("it is of kind %d, and lies among those of kind %d", kindOfExtra(x), p.kind())
 	case x.GetTokenRevision() >= r.revision || p.parked && (glance.slack != 0 || glance.tokenRevision != 0):
 		return errors.New("it has a slack or a token revision that is not of this revision")
-	case (x.GetDead() != nil && x.GetBefore() == nil) != p.isDead():
-		return errors.New("it is a dead letter, or lies among them, but not both")
 	case decodeHeader(c.extra) != glance:
 		return errors.New("a glance at it tells something else")
-	case (x.GetWebhook() != "") != (p.queue[0] == 0):
+	case (x.GetWebhook() != "") != IsWebhookQueue(p.queue):
 		return fmt.Errorf("its queue is %q, its webhook %q", p.queue, x.GetWebhook())
 	case !x.GetPaused() && (x.GetFrozen() || x.GetOutRevision() != 0 || x.GetPausedMs() != 0) || !x.GetFrozen() && x.GetLeftMs() != 0:
 		return errors.New("it is not paused, or not frozen, and has what only such timers have")

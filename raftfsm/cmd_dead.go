@@ -27,7 +27,7 @@ func (sm *machine) eachLetter(c *command, m letterSelector, one func(letter *tar
 	if r := validLetters(c, m); r != nil {
 		return *r
 	}
-	namespace := deadNamespace(c.namespace)
+	namespace := deadLetterNamespace(c.namespace)
 	return sm.once(c, func() Result {
 		keys, more := m.GetKeys(), false
 		if len(keys) == 0 {
@@ -188,9 +188,6 @@ func (sm *machine) die(t *target, e *edit, n *logv1.Next, reason uint32, l life)
 	return sm.end(t, e, Dead, false, l)
 }
 
-// deadNamespace is where the dead letters of a namespace lie.
-func deadNamespace(namespace string) string { return "\x00" + namespace }
-
 // letterKey is the key of a dead letter: the order of the keys is that of the deaths.
 func letterKey(revision uint64, place uint32) string {
 	return fmt.Sprintf("%016x%08x", revision, place)
@@ -219,7 +216,7 @@ func (sm *machine) bury(t *target, e *edit, event *logv1.Event, reason uint32, c
 		}
 	}
 	p := s.table.profiles[e.record.profile]
-	p.namespace = deadNamespace(t.namespace)
+	p.namespace = deadLetterNamespace(t.namespace)
 	p.mark(x)
 	s.accepted++
 	r := record{

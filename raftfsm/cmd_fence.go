@@ -2,10 +2,10 @@ package raftfsm
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/cespare/xxhash/v2"
 )
 
 // A restore and a split both fill a shard with timers through its log, and meanwhile no timer may have two owners. So
@@ -79,23 +79,15 @@ func (p Part) Has(namespace, id string) bool {
 	return xxhash.Sum64(key)%uint64(p.Modulus) == uint64(p.Shard)
 }
 
-// TimerOf names the timer by which a record is placed: a dead letter lies where its timer did.
-func TimerOf(r *logv1.Record) (namespace, id string) {
-	if dead := r.Timer.Extra.GetDead(); dead != nil {
-		return strings.TrimPrefix(r.Timer.Namespace, deadNamespace("")), dead.Id
-	}
-	return r.Timer.Namespace, r.Timer.Id
-}
-
 func (p Part) contains(v *view, r *record) bool {
 	if p.Modulus == 0 {
 		return true
 	}
-	if namespace, dead := strings.CutPrefix(v.namespace(r), deadNamespace("")); dead {
-		c := v.body(r)
-		return p.Has(namespace, c.more().GetDead().GetId())
+	id := borrow(v.id(r))
+	if v.profiles[r.profile].isDeadLetter() {
+		id = v.timerOfLetter(r)
 	}
-	return p.Has(tenantOf(v.namespace(r)), borrow(v.id(r)))
+	return p.Has(TenantOf(v.namespace(r)), id)
 }
 
 // part is the timers that the shard owns.

@@ -1,10 +1,6 @@
 package raftfsm
 
-import (
-	"strings"
-
-	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-)
+import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
 // A leader keeps the per-key rate of a queue in memory. With a rate such as 1/10m that is not enough: each new leader
 // would let another delivery through. So the leader also writes a KeyUse into the log for each such delivery.
@@ -21,18 +17,6 @@ const WholeQueue = ""
 // keyUseLevel is the feature level of KeyUse.
 const keyUseLevel = 4
 
-// keyUseNamespace is where the uses of a queue's keys are stored. No job has a name that begins with a slash.
-func keyUseNamespace(namespace, queue string) string { return JobNamespace(namespace, "/"+queue) }
-
-// isKeyUse says that the records of a profile are last uses of keys.
-func (p *profile) isKeyUse() bool {
-	if !p.isReceipt() {
-		return false
-	}
-	_, job, _ := strings.Cut(p.namespace, "/")
-	return strings.HasPrefix(job, "/")
-}
-
 // KeyUse makes the command that records a timer's delivery for a key at an instant, for a rate with the given gap
 // between deliveries; both are milliseconds. It returns nil while the shard's feature level has no such command.
 func (f *FSM) KeyUse(r *Record, key string, at, gap int64) *Command {
@@ -41,7 +25,7 @@ func (f *FSM) KeyUse(r *Record, key string, at, gap int64) *Command {
 	}
 	queue := r.Queue
 	if key == WholeQueue {
-		queue, key = "", keyOfQueue(queue)
+		queue, key = "", PublicQueue(queue)
 	}
 	return &Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{
 		Namespace: r.Namespace,
@@ -70,11 +54,8 @@ func (f *FSM) KeyUsedAt(slot uint32) int64 {
 func (f *FSM) QueueUsedAt(namespace, queue string) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.s.keyUsedAt(namespace, "", keyOfQueue(queue))
+	return f.s.keyUsedAt(namespace, "", PublicQueue(queue))
 }
-
-// keyOfQueue is the name of a queue without the mark of a webhook, which no key may have.
-func keyOfQueue(queue string) string { return strings.TrimPrefix(queue, "\x00") }
 
 func (s *state) keyUsedAt(namespace, queue, key string) int64 {
 	use := s.find(keyUseNamespace(namespace, queue), key)

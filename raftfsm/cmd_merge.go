@@ -143,11 +143,7 @@ func (e *edit) laterID() string {
 	return cmp.Or(id, e.extra.Dead.Id) // a letter that cannot be redriven can still be purged
 }
 
-// The purges and the redrives of a namespace are remembered among the receipts. No job has such a name.
-func purgedNamespace(namespace string) string   { return JobNamespace(namespace, "purged") }
-func redrivenNamespace(namespace string) string { return JobNamespace(namespace, "redriven") }
-
-// goneLetters returns the firstCreated of the dead letters that one of those namespaces remembers under an ID.
+// goneLetters returns the firstCreated of the dead letters that purgedNamespace or redrivenNamespace remembers under an ID.
 func (s *state) goneLetters(namespace, id string) []int64 {
 	t := s.find(namespace, id)
 	if !t.pending || t.record.nextDue <= s.clock {
@@ -182,7 +178,7 @@ func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) b
 	if s.dead == 0 {
 		return false
 	}
-	namespace = deadNamespace(namespace)
+	namespace = deadLetterNamespace(namespace)
 	for slot := s.letters.head(s.hash(namespace, id)); slot != noSlot; slot = s.letters.links[slot].next {
 		r := s.table.at(slot)
 		letter := s.table.body(&r)

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -30,7 +29,7 @@ func (n noticeContent) payload() []byte {
 	o.text("text", n.sentence())
 	o.text("namespace", timer.target.namespace)
 	o.text("id", timer.target.id)
-	o.text("queue", strings.TrimPrefix(timer.profile.queue, "\x00")) // of a webhook the origin, which has no credentials
+	o.text("queue", PublicQueue(timer.profile.queue)) // of a webhook the origin, which has no credentials
 	o.instant("at", n.at)
 	o.instant("due", n.run.DueMs)
 	o.number("attempts", int64(n.run.Attempts))

@@ -66,7 +66,7 @@ func (s *state) countRunLetter(namespace string, r *record, n int) {
 // boundRunLetters drops the oldest dead letter of a recurring timer that has just got one too many.
 func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
 	s := sm.s
-	series, ok := seriesOf(deadNamespace(namespace), newest)
+	series, ok := seriesOf(deadLetterNamespace(namespace), newest)
 	if !ok || s.level < runLettersLevel || len(s.runLetters[series]) <= MaxRunLetters {
 		return
 	}

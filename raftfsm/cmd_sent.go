@@ -19,9 +19,6 @@ import (
 // answersLevel is the feature level from which that holds. Below it, a run that was sent counts as a success.
 const answersLevel = 5
 
-// sentNamespace is where the stand-ins of a namespace lie. No job has that name.
-func sentNamespace(namespace string) string { return JobNamespace(namespace, "sent") }
-
 // KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
 func (r *Record) KeepsHealth() bool {
 	x := r.Extra
@@ -64,8 +61,8 @@ func (s *state) leaveStandIn(t *target, e *edit) {
 			RunOf:        x.RunOf,
 		},
 	}
-	s.dropAside(sentNamespace(t.namespace), t.id)
-	place := s.find(sentNamespace(t.namespace), t.id)
+	s.dropAside(standInNamespace(t.namespace), t.id)
+	place := s.find(standInNamespace(t.namespace), t.id)
 	standIn.record.nextDue = s.standInEnd(standIn)
 	s.refile(&place, standIn, s.revise())
 	s.insert(&place, &standIn.record, &standIn.body)
@@ -84,7 +81,7 @@ func (s *state) standInOf(t *target) target {
 	if s.receipts.count == 0 {
 		return target{}
 	}
-	return s.find(sentNamespace(t.namespace), t.id)
+	return s.find(standInNamespace(t.namespace), t.id)
 }
 
 // awaitingAnswer finds the timer, or the stand-in, that waits for the answer to a run with a revision in its token.

@@ -15,21 +15,12 @@ import (
 // UndoMillis is how long a copy is kept.
 const UndoMillis = 2 * 3600 * 1000
 
-// JobNamespace is where the copies of a job lie, for List and Usage.
-func JobNamespace(namespace, job string) string { return receiptMark + namespace + "/" + job }
-
-// tenantOf is the namespace of a timer, of its receipt, or of its copy.
-func tenantOf(namespace string) string {
-	tenant, _, _ := strings.Cut(strings.TrimPrefix(namespace, receiptMark), "/")
-	return tenant
-}
-
 func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s, before, copies := sm.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
 	c.job, c.ofJob = "", true
 	t, id := s.find(c.namespace, c.id), c.id
 	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
-		t, before.Key = s.find(deadNamespace(c.namespace), m.Keys[0]), m.Keys[0]
+		t, before.Key = s.find(deadLetterNamespace(c.namespace), m.Keys[0]), m.Keys[0]
 	}
 	if !t.pending {
 		result.Code = NotFound
@@ -239,7 +230,7 @@ func (sm *machine) putBack(t *target, e *edit, key string) {
 		sm.change(t, &e.record, &e.body)
 		return
 	}
-	letter := s.find(deadNamespace(t.namespace), letterKey(revision, 1))
+	letter := s.find(deadLetterNamespace(t.namespace), letterKey(revision, 1))
 	s.refile(&letter, e, revision)
 	s.insert(&letter, &e.record, &e.body)
 	sm.end(t, e, Dead, false, life{})

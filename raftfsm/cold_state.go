@@ -236,7 +236,7 @@ const extraWindowField, extraFrozenField = 5, 11
 // the clock, so it has no place in the order of the store.
 func (v *view) maySpill(r *record) bool {
 	p := &v.profiles[r.profile]
-	if r.attempt > 0 || p.isDead() || p.isReceipt() {
+	if r.attempt > 0 || !p.isTimer() {
 		return false
 	}
 	if !p.extra {

@@ -54,8 +54,7 @@ func (r *recorder) checkArmed(f *FSM) error {
 	for slot := range f.s.table.length {
 		record := f.Record(slot)
 		op, ok := r.armed[slot]
-		parked := record != nil && (record.Extra.GetPaused() || record.Extra.GetDead() != nil || record.Extra.GetReceipt() != nil ||
-			isAside(record.Extra) || f.Ownership().Closed)
+		parked := record != nil && (record.Extra.GetPaused() || kindOfExtra(record.Extra) != timerRecord || f.Ownership().Closed)
 		if (record != nil && !parked) != ok {
 			return fmt.Errorf("slot %d: record %v, armed %v", slot, record, ok)
 		}

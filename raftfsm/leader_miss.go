@@ -76,7 +76,7 @@ func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
 	p := PassedDeadline{
 		ID:        timer.ID,
 		Run:       status,
-		namespace: tenantOf(timer.Namespace),
+		namespace: TenantOf(timer.Namespace),
 		sent:      timer.Extra.Sent.GetRevision() > timer.Extra.Sent.GetAnswered(),
 		deadline:  d,
 		due:       cmp.Or(timer.Extra.Health.GetAwaitedMs(), timer.Due),

@@ -111,7 +111,7 @@ func (l *leader) outdated(from uint32, now int64) (page OutdatedPage) {
 // mayBeOutdated says that a record is a timer which recurs or backs off.
 func (l *leader) mayBeOutdated(r *record) bool {
 	p := &l.s.table.profiles[r.profile]
-	if !p.extra || p.isDead() || p.isReceipt() {
+	if !p.extra || !p.isTimer() {
 		return false
 	}
 	return (r.attempt > 0 || l.s.table.header(r).Repeats) && l.s.owns(r)

@@ -73,7 +73,7 @@ func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status 
 // letterOf is the dead letter of a timer that died in the entry of the revision; nil if it is gone.
 func (s *state) letterOf(namespace, id string, revision uint64) *Record {
 	var letter *Record
-	namespace = deadNamespace(namespace)
+	namespace = deadLetterNamespace(namespace)
 	s.order.from(namespace, letterKey(revision, 0), func(slot uint32) bool {
 		r := s.table.at(slot)
 		if r.revision != revision || s.table.namespace(&r) != namespace {
@@ -116,7 +116,7 @@ func (rd *reader) pending(slot uint32, r *record) Status {
 func (rd *reader) stateOf(slot uint32, r *record) State {
 	p := &rd.s.table.profiles[r.profile]
 	switch {
-	case p.isDead():
+	case p.isDeadLetter():
 		return Dead
 	case p.parked:
 		return Paused
@@ -232,9 +232,9 @@ func (w *walk) keepIfFirst(t *visited, page *ListPage) {
 func (q ListQuery) indexRange() (namespace, prefix string) {
 	switch {
 	case q.Dead:
-		return deadNamespace(space(q.Namespace)), ""
+		return deadLetterNamespace(space(q.Namespace)), ""
 	case q.Finished:
-		return receiptMark + space(q.Namespace), q.Prefix
+		return receiptNamespace(space(q.Namespace)), q.Prefix
 	}
 	return space(q.Namespace), q.Prefix
 }
@@ -242,7 +242,7 @@ func (q ListQuery) indexRange() (namespace, prefix string) {
 // isOfTimers says that the query is not for dead letters, receipts or the copies of a job.
 func (q ListQuery) isOfTimers() bool {
 	namespace, _ := q.indexRange()
-	return (&profile{namespace: namespace}).isTimer()
+	return kindOf(namespace) == timerRecord
 }
 
 // noSlot is no number of a slot.

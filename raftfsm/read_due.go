@@ -20,7 +20,7 @@ const knownDueLevel = 4
 // dueOf is when the next delivery of a timer may start. A paused timer counts as if it were resumed now.
 func (rd *reader) dueOf(slot uint32, r *record) int64 {
 	p := &rd.s.table.profiles[r.profile]
-	if !p.extra || p.isDead() || p.isReceipt() {
+	if !p.extra || !p.isTimer() {
 		return r.nextDue
 	}
 	if p.parked {
@@ -64,7 +64,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 // otherwise the result is the stored due time, which is never too early.
 func (f *FSM) unchangedDue(v *view, r *record) int64 {
 	g := v.header(r)
-	if g.leeway() == 0 || v.profiles[r.profile].isReceipt() {
+	if g.leeway() == 0 || v.profiles[r.profile].isSideRecord() {
 		return r.nextDue
 	}
 	f.mu.Lock()

@@ -98,7 +98,7 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 			for ; len(hot) > 0 && !e.stopped && hot[0].order().before(end); hot = hot[1:] {
 				r := record{where: hot[0].where}
 				r.read(s.view.inner(r.where))
-				if !s.view.profiles[r.profile].isReceipt() {
+				if !s.view.profiles[r.profile].isSideRecord() {
 					put(e, &e.Records, withDue(new(recordMessage).of(&s.view, &r), s.f.unchangedDue(&s.view, &r)))
 				}
 			}
@@ -268,7 +268,7 @@ func (v *view) isAt(slot uint32, earlier *view, was *record) bool {
 
 // needs says that the shard which takes a part over needs a record: one of the part, or the last use of any key.
 func (p Part) needs(v *view, r *record) bool {
-	return v.profiles[r.profile].isKeyUse() || p.contains(v, r)
+	return v.profiles[r.profile].kind() == keyUseRecord || p.contains(v, r)
 }
 
 // Leftovers gives what deletes a part from the shard that has given it up. No Changes may begin from the snapshot
@@ -277,7 +277,7 @@ func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 	s.f.locked(s.stopNoting)
 	return s.export(func(e *exporter) error {
 		s.view.each(func(r *record) {
-			if p.contains(&s.view, r) && !s.view.profiles[r.profile].isKeyUse() {
+			if p.contains(&s.view, r) && s.view.profiles[r.profile].kind() != keyUseRecord {
 				e.recordGone(&s.view, r)
 			}
 		})

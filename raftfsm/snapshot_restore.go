@@ -9,7 +9,6 @@ import (
 	"io"
 	"math"
 	"slices"
-	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -287,32 +286,23 @@ func (d *restoring) record(m *logv1.Record) error {
 
 // validStored checks what the indexes assume of a record.
 func validStored(c *logv1.Schedule) *Result {
-	namespace := c.Namespace
-	if isAside(c.Extra) && strings.HasPrefix(namespace, receiptMark) {
-		namespace = tenantOf(namespace)
-	} else if c.Extra.GetDead() != nil {
-		var ok bool
-		namespace, ok = strings.CutPrefix(namespace, deadNamespace(""))
-		if !ok {
-			return invalid("namespace", "not one of dead letters")
-		}
-	}
-	if end := c.Extra.GetReceipt(); end != nil {
-		namespace = end.Namespace
-		if c.Namespace != receiptMark+namespace || checkFinished(end, end.Revision) != nil {
-			return invalid("namespace", "not that of a receipt")
-		}
-	}
-	if namespace == "" {
+	tenant := TenantOf(c.Namespace)
+	switch kind := kindOf(c.Namespace); {
+	case tenant == "":
 		return invalid("namespace", "empty")
+	case kind != kindOfExtra(c.Extra), kind == deadLetterRecord && c.Namespace != deadLetterNamespace(tenant):
+		return invalid("namespace", "%q is not for this kind of record", c.Namespace)
 	}
-	if r := validKey(namespace, c.Id); r != nil {
+	if end := c.Extra.GetReceipt(); end != nil && (end.Namespace != tenant || checkFinished(end, end.Revision) != nil) {
+		return invalid("namespace", "not that of a receipt")
+	}
+	if r := validKey(tenant, c.Id); r != nil {
 		return r
 	}
 	if len(c.Queue) > MaxQueueBytes {
 		return invalid("queue", "%d bytes", len(c.Queue))
 	}
-	return validName("queue", strings.TrimPrefix(c.Queue, "\x00"), MaxQueueBytes)
+	return validName("queue", PublicQueue(c.Queue), MaxQueueBytes)
 }
 
 func checkFinished(m *logv1.Finished, revision uint64) error {

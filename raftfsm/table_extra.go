@@ -249,7 +249,7 @@ func RunIDPrefix(id string) (prefix string, ok bool) {
 	return strings.TrimSuffix(child, "0"), refused == nil
 }
 
-// validTarget checks the name of a queue; that of a webhook begins with NUL.
+// validTarget checks the name of a queue, which is a WebhookQueue if there is a webhook.
 func validTarget(queue, webhook string) *Result {
 	if webhook == "" {
 		return validName("queue", queue, MaxQueueBytes)
@@ -258,12 +258,12 @@ func validTarget(queue, webhook string) *Result {
 		return invalid("webhook", "%d bytes; at most %d of UTF-8 are allowed", len(webhook), MaxWebhookBytes)
 	}
 	if len(queue) > MaxQueueBytes {
-		return invalid("webhook", "scheme, host and port have %d bytes; at most %d are allowed", len(queue)-1, MaxQueueBytes-1)
+		return invalid("webhook", "scheme, host and port have %d bytes; at most %d are allowed", len(PublicQueue(queue)), MaxOriginBytes)
 	}
-	if queue == "" || queue[0] != 0 {
+	if !IsWebhookQueue(queue) {
 		return invalid("webhook", "its queue does not begin with NUL")
 	}
-	return validName("webhook", queue[1:], MaxQueueBytes)
+	return validName("webhook", PublicQueue(queue), MaxQueueBytes)
 }
 
 // validExtra checks the client's part of what few timers have, in a schedule.

@@ -15,7 +15,7 @@ func (s *state) checkHealth() error {
 		}
 		if d, isOpen := s.table.deadlineOf(&r); isOpen {
 			open++
-			h := s.deadlines[tenantOf(s.table.namespace(&r))]
+			h := s.deadlines[TenantOf(s.table.namespace(&r))]
 			if h == nil || h.Items()[h.places[slot]] != (deadlineItem{at: d.at, slot: slot}) {
 				return fmt.Errorf("the deadline of %s, %d, is not in the index", s.table.id(&r), d.at)
 			}

@@ -76,7 +76,7 @@ func (v *view) timerOfLetter(r *record) string {
 // newestLetter is the dead letter of a timer ID that died last; nil if there is none. It looks only at the letters of
 // that ID.
 func (s *state) newestLetter(namespace, id string) *Record {
-	namespace = deadNamespace(namespace)
+	namespace = deadLetterNamespace(namespace)
 	var newest record
 	for slot := s.letters.head(s.hash(namespace, id)); slot != noSlot; slot = s.letters.links[slot].next {
 		r := s.table.at(slot)

@@ -18,14 +18,8 @@ type profile struct {
 // mark notes what the extra part of a timer means for it.
 func (p *profile) mark(x *logv1.Extra) {
 	p.extra = x.SizeVT() > 0
-	p.parked = x.GetPaused() || x.GetDead() != nil || x.GetReceipt() != nil || isAside(x)
+	p.parked = x.GetPaused() || kindOfExtra(x) != timerRecord
 }
-
-// isDead says that it is one of dead letters.
-func (p *profile) isDead() bool { return p.namespace[0] == 0 }
-
-// isTimer says that it is not one of dead letters or receipts.
-func (p *profile) isTimer() bool { return !p.isDead() && !p.isReceipt() }
 
 func (p *profile) queueKey() queueKey { return queueKey{namespace: p.namespace, queue: p.queue} }
 

@@ -17,11 +17,6 @@ import (
 // MaxRetentionMillis bounds how long a receipt is kept: 30 days.
 const MaxRetentionMillis = 30 * 24 * 3600 * 1000
 
-// receiptMark comes before the namespace of a receipt's timer.
-const receiptMark = "\x01"
-
-func (p *profile) isReceipt() bool { return p.namespace[0] == receiptMark[0] }
-
 // receipts knows which of them goes next. It follows from the table, so no snapshot has it.
 type receipts struct {
 	of    map[string]*receiptHeap // by namespace of receipts
@@ -64,9 +59,8 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 		all.of[namespace] = h
 	}
 	c := s.table.body(r)
-	tenant := tenantOf(namespace)
-	ofJob := len(tenant)+len(receiptMark) < len(namespace)
-	if ofJob && !all.jobs[tenant][namespace] && c.more().GetBefore().GetCancelled() {
+	tenant := TenantOf(namespace)
+	if kindOf(namespace) == undoCopyRecord && !all.jobs[tenant][namespace] && c.more().GetBefore().GetCancelled() {
 		if all.jobs[tenant] == nil {
 			all.jobs[tenant] = map[string]bool{}
 		}
@@ -79,9 +73,9 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
-		delete(all.jobs[tenantOf(namespace)], namespace)
-		if len(all.jobs[tenantOf(namespace)]) == 0 {
-			delete(all.jobs, tenantOf(namespace))
+		delete(all.jobs[TenantOf(namespace)], namespace)
+		if len(all.jobs[TenantOf(namespace)]) == 0 {
+			delete(all.jobs, TenantOf(namespace))
 		}
 	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
 		h.DeleteFunc(s.hasGone)
@@ -133,7 +127,7 @@ func retentionOf(extra []byte) *logv1.Retention {
 // wants none.
 func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
 	it := s.finishedAt(seq)
-	namespace := receiptMark + it.namespace
+	namespace := receiptNamespace(it.namespace)
 	if keep == nil {
 		s.dropAside(namespace, it.id)
 		return
@@ -163,11 +157,6 @@ type aside struct {
 	since, until  int64
 }
 
-// isAside says that an extra part is that of a record among the receipts which is no receipt itself.
-func isAside(x *logv1.Extra) bool {
-	return x.GetBefore() != nil || x.GetKeyUsedMs() != 0 || x.GetAwaitsAnswer() || x.GetGoneLetters() != nil
-}
-
 // keepAside puts such a record in the place of the one with its ID.
 func (s *state) keepAside(a aside) {
 	s.dropAside(a.namespace, a.id)
@@ -188,13 +177,13 @@ func (s *state) dropAside(namespace, id string) {
 // dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.
 func (s *state) dropReceipt(t *target) {
 	if s.level >= recoveryLevel && s.receipts.count > 0 {
-		s.dropAside(receiptMark+t.namespace, t.id)
+		s.dropAside(receiptNamespace(t.namespace), t.id)
 	}
 }
 
 // receipt is how a timer ended, by its receipt; nil if there is none.
 func (s *state) receipt(namespace, id string) *finishedItem {
-	t := s.find(receiptMark+namespace, id)
+	t := s.find(receiptNamespace(namespace), id)
 	if !t.pending || t.record.nextDue <= s.clock {
 		return nil
 	}
@@ -209,7 +198,7 @@ func (sm *machine) purge(c *command, m *logv1.Purge) Result {
 	}
 	dropped := 0
 	for _, namespace := range slices.Sorted(maps.Keys(sm.s.receipts.of)) {
-		if tenantOf(namespace) == c.namespace {
+		if TenantOf(namespace) == c.namespace {
 			n, _ := sm.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
 			dropped += n
 		}

@@ -101,9 +101,9 @@ func (c *command) requestParts() (kind byte, namespace, id string) {
 	case *logv1.Resume:
 		kind = requestResume
 	case *logv1.Redrive:
-		kind, namespace, id = requestRedrive, deadNamespace(namespace), ""
+		kind, namespace, id = requestRedrive, deadLetterNamespace(namespace), ""
 	case *logv1.Purge:
-		kind, namespace, id = requestPurge, deadNamespace(namespace), ""
+		kind, namespace, id = requestPurge, deadLetterNamespace(namespace), ""
 	}
 	return kind, namespace, id
 }

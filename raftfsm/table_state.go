@@ -283,13 +283,13 @@ func (s *state) countRare(p *profile, r *record, n int) {
 	case !p.parked:
 		s.load.add(r.nextDue, n)
 		s.countHealth(p, r, int64(n))
-	case p.isDead():
+	case p.isDeadLetter():
 		s.dead += n
 		s.countRunLetter(p.namespace, r, n)
 		s.indexLetter(r, n)
-	case p.isReceipt():
+	case p.isSideRecord():
 		s.countReceipt(p.namespace, r, n)
-		s.indexDeadline(tenantOf(p.namespace), r, int64(n)) // only a stand-in has one
+		s.indexDeadline(TenantOf(p.namespace), r, int64(n)) // only a stand-in has one
 	default:
 		s.paused += n
 	}

@@ -1,10 +1,6 @@
 package raftfsm
 
-import (
-	"strings"
-
-	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-)
+import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
 // A namespace reports the bytes of its payloads. Its quota must count more, or a client could fill the memory with
 // headers. So the table keeps two sums: payloads, and attributes. The attributes of a timer are the other texts that a
@@ -149,12 +145,12 @@ func (rd *reader) usage(namespace string) *logv1.ShardUsage {
 		}
 	}
 	if namespace != "" {
-		dead := deadNamespace(namespace)
+		dead := deadLetterNamespace(namespace)
 		all = map[string]*namespaceUsage{namespace: all[namespace], dead: all[dead]}
 	}
 	for name, u := range all {
-		if u != nil && (name == namespace || !strings.HasPrefix(name, receiptMark)) {
-			report(strings.TrimPrefix(name, deadNamespace("")), *u)
+		if u != nil && (name == namespace || !kindOf(name).isSideRecord()) {
+			report(TenantOf(name), *u)
 		}
 	}
 	return answer
@@ -180,7 +176,7 @@ func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, de
 		case count == 0:
 		case p.namespace == namespace:
 			tell(p.queue, int64(count), 0)
-		case p.isDead() && p.namespace[1:] == namespace:
+		case p.isDeadLetter() && TenantOf(p.namespace) == namespace:
 			tell(p.queue, 0, int64(count))
 		}
 	}

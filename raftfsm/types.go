@@ -41,10 +41,10 @@ func (s State) String() string {
 	return "state " + strconv.Itoa(int(s))
 }
 
-// Record is a pending timer as a reader is given it: a copy, which he may keep. That of a dead letter has the namespace
-// NUL and the timer's, and the letter's key as its ID; Extra.Dead tells the rest.
+// Record is a pending timer as a reader is given it: a copy, which it may keep. That of a dead letter has a stored
+// namespace (see TenantOf), and the letter's key as its ID; Extra.Dead tells the rest.
 type Record struct {
-	// Queue is NUL and scheme://host:port if the timer is for a webhook.
+	// Queue is a WebhookQueue if the timer is for a webhook.
 	Namespace, ID, Queue string
 	Payload              []byte
 	ContentType          string

@@ -322,7 +322,7 @@ func (h *history) lateText(due, at int64) string {
 
 // notTakenText says why a ready timer was not taken, as far as that is known afterwards.
 func (h *history) notTakenText() string {
-	if isWebhookQueue(h.record.Queue) {
+	if raftfsm.IsWebhookQueue(h.record.Queue) {
 		return "its host had no room for it or asked by Retry-After to be left alone, a quota held it"
 	}
 	return "no consumer took it"

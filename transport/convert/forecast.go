@@ -53,7 +53,7 @@ func ForecastResponse(q raftfsm.ForecastQuery, rows []*raftfsm.ForecastRow) *car
 	for _, row := range rows {
 		resp.Series = append(resp.Series, &carillonv1.ForecastSeries{
 			Namespace: row.Namespace,
-			Queue:     PublicQueue(row.Queue),
+			Queue:     raftfsm.PublicQueue(row.Queue),
 			Before:    row.Before,
 			Counts:    row.Counts,
 			After:     row.After,

@@ -30,9 +30,9 @@ type MaySchedule func(namespace, id string) bool
 // Every stored timer that becomes part of a response passes through here.
 func TimerStatusFor(caller MaySchedule, s raftfsm.Status, shard int) *carillonv1.TimerStatus {
 	if dead := s.Record.Extra.GetDead(); dead != nil {
-		// A shard stores a dead letter under its key, in a namespace that begins with NUL.
+		// A shard stores a dead letter under its key, in a namespace for dead letters.
 		timer := *s.Record
-		timer.Namespace = strings.TrimPrefix(timer.Namespace, "\x00")
+		timer.Namespace = raftfsm.TenantOf(timer.Namespace)
 		timer.ID = dead.Id
 		s.Record = &timer
 	}

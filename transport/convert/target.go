@@ -11,25 +11,15 @@ import (
 	"github.com/carillon-timers/carillon/transport/redact"
 )
 
-// webhookQueuePrefix begins the name of the queue in which webhook timers are stored. The origin of the URL follows:
-// its scheme, host and port. All that is kept per queue, such as limits and metrics, is thereby kept per host. No
-// client can write NUL, so the name cannot clash. Clients see, and may give, the name without the prefix. The cost: a
-// plain queue whose name begins with "http://" cannot be named in a filter.
-const webhookQueuePrefix = "\x00"
-
 // StoredQueue returns the stored name of the queue that a client names. A name that begins like a URL is the origin of
 // a webhook. A URL with more than an origin names no queue, and loses the rest because a job shows its filter to readers.
+// The cost: a plain queue whose name begins with "http://" cannot be named in a filter.
 func StoredQueue(name string) string {
 	if strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") {
-		return webhookQueuePrefix + redact.URL(name)
+		return raftfsm.WebhookQueue(redact.URL(name))
 	}
 	return name
 }
-
-// PublicQueue returns the name under which clients see a stored queue.
-func PublicQueue(queue string) string { return strings.TrimPrefix(queue, webhookQueuePrefix) }
-
-func isWebhookQueue(queue string) bool { return strings.HasPrefix(queue, webhookQueuePrefix) }
 
 // setTarget sets the queue in which the shard stores the timer, and the URL of a webhook.
 func setTarget(s *logv1.Schedule, t *carillonv1.Timer, env Env) error {
@@ -69,16 +59,15 @@ func webhookQueue(url string, checkURL func(url string) (origin string, err erro
 		return "", err
 	}
 	origin, err := checkURL(url)
-	const maxOriginBytes = raftfsm.MaxQueueBytes - len(webhookQueuePrefix)
 	switch {
 	case err != nil:
 		return "", err
-	case len(origin) > maxOriginBytes:
-		return "", apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(maxOriginBytes))
+	case len(origin) > raftfsm.MaxOriginBytes:
+		return "", apierr.Invalid("webhook", apierr.Quote(url), "scheme, host and port of "+atMostBytes(raftfsm.MaxOriginBytes))
 	case strings.Contains(url, redact.Marker):
 		return "", errRedacted("webhook")
 	}
-	return webhookQueuePrefix + origin, nil
+	return raftfsm.WebhookQueue(origin), nil
 }
 
 // errRedacted refuses a timer that was exported with a read-only token: it would be delivered without its credentials.
@@ -91,8 +80,8 @@ func fillTarget(t *carillonv1.Timer, queue, webhookURL string) {
 	switch {
 	case webhookURL != "":
 		t.Target = &carillonv1.Timer_Webhook{Webhook: webhookURL}
-	case isWebhookQueue(queue):
-		t.Target = &carillonv1.Timer_Webhook{Webhook: PublicQueue(queue)}
+	case raftfsm.IsWebhookQueue(queue):
+		t.Target = &carillonv1.Timer_Webhook{Webhook: raftfsm.PublicQueue(queue)}
 	default:
 		t.Target = &carillonv1.Timer_Queue{Queue: queue}
 	}

@@ -203,7 +203,7 @@ func timerAttributes(namespace, id, queue string) trace.SpanStartOption {
 		attribute.String("messaging.system", "carillon"),
 		attribute.String("carillon.namespace", strings.Clone(namespace)),
 		attribute.String("messaging.message.id", strings.Clone(id)),
-		attribute.String("messaging.destination.name", strings.Clone(strings.TrimPrefix(queue, "\x00"))),
+		attribute.String("messaging.destination.name", strings.Clone(raftfsm.PublicQueue(queue))),
 	)
 }
 

@@ -257,9 +257,6 @@ const (
 	MaxURLBytes = 2048
 	// MaxHostBytes bounds the host in it, so that a queue name can hold scheme, host and port.
 	MaxHostBytes = 239
-
-	// queueMark begins the names of the queues of webhooks; no user can name such a queue.
-	queueMark = "\x00"
 )
 
 // target is a URL that was checked.

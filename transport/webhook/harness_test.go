@@ -154,7 +154,7 @@ func (r *rig) delivery(id, url string) executor.Delivery {
 	}
 	return executor.Delivery{
 		Record: &raftfsm.Record{
-			Namespace: "default", ID: id, Queue: queueMark + origin, Payload: []byte(`{"a":1}`), ContentType: "application/json",
+			Namespace: "default", ID: id, Queue: raftfsm.WebhookQueue(origin), Payload: []byte(`{"a":1}`), ContentType: "application/json",
 			Retry: raftfsm.RetryPolicy{Lease: 30_000}, Due: now, NextDue: now, Accepted: 7, Revision: 5, Created: now,
 			Extra: &logv1.Extra{Webhook: url},
 		},

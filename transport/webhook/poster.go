@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,10 +69,10 @@ type Poster struct {
 }
 
 // IsQueue says whether a queue is that of a webhook's host.
-func IsQueue(q executor.Queue) bool { return strings.HasPrefix(q.Name, queueMark) }
+func IsQueue(q executor.Queue) bool { return raftfsm.IsWebhookQueue(q.Name) }
 
 // hostOf is the host of a queue that IsQueue names.
-func hostOf(q executor.Queue) string { return strings.TrimPrefix(q.Name, queueMark) }
+func hostOf(q executor.Queue) string { return raftfsm.PublicQueue(q.Name) }
 
 // New builds a Poster. It takes deliveries from the first Ready on.
 func New(c Config) (*Poster, error) {

@@ -426,7 +426,7 @@ func TestUnusedRate(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(c *Config) { c.Rate = 1 }, func(t *testing.T, n *network, r *rig) {
 		n.serve(t, "8.8.8.8:80", func(http.ResponseWriter, *http.Request) {})
-		r.Ready(r.source, executor.Queue{Namespace: "default", Name: queueMark + "http://8.8.8.8:80"})
+		r.Ready(r.source, executor.Queue{Namespace: "default", Name: raftfsm.WebhookQueue("http://8.8.8.8:80")})
 		r.fire(r.delivery("a", "http://8.8.8.8/"))
 		synctest.Wait()
 		if r.count() != 1 {
@@ -446,7 +446,7 @@ func TestForgetAndSweep(t *testing.T) {
 		if r.source.left() != 1 {
 			t.Error("it took from a shard that was forgotten")
 		}
-		r.Ready(r.source, executor.Queue{Namespace: "default", Name: queueMark + "http://8.8.8.8:80"})
+		r.Ready(r.source, executor.Queue{Namespace: "default", Name: raftfsm.WebhookQueue("http://8.8.8.8:80")})
 		r.wait("b")
 		if s := r.Stats(); s.Hosts != 1 {
 			t.Errorf("%d hosts, want 1", s.Hosts)

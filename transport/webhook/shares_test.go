@@ -304,7 +304,7 @@ func TestWhyNamesTheSlots(t *testing.T) {
 			n := s.addNode(config)
 			n.schedule(100, "/slow")
 			time.Sleep(time.Second)
-			why := n.Why(executor.Queue{Name: queueMark + simulatedHost + ":80"})
+			why := n.Why(executor.Queue{Name: raftfsm.WebhookQueue(simulatedHost + ":80")})
 			if stats := n.Stats(); !strings.Contains(why, part) || stats.Full != 1 || stats.SlowRoutes != 1 {
 				t.Errorf("%q, %d hosts are full, %d routes slow; want %q, 1, 1", why, stats.Full, stats.SlowRoutes, part)
 			}

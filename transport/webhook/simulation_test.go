@@ -302,7 +302,7 @@ func (n *simulatedNode) schedule(count int, path string, change ...func(*raftfsm
 		url := simulatedHost + strings.ReplaceAll(strings.ReplaceAll(path, "#", number), "@", word)
 		shard := n.scheduled % simulatedShards
 		r := raftfsm.Record{
-			Namespace: "default", ID: fmt.Sprint(shard), Queue: queueMark + simulatedHost + ":80", Revision: 1,
+			Namespace: "default", ID: fmt.Sprint(shard), Queue: raftfsm.WebhookQueue(simulatedHost + ":80"), Revision: 1,
 			Due: now, NextDue: now, Created: now, Retry: raftfsm.RetryPolicy{Lease: 30_000}, Extra: &logv1.Extra{Webhook: url},
 		}
 		for _, apply := range change {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
 
@@ -126,7 +127,7 @@ func FuzzURL(f *testing.F) {
 		if again, err := (*Policy)(nil).CheckURL(origin); err != nil || again != origin {
 			t.Fatalf("%q: %q became %q, %v", raw, origin, again, err)
 		}
-		if len(queueMark+origin) > 255 || strings.ToLower(origin) != origin {
+		if len(raftfsm.WebhookQueue(origin)) > 255 || strings.ToLower(origin) != origin {
 			t.Fatalf("%q: origin %q", raw, origin)
 		}
 		u, err := url.Parse(raw)

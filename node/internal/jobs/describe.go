@@ -76,7 +76,7 @@ func selectionText(job *logv1.Job) string {
 		parts = append(parts, "search "+filter.Search)
 	}
 	if filter.Queue != "" {
-		parts = append(parts, "queue "+convert.PublicQueue(filter.Queue))
+		parts = append(parts, "queue "+raftfsm.PublicQueue(filter.Queue))
 	}
 	if filter.HasFrom {
 		parts = append(parts, "due from "+timestampText(filter.FromMs))

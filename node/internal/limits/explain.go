@@ -11,7 +11,6 @@ import (
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
-	"github.com/carillon-timers/carillon/transport/convert"
 )
 
 // PausedForever is the stored end of a pause that has no end.
@@ -25,7 +24,7 @@ func (l *Limiter) QueueWaitReason(record *raftfsm.Record) string {
 		return ""
 	}
 	settings := l.deps.Directory.State().Tenancy.Queues[name]
-	queue := convert.PublicQueue(record.Queue)
+	queue := raftfsm.PublicQueue(record.Queue)
 	key := record.Extra.GetKey()
 	switch limit := throttle.Holds(raftfsm.KeyOf(record.ID, key)); limit {
 	case executor.HoldPause:

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
-	"github.com/carillon-timers/carillon/transport/convert"
 )
 
 const (
@@ -118,5 +118,5 @@ func (l *largestQueues) update(
 }
 
 func publicQueue(stored executor.Queue) executor.Queue {
-	return executor.Queue{Namespace: stored.Namespace, Name: convert.PublicQueue(stored.Name)}
+	return executor.Queue{Namespace: stored.Namespace, Name: raftfsm.PublicQueue(stored.Name)}
 }

@@ -86,7 +86,7 @@ func addDepth(queue *carillonv1.Queue, depth *logv1.QueueDepth) {
 
 // plainQueue is a queue without settings or figures.
 func plainQueue(storedName string) *carillonv1.Queue {
-	return &carillonv1.Queue{Name: convert.PublicQueue(storedName), Settings: &carillonv1.QueueSettings{}}
+	return &carillonv1.Queue{Name: raftfsm.PublicQueue(storedName), Settings: &carillonv1.QueueSettings{}}
 }
 
 // publicQueue is a queue with its settings, and without figures.
