@@ -25,9 +25,9 @@ import (
 
 const module = "github.com/carillon-timers/carillon"
 
-// shared are the module's one back-off, its one heap and its one way to the file system. They import nothing of ours,
-// and every package may import them.
-var shared = []string{"wheel/backoff", "wheel/minheap", "shard/disk"}
+// shared are the module's one back-off, its one heap, its one way to the file system and its one list of Raft's
+// internals. They import nothing of ours, and every package may import them.
+var shared = []string{"wheel/backoff", "wheel/minheap", "shard/disk", "shard/raftlib"}
 
 // cli is the parent of the command's packages.
 const cli = "cmd/carillon/internal/"
@@ -183,6 +183,7 @@ var mayImport = map[string][]string{
 	"shard/group/snapstore": {},
 	"shard/histogram":       {},
 	"shard/coldstore":       {"raftfsm/cold", "shard/pace"},
+	"shard/raftlib":         {},
 	"shard/segment":         {},
 	"shard/disk":            {},
 	"shard/recur":           {"proto/input"}, // "@every 1d"

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // ForgiveRaftLeak is deferred before synctest.Test, which panics if goroutines outlive their bubble. It ends that panic if
@@ -20,11 +22,11 @@ func ForgiveRaftLeak() {
 	}
 }
 
-// onlyTransfersLeak looks at the stacks of all goroutines. Raft's leader loop starts goroutines only for a transfer.
+// onlyTransfersLeak looks at the stacks of all goroutines.
 func onlyTransfersLeak(stacks string) bool {
 	for stack := range strings.SplitSeq(stacks, "\n\n") {
 		inBubble := strings.Contains(stack, "synctest bubble")
-		if inBubble && !strings.Contains(stack, "created by github.com/hashicorp/raft.(*Raft).leaderLoop") {
+		if inBubble && !raftlib.IsTransferGoroutine(stack) {
 			return false
 		}
 	}

@@ -3,6 +3,8 @@ package simulate
 import (
 	"maps"
 	"slices"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // The rare paths that the simulation notices by itself.
@@ -25,8 +27,8 @@ const (
 var loggedPaths = map[string]string{
 	"leader lost or resigned; starting an election": "a follower elects early",
 	"leadership transferred":                        "a leadership is transferred",
-	"raft: clearing log suffix":                     "a follower drops uncommitted entries",
-	"raft: Installed remote snapshot":               "a snapshot is installed",
+	raftlib.LogSuffixCleared:                        "a follower drops uncommitted entries",
+	raftlib.LogSnapshotInstalled:                    "a snapshot is installed",
 	"receive-file":                                  "a snapshot brings tables of far timers",
 	"spill-done":                                    "far timers go to disk",
 	"load-done":                                     "far timers come back from disk",

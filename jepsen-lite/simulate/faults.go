@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // fault is one way to hurt a cluster.
@@ -113,9 +114,9 @@ func freeze(a *attack) {
 
 // steps are parts of log lines that mark moments which chance alone would not hit.
 var steps = [][]string{
-	{"raft: vote granted", "raft: entering candidate state", "election won", "leadership acquired", "leadership transferred"},
+	{raftlib.LogVoteGranted, raftlib.LogCandidate, "election won", "leadership acquired", "leadership transferred"},
 	{"step=spill-", "step=load-", "step=scrub-done", "step=attached"},
-	{"step=send-", "step=receive-", "raft: Installed remote snapshot", "replica received a snapshot", "raft: snapshot complete"},
+	{"step=send-", "step=receive-", raftlib.LogSnapshotInstalled, "replica received a snapshot", raftlib.LogSnapshotTaken},
 	{"group reconfigured", "replica placement changed", "replica moved away", "shard split", "node admitted", "has lost its disk"},
 }
 

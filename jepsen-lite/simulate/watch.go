@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // watch reads the nodes' logs as they are written. A cluster mends many faults so quickly that its clients see nothing
@@ -84,7 +85,7 @@ func (w *watch) read(m *machine, line string) {
 		w.checkComplaint(m, message, line)
 	}
 	switch {
-	case message == "raft: vote granted":
+	case message == raftlib.LogVoteGranted:
 		w.checkVote(m, line)
 	case message == "replica starts":
 		w.checkStoredVote(m, line)

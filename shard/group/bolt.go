@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // BoltStore is a raft-boltdb file in which each entry and value has a checksum; bbolt has none of its pages. The
@@ -120,8 +122,8 @@ func (s BoltStore) GetUint64(key []byte) (uint64, error) {
 
 // check reads all. An entry that is not there is none of a file that got a snapshot.
 func (s BoltStore) check() error {
-	for _, key := range []string{termKey, voteTermKey, candidateKey} {
-		if _, err := s.Get([]byte(key)); err != nil && err.Error() != notFound {
+	for _, key := range raftlib.StableKeys() {
+		if _, err := s.Get([]byte(key)); err != nil && !raftlib.IsKeyNotFound(err) {
 			return err
 		}
 	}

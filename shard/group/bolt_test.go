@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // Bolt files go from version to version and back, with and without checksums.
@@ -22,8 +24,8 @@ func TestBoltFilesOfOtherVersions(t *testing.T) {
 	first := &raft.Log{Index: 1, Term: 2, Data: []byte("from an older version")}
 	err = errors.Join(
 		old.StoreLog(first),
-		old.SetUint64([]byte(termKey), 9),
-		old.Set([]byte(candidateKey), []byte("n1")),
+		old.SetUint64([]byte(raftlib.KeyCurrentTerm), 9),
+		old.Set([]byte(raftlib.KeyVoteCandidate), []byte("n1")),
 		old.Close(),
 	)
 	if err != nil {
@@ -33,14 +35,14 @@ func TestBoltFilesOfOtherVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if term, err := store.GetUint64([]byte(termKey)); err != nil || term != 9 {
+	if term, err := store.GetUint64([]byte(raftlib.KeyCurrentTerm)); err != nil || term != 9 {
 		t.Errorf("term %x, %v", term, err)
 	}
 	second := &raft.Log{Index: 2, Term: 3, Data: []byte("of this version"), Extensions: []byte("more")}
 	err = errors.Join(
 		store.StoreLog(second),
-		store.SetUint64([]byte(termKey), 7),
-		store.Set([]byte(candidateKey), []byte("candidate-2")),
+		store.SetUint64([]byte(raftlib.KeyCurrentTerm), 7),
+		store.Set([]byte(raftlib.KeyVoteCandidate), []byte("candidate-2")),
 	)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +57,7 @@ func TestBoltFilesOfOtherVersions(t *testing.T) {
 			t.Errorf("got %+v, want %+v: %v", got, want, err)
 		}
 	}
-	if got, err := store.Get([]byte(candidateKey)); err != nil || string(got) != "candidate-2" {
+	if got, err := store.Get([]byte(raftlib.KeyVoteCandidate)); err != nil || string(got) != "candidate-2" {
 		t.Errorf("got %q, %v", got, err)
 	}
 	if err := store.Close(); err != nil {
@@ -64,7 +66,7 @@ func TestBoltFilesOfOtherVersions(t *testing.T) {
 	if old, err = raftboltdb.NewBoltStore(path); err != nil {
 		t.Fatal(err)
 	}
-	if term, err := old.GetUint64([]byte(termKey)); err != nil || term != 7 {
+	if term, err := old.GetUint64([]byte(raftlib.KeyCurrentTerm)); err != nil || term != 7 {
 		t.Errorf("an older version reads term %d, %v", term, err)
 	}
 	if err := old.Close(); err != nil {
@@ -76,7 +78,7 @@ func TestBoltFilesOfOtherVersions(t *testing.T) {
 func TestBoltWithAChangedBit(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
-		"an entry": "what is looked for", "a vote": "candidate-2", "a term": termKey + "\x00\x00\x00\x00\x00\x00\x00\x07",
+		"an entry": "what is looked for", "a vote": "candidate-2", "a term": raftlib.KeyCurrentTerm + "\x00\x00\x00\x00\x00\x00\x00\x07",
 	} {
 		path := filepath.Join(t.TempDir(), boltFile)
 		store, err := OpenBolt(path)
@@ -84,7 +86,7 @@ func TestBoltWithAChangedBit(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = errors.Join(store.StoreLog(&raft.Log{Index: 1, Term: 3, Data: []byte("what is looked for")}),
-			store.SetUint64([]byte(termKey), 7), store.Set([]byte(candidateKey), []byte("candidate-2")), store.Close())
+			store.SetUint64([]byte(raftlib.KeyCurrentTerm), 7), store.Set([]byte(raftlib.KeyVoteCandidate), []byte("candidate-2")), store.Close())
 		if err != nil {
 			t.Fatal(err)
 		}

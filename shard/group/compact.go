@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // This file bounds what a group keeps on the disk. Raft keeps Config.TrailingLogs entries behind a snapshot whatever
@@ -195,8 +195,5 @@ func entryBytes(log raft.LogStore, index uint64) (int, error) {
 	return len(entry.Data) + len(entry.Extensions), err
 }
 
-// snapshotIndex is that of Raft's last snapshot, which Raft tells as text only; 0 if there is none.
-func (r *replica) snapshotIndex() uint64 {
-	index, _ := strconv.ParseUint(r.raft.Load().Stats()["last_snapshot_index"], 10, 64)
-	return index
-}
+// snapshotIndex is that of Raft's last snapshot; 0 if there is none.
+func (r *replica) snapshotIndex() uint64 { return raftlib.SnapshotIndex(r.raft.Load()) }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/histogram"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // DiskError says that a write of the log failed or took too long. What the disk holds then is not known any more, so
@@ -284,7 +285,7 @@ func (d *guardedLog) deleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (d *guardedLog) Set(key, value []byte) error {
-	if d.barred != nil && d.running.Load() && string(key) == candidateKey {
+	if d.barred != nil && d.running.Load() && string(key) == raftlib.KeyVoteCandidate {
 		if err := d.barred(string(value)); err != nil {
 			return err
 		}
@@ -299,7 +300,7 @@ func (d *guardedLog) Set(key, value []byte) error {
 // term behind them.
 func (d *guardedLog) SetUint64(key []byte, value uint64) error {
 	err := d.write("vote", &d.votes, func() error { return d.StableStore.SetUint64(key, value) })
-	if err != nil && string(key) == termKey && d.running.Load() {
+	if err != nil && string(key) == raftlib.KeyCurrentTerm && d.running.Load() {
 		<-d.quit
 		return nil
 	}

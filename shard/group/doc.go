@@ -1,6 +1,6 @@
-// Package group runs one replica of a Raft group, whatever the group replicates. All code that knows the inside of
-// hashicorp/raft is here: stores, elections, the leader's lease, group commit, linearizable reads, leadership transfers
-// and snapshots.
+// Package group runs one replica of a Raft group, whatever the group replicates. It puts around hashicorp/raft the
+// stores, early elections, the leader's lease, group commit, linearizable reads, leadership transfers and snapshots.
+// docs/internals/raft-library.md says why each of these is safe. Package raftlib names the library's internals.
 //
 // The user supplies a Machine, which is the replicated state, and gets a Group. Propose and Submit write, Read makes a
 // read linearizable, Holds says whether the replica may act as the leader, and Transfer and Reconfigure change who

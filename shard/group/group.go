@@ -15,6 +15,7 @@ import (
 
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // Machine is what a group replicates: C are its commands, R what each of them comes to.
@@ -253,7 +254,7 @@ func (r *replica) raftConfig() *raft.Config {
 	}
 	c.MaxAppendEntries, c.TrailingLogs = r.c.MaxAppendEntries, r.c.TrailingLogs
 	// Snapshots are ours to time.
-	c.SnapshotInterval, c.SnapshotThreshold = never, math.MaxUint64
+	c.SnapshotInterval, c.SnapshotThreshold = raftlib.Never, math.MaxUint64
 	// A replica that was removed is closed by its node. If Raft shut itself down nobody could
 	// wait for its goroutines, and the log could not be closed.
 	c.ShutdownOnRemove = false

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // wedgedAfter is how many election time-outs an entry may be in flight, while the lease is held, until the group counts
@@ -83,7 +85,7 @@ func (l *leadership) began(epoch uint64) {
 // run looks at Raft whenever it is told to, and a few times per time-out, a follower less often, until the context
 // ends.
 func (l *leadership) run(ctx context.Context) {
-	tick := time.NewTimer(never)
+	tick := time.NewTimer(raftlib.Never)
 	defer tick.Stop()
 	changed := l.r.raft.Load().LeaderCh() // Raft waits for nobody to read it
 	for {

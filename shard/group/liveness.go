@@ -3,16 +3,14 @@ package group
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-)
 
-// never is a time-out that does not end, though Raft doubles it.
-const never = time.Duration(math.MaxInt64 / 4)
+	"github.com/carillon-timers/carillon/shard/raftlib"
+)
 
 // liveness is one replica's side of the Heartbeats. On a leader it answers Raft's heartbeats with what the joint
 // heartbeats bring. On a follower it keeps Raft's time-out off while joint heartbeats come, and has the leader replaced
@@ -96,7 +94,7 @@ func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) tim
 		l.changed.Broadcast()
 	}
 	if l.leader == "" {
-		return never
+		return raftlib.Never
 	}
 	silence := min(l.silence(now), awake)
 	if silence < r.c.LeaseTimeout {
@@ -112,7 +110,7 @@ func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) tim
 	if turn := max(0, turnOf(servers, self, l.leader, r.c.ID)); silence >= r.c.HeartbeatTimeout*time.Duration(3+turn)/2 {
 		l.setLeader("")
 	}
-	return never
+	return raftlib.Never
 }
 
 // claimLead makes the claims of a leader for the servers that it leads.
@@ -282,7 +280,7 @@ func (l *liveness) setLeader(leader raft.ServerAddress) {
 	if (leader == "") != (l.leader == "") {
 		running := l.r.raft.Load()
 		c := running.ReloadableConfig()
-		c.HeartbeatTimeout, c.ElectionTimeout = never, never
+		c.HeartbeatTimeout, c.ElectionTimeout = raftlib.Never, raftlib.Never
 		if leader == "" {
 			c.HeartbeatTimeout, c.ElectionTimeout = l.r.c.HeartbeatTimeout, l.r.c.ElectionTimeout
 		}

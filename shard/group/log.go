@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
-	"strings"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // raftLog passes what Raft logs on to slog: its errors as warnings, all else for debugging only, since the group itself
@@ -21,17 +21,10 @@ func newRaftLogger(to *slog.Logger) hclog.Logger {
 	return l
 }
 
-// routine are Raft's errors about a peer that does not answer: several a second, for each shard, as long as a node is
-// down.
-var routine = []string{
-	"failed to heartbeat to", "failed to appendEntries to", "failed to make requestVote RPC",
-	"failed to pipeline appendEntries", "failed to start pipeline replication to", "peer has newer term",
-}
-
 // Accept implements hclog.SinkAdapter.
 func (l raftLog) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelWarn
-	if level < hclog.Error || slices.ContainsFunc(routine, func(r string) bool { return strings.HasPrefix(msg, r) }) {
+	if level < hclog.Error || raftlib.IsRoutineError(msg) {
 		to = slog.LevelDebug
 	}
 	if !l.to.Enabled(context.Background(), to) {
@@ -42,5 +35,5 @@ func (l raftLog) Accept(_ string, level hclog.Level, msg string, args ...any) {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
 	}
-	l.to.Log(context.Background(), to, "raft: "+msg, args...)
+	l.to.Log(context.Background(), to, raftlib.LogPrefix+msg, args...)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 var errPoisoned = errors.New("the replica has stopped at an entry that it cannot apply")
@@ -77,10 +78,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM: the state is replaced.
 func (f *fsm) Restore(from io.ReadCloser) error {
 	defer from.Close()
-	var opened *snapstore.Reader // nil if the store is not one of files
-	if wrapper, ok := from.(raft.ReadCloserWrapper); ok {
-		opened, _ = wrapper.WrappedReadCloser().(*snapstore.Reader)
-	}
+	opened, _ := raftlib.StoreReader(from).(*snapstore.Reader) // nil if the store is not one of files
 	err := f.restore(from, opened)
 	if err == nil {
 		return nil

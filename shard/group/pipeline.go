@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 const (
@@ -44,7 +46,7 @@ func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.S
 	}
 	o.Observe(func(f raft.AppendFuture) { t.answered(id, f.Request(), f.Response(), f.Start()) })
 	p := &pipeline{AppendPipeline: inner, t: t, id: id, to: target, turn: make(chan struct{}, 1), sent: t.r.lease.now()}
-	p.alarm = time.AfterFunc(never, p.sendDeferred)
+	p.alarm = time.AfterFunc(raftlib.Never, p.sendDeferred)
 	return p, nil
 }
 
@@ -72,8 +74,7 @@ type pipeline struct {
 	sent time.Time
 }
 
-// AppendEntries implements raft.AppendPipeline. It returns no future for a message that it drops or defers: Raft v1.8.0
-// does not look at it.
+// AppendEntries implements raft.AppendPipeline. It returns no future for a message that it drops or defers.
 func (p *pipeline) AppendEntries(
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
@@ -82,7 +83,7 @@ func (p *pipeline) AppendEntries(
 	}
 	c, ok := p.AppendPipeline.(connected)
 	if ok && p.t.r.liveness.needless(p.to, args) && c.Connected() {
-		return nil, nil
+		return raftlib.NoFuture(), nil
 	}
 	p.turn <- struct{}{}
 	defer func() { <-p.turn }()
@@ -98,13 +99,13 @@ func (p *pipeline) AppendEntries(
 		own := *args // Raft goes on to read its request
 		p.deferred = &own
 		p.alarm.Reset(untilGrid(p.t.r.d.Monotonic(), p.t.r.c.DeferLimit))
-		return nil, nil
+		return raftlib.NoFuture(), nil
 	}
 	return p.send(args, resp)
 }
 
 // isBehindAndIdle says that the pipeline is idle, and that a message leaves another full one to be sent. The pipeline
-// then has to end: without it Raft goes on until the follower has all (docs/internals/replication.md). During a
+// then has to end: without it Raft goes on until the follower has all (docs/internals/raft-library.md). During a
 // leadership transfer, which Raft would give up with it, it stays.
 func (p *pipeline) isBehindAndIdle(args *raft.AppendEntriesRequest) bool {
 	r := p.t.r

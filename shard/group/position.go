@@ -5,13 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
-)
 
-// The keys under which Raft keeps its term and its last vote.
-const (
-	termKey      = "CurrentTerm"
-	voteTermKey  = "LastVoteTerm"
-	candidateKey = "LastVoteCand"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // LogPosition is how far a replica has come, as its disk says: its term, and the last entry of its log or snapshot.
@@ -34,8 +29,8 @@ func (s LogPosition) Join(other LogPosition) LogPosition {
 
 // LogPosition reads it. It may be asked for whether Raft runs or not.
 func (s *Stores) LogPosition() (LogPosition, error) {
-	term, err := s.Stable.GetUint64([]byte(termKey))
-	if err != nil && err.Error() != notFound {
+	term, err := s.Stable.GetUint64([]byte(raftlib.KeyCurrentTerm))
+	if err != nil && !raftlib.IsKeyNotFound(err) {
 		return LogPosition{}, fmt.Errorf("read the term: %w", err)
 	}
 	last, err := s.Log.LastIndex()
@@ -59,9 +54,6 @@ func (s *Stores) LogPosition() (LogPosition, error) {
 	}
 	return position, nil
 }
-
-// notFound is what a store says of a key that was never set. Raft compares the text, too.
-const notFound = "not found"
 
 // Voters are the voters of the latest configuration on the disk. It reads the log since the last snapshot.
 func (s *Stores) Voters() ([]string, error) {
@@ -109,13 +101,13 @@ func voters(servers []raft.Server) []string {
 // WithholdVotesThrough gives the votes of all terms up to this one away, to the replica itself: it may have given them
 // to another, and forgotten it. Raft must not run.
 func (s *Stores) WithholdVotesThrough(term uint64, self string) error {
-	if err := s.Stable.SetUint64([]byte(voteTermKey), term); err != nil {
+	if err := s.Stable.SetUint64([]byte(raftlib.KeyVoteTerm), term); err != nil {
 		return fmt.Errorf("write a vote: %w", err)
 	}
-	if err := s.Stable.Set([]byte(candidateKey), []byte(self)); err != nil {
+	if err := s.Stable.Set([]byte(raftlib.KeyVoteCandidate), []byte(self)); err != nil {
 		return fmt.Errorf("write a vote: %w", err)
 	}
-	if err := s.Stable.SetUint64([]byte(termKey), term); err != nil {
+	if err := s.Stable.SetUint64([]byte(raftlib.KeyCurrentTerm), term); err != nil {
 		return fmt.Errorf("write the term: %w", err)
 	}
 	return nil
@@ -145,7 +137,7 @@ func (s *Stores) RaiseTerm(term uint64) error {
 	if own, err := s.LogPosition(); err != nil || own.Term >= term {
 		return err
 	}
-	return s.Stable.SetUint64([]byte(termKey), term)
+	return s.Stable.SetUint64([]byte(raftlib.KeyCurrentTerm), term)
 }
 
 // Files are what the replica keeps on disk, to be read. Before Run they may be written, too.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // Run runs the replica until the context ends, Close is called or the replica stops by itself. It returns when all has
@@ -58,7 +60,7 @@ func (r *replica) start() (err error) {
 	defer func() {
 		// Raft panics if it cannot write its term or read its log.
 		p := recover()
-		if cause, _ := p.(error); errors.Is(cause, raft.ErrLogNotFound) {
+		if cause := raftlib.MissingEntry(p); cause != nil {
 			err = r.unreadable(cause, fsm.refused)
 		} else if p != nil {
 			err = fmt.Errorf("start Raft: panic: %v", p)
@@ -83,8 +85,8 @@ func (r *replica) start() (err error) {
 // logStart tells what the replica remembers of elections. The simulation holds that against the votes that it has given.
 func (r *replica) logStart() {
 	// A value that was never stored is 0. Any other error fails the start of Raft.
-	term, _ := r.disk.GetUint64([]byte(termKey))
-	voteTerm, _ := r.disk.GetUint64([]byte(voteTermKey))
+	term, _ := r.disk.GetUint64([]byte(raftlib.KeyCurrentTerm))
+	voteTerm, _ := r.disk.GetUint64([]byte(raftlib.KeyVoteTerm))
 	r.log.Debug("replica starts", "term", term, "vote_term", voteTerm, "last_index", r.kept)
 }
 

@@ -5,10 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // TakeOverTurn is how long one survivor waits for the one before it to take over, unless that asks for its vote in vain
@@ -35,10 +36,7 @@ func (r *replica) noteCandidate(o *raft.Observation) bool {
 // compareLog is positive if the log of this replica is longer than a candidate's, in the sense of elections, and negative
 // if it is shorter.
 func compareLog(r *raft.Raft, lastTerm, lastIndex uint64) int {
-	stats := r.Stats()
-	logTerm, _ := strconv.ParseUint(stats["last_log_term"], 10, 64) // Raft has formatted these numbers
-	snapshotTerm, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
-	return cmp.Or(cmp.Compare(max(logTerm, snapshotTerm), lastTerm), cmp.Compare(r.LastIndex(), lastIndex))
+	return cmp.Or(cmp.Compare(raftlib.LastTerm(r), lastTerm), cmp.Compare(r.LastIndex(), lastIndex))
 }
 
 // PeerLost says that the process of a node is gone (its connections broke and its port refuses), or that it has

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // breaking is a transport that tells of broken connections at once.
@@ -66,7 +68,7 @@ func (t *contactTransport) AppendEntries(
 	if t.r.leadership.silent.Load() {
 		return errSilent
 	}
-	if isHeartbeat(args) && t.r.liveness.awaitHeartbeat(target, args.Term) {
+	if raftlib.IsHeartbeat(args) && t.r.liveness.awaitHeartbeat(target, args.Term) {
 		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 		return nil
 	}
@@ -79,14 +81,9 @@ func (t *contactTransport) AppendEntries(
 	return err
 }
 
-// isHeartbeat says that a request carries no more than a term and a leader.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
-	return len(r.Entries) == 0 && r.PrevLogEntry == 0
-}
-
 // boundCommit lowers the commit index of a message to the last entry that it proves to be the same on both sides, and
-// that is flushed here. Raft v1.8.0 does not (docs/internals/replication.md). Heartbeats, which Raft sends again and again from the same
-// memory, are not written to.
+// that is flushed here. Raft v1.8.0 does not (docs/internals/raft-library.md). Heartbeats, which Raft sends again and
+// again from the same memory, are not written to.
 func (t *contactTransport) boundCommit(args *raft.AppendEntriesRequest) {
 	if bound := min(args.PrevLogEntry+uint64(len(args.Entries)), t.r.disk.bound()); args.LeaderCommitIndex > bound {
 		args.LeaderCommitIndex = bound
@@ -102,7 +99,7 @@ func (t *contactTransport) answered(
 		signal(t.r.reads) // Raft v1.8.0 does not look at the term in the answer to a heartbeat, but for a round of reads
 	case resp.Success:
 		t.r.lease.note(id, args.Term, sent)
-		if !isHeartbeat(args) {
+		if !raftlib.IsHeartbeat(args) {
 			reached := progress{term: args.Term, index: args.PrevLogEntry + uint64(len(args.Entries))}
 			t.r.retention.note(id, reached)
 			t.r.ranking.note(id, reached)

@@ -1,9 +1,9 @@
 package group
 
 import (
-	"reflect"
-
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // maxVerifications bounds the calls of Raft's VerifyLeader that are not resolved.
@@ -41,19 +41,11 @@ func (v verifications) await(quit chan struct{}) {
 	for {
 		select {
 		case future := <-v.futures:
-			giveUpAt(future, quit)
+			raftlib.AbandonOn(future, quit)
 			_ = future.Error() // a leader that was deposed learns it from Raft's state
 			<-v.slots
 		case <-quit:
 			return
 		}
-	}
-}
-
-// giveUpAt has a future's Error return when quit is closed. Raft v1.8.0 never resolves those that it has not taken up
-// at its shutdown. Its futures have an exported field for that, which it leaves unset in these, but no exported type.
-func giveUpAt(future raft.Future, quit chan struct{}) {
-	if value := reflect.ValueOf(future); value.Kind() == reflect.Pointer {
-		value.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(quit))
 	}
 }

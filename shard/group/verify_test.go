@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // slowHeartbeats holds heartbeats back, once hold is set, until a moment after it is closed.
@@ -20,7 +22,7 @@ type slowHeartbeats struct {
 func (t slowHeartbeats) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if !isHeartbeat(args) || !t.hold.Load() {
+	if !raftlib.IsHeartbeat(args) || !t.hold.Load() {
 		return t.observed.AppendEntries(id, target, args, resp)
 	}
 	<-t.closed
@@ -82,7 +84,7 @@ func TestVerificationThatIsNeverResolved(t *testing.T) {
 		close(quit)
 		for range 50 { // Raft takes the future or refuses it, at random
 			future := n.group.raft.Load().VerifyLeader()
-			giveUpAt(future, quit)
+			raftlib.AbandonOn(future, quit)
 			if future.Error() == nil {
 				t.Error("a stopped Raft has verified that it leads")
 			}

@@ -3,11 +3,13 @@ package segment
 import (
 	"errors"
 	"fmt"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 var (
 	// ErrKeyNotFound is returned for a key that was never set. Raft compares its text.
-	ErrKeyNotFound = errors.New("not found")
+	ErrKeyNotFound = raftlib.ErrKeyNotFound
 	// ErrClosed is returned by what is asked of a log that runs no more. A write that gets it was not written.
 	ErrClosed = errors.New("the segment log is closed")
 	// ErrTooLarge is returned for an entry or a value that does not fit into a segment. Nothing was written.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 var (
@@ -115,15 +117,10 @@ func (g *groupTransport) decode(b []byte, resp any) error {
 
 // laneOf lets heartbeats overtake everything else. Other requests must keep their order.
 func (g *groupTransport) laneOf(args *raft.AppendEntriesRequest) lane {
-	if isHeartbeat(args) {
+	if raftlib.IsHeartbeat(args) {
 		return lane{urgent: true, group: g.id}
 	}
 	return lane{class: classRaft, group: g.id}
-}
-
-// isHeartbeat reports whether a request carries no more than a term and a leader.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
-	return len(r.Entries) == 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && r.LeaderCommitIndex == 0
 }
 
 // maxPeerWait is how long a request for an unreachable follower waits before it fails. Only after twelve such failures,

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // ok answers any Raft request well; AppendEntries with the index of its last entry.
@@ -56,14 +57,14 @@ func TestHeartbeatsGoThroughTheConsumer(t *testing.T) {
 		g.SetHeartbeatHandler(func(raft.RPC) { t.Error("the heartbeat handler was called") })
 		var seen []any
 		defer serve(g, func(rpc raft.RPC) { seen = append(seen, rpc.Command); ok(rpc) })()
-		if !isHeartbeat(heartbeat(5)) {
+		if !raftlib.IsHeartbeat(heartbeat(5)) {
 			t.Fatal("the test's heartbeat is none")
 		}
 		var resp raft.AppendEntriesResponse
 		if err := a.m.Group(1).AppendEntries("", "b", heartbeat(5), &resp); err != nil || resp.Term != 5 {
 			t.Fatalf("heartbeat: %+v, %v", resp, err)
 		}
-		if len(seen) != 1 || !isHeartbeat(seen[0].(*raft.AppendEntriesRequest)) {
+		if len(seen) != 1 || !raftlib.IsHeartbeat(seen[0].(*raft.AppendEntriesRequest)) {
 			t.Errorf("the consumer saw %+v", seen)
 		}
 	})

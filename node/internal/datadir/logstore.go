@@ -101,11 +101,6 @@ func (d *Dir) Stores(id uint32) (*group.Stores, error) {
 	return &group.Stores{Log: part, Stable: part}, nil
 }
 
-const currentTermKey = "CurrentTerm"
-
-// StableKeys returns the keys under which Raft stores its term and its last vote.
-func StableKeys() []string { return []string{currentTermKey, "LastVoteTerm", "LastVoteCand"} }
-
 // Entries yields the entries of a log in order. It ends after an error.
 func Entries(log raft.LogStore) iter.Seq2[*raft.Log, error] {
 	return func(yield func(*raft.Log, error) bool) {

@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -65,7 +66,7 @@ func (d *Dir) ForgetOldMetadataLog() error {
 		return nil
 	}
 	old := d.segments.Group(directory.Group)
-	if _, err := old.Get([]byte(currentTermKey)); err != nil {
+	if _, err := old.Get([]byte(raftlib.KeyCurrentTerm)); err != nil {
 		return nil // there is nothing, or the log is damaged and frees no space
 	}
 	return old.Forget()
@@ -81,7 +82,7 @@ func copyToBolt(path string, from *group.Stores) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
-	for _, key := range StableKeys() {
+	for _, key := range raftlib.StableKeys() {
 		value, err := from.Stable.Get([]byte(key))
 		if errors.Is(err, segment.ErrKeyNotFound) {
 			continue

@@ -9,6 +9,7 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // copyAttempts bounds how often a file that keeps changing is copied.
@@ -30,7 +31,7 @@ func (p *printer) printBolt(path string) (err error) {
 	if name != datadir.MetadataDir {
 		name = "shard " + name
 	}
-	for _, key := range datadir.StableKeys() {
+	for _, key := range raftlib.StableKeys() {
 		value, err := store.Get([]byte(key))
 		if err != nil {
 			continue // a replica that has never voted lacks some

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // storedMeta is the content of metaFile.
@@ -48,7 +49,7 @@ func readMeta(fsys disk.FS, snapshotDir string) (*storedMeta, error) {
 	if err := json.Unmarshal(raw, meta); err != nil {
 		return nil, fmt.Errorf("%s: %w", metaFile, err)
 	}
-	named, ok := snapshotNamed(filepath.Base(snapshotDir))
+	named, ok := raftlib.ParseSnapshotID(filepath.Base(snapshotDir))
 	if !ok || meta.ID != named.ID || meta.Term != named.Term || meta.Index != named.Index || meta.Version != named.Version {
 		return nil, fmt.Errorf("%s says version %d, ID %q, term %d and index %d", metaFile, meta.Version, meta.ID, meta.Term, meta.Index)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 const (
@@ -125,16 +126,11 @@ func (s *Store) tidy(dir string) error {
 // Create implements raft.SnapshotStore.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64,
 	t raft.Transport) (raft.SnapshotSink, error) {
-	// Raft's store in memory checks the version, makes the ID and encodes the field Peers, which no exported function does.
-	describer := raft.NewInmemSnapshotStore()
-	if _, err := describer.Create(version, index, term, c, configurationIndex, t); err != nil {
-		return nil, err
-	}
-	described, err := describer.List()
+	meta, err := raftlib.NewSnapshotMeta(version, index, term, c, configurationIndex, t)
 	if err != nil {
 		return nil, err
 	}
-	sink, err := newFileSink(s, storedMeta{SnapshotMeta: *described[0]})
+	sink, err := newFileSink(s, storedMeta{SnapshotMeta: *meta})
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +218,7 @@ func (s *Store) all() ([]*raft.SnapshotMeta, error) {
 	entries, err := s.fsys.ReadDir(s.dir)
 	var all []*raft.SnapshotMeta
 	for _, entry := range entries {
-		if named, ok := snapshotNamed(entry.Name()); ok && entry.IsDir() {
+		if named, ok := raftlib.ParseSnapshotID(entry.Name()); ok && entry.IsDir() {
 			all = append(all, named)
 		}
 	}
@@ -230,14 +226,6 @@ func (s *Store) all() ([]*raft.SnapshotMeta, error) {
 		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), cmp.Compare(b.ID, a.ID))
 	})
 	return all, err
-}
-
-// snapshotNamed reads the name that Raft gives to the directory of a snapshot: term, index and milliseconds.
-func snapshotNamed(name string) (*raft.SnapshotMeta, bool) {
-	m := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: name}
-	var millis uint64
-	_, err := fmt.Sscanf(name, "%d-%d-%d", &m.Term, &m.Index, &millis)
-	return m, err == nil && name == fmt.Sprintf("%d-%d-%d", m.Term, m.Index, millis)
 }
 
 // Open implements raft.SnapshotStore. The reader is a *Reader, and the size is that of all which it gives.
