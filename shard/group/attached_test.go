@@ -129,6 +129,16 @@ func (n *node) write(entries int) {
 	}
 }
 
+// forceSnapshot has a leader cut its log so far that a follower which is away needs a snapshot.
+func (n *node) forceSnapshot() {
+	n.c.t.Helper()
+	n.write(200)
+	n.snapshot()
+	if err := n.group.dropSpare(); err != nil {
+		n.c.t.Fatal(err)
+	}
+}
+
 // leaveBehind cuts a follower off until it needs a snapshot, which has the files "empty" and "full".
 func (c *cluster) leaveBehind(content string) (leader, follower *node) {
 	leader = c.leader()
@@ -136,11 +146,7 @@ func (c *cluster) leaveBehind(content string) (leader, follower *node) {
 	c.cut(follower)
 	leader.shelve("empty", "")
 	leader.shelve("full", content)
-	leader.write(200)
-	leader.snapshot()
-	if err := leader.group.dropSpare(); err != nil {
-		c.t.Fatal(err)
-	}
+	leader.forceSnapshot()
 	return leader, follower
 }
 

@@ -103,11 +103,7 @@ func (c *cluster) beginTransfer(refuse func() error) (leader, follower *node) {
 	follower = c.followerOf(leader)
 	follower.stop()
 	leader.shelveSparse("far", 1<<20)
-	leader.write(200)
-	leader.snapshot()
-	if err := leader.group.dropSpare(); err != nil {
-		c.t.Fatal(err)
-	}
+	leader.forceSnapshot()
 	follower.open()
 	follower.library.refuse = refuse
 	follower.run()

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,6 +138,9 @@ type replica struct {
 	fsm   *words
 	store *raft.InmemStore
 	snaps *raft.InmemSnapshotStore
+	// pipelines counts those that Raft has started. diskFull makes writes of the log fail.
+	pipelines atomic.Int32
+	diskFull  atomic.Bool
 }
 
 func raftConfig(id string) *raft.Config {
@@ -158,7 +162,7 @@ func openReplica(t *testing.T, h *host, group uint32, old *replica, servers []ra
 		r.store, r.snaps = old.store, old.snaps
 	}
 	c := raftConfig(h.m.config.NodeID)
-	tr := h.m.Group(group)
+	tr := countingTransport{groupTransport: h.m.Group(group).(*groupTransport), r: r}
 	if old == nil && servers != nil {
 		cfg := raft.Configuration{Servers: servers}
 		if err := raft.BootstrapCluster(c, r.store, r.store, r.snaps, tr, cfg); err != nil {
@@ -166,7 +170,7 @@ func openReplica(t *testing.T, h *host, group uint32, old *replica, servers []ra
 		}
 	}
 	var err error
-	if r.raft, err = raft.NewRaft(c, r.fsm, r.store, r.store, r.snaps, tr); err != nil {
+	if r.raft, err = raft.NewRaft(c, r.fsm, failingLog{LogStore: r.store, r: r}, r.store, r.snaps, tr); err != nil {
 		t.Fatal(err)
 	}
 	return r

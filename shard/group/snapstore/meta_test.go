@@ -68,3 +68,25 @@ func TestSnapshotWithAChangedStateIsRefused(t *testing.T) {
 		t.Errorf("got %v, want a wrong checksum", err)
 	}
 }
+
+// Raft's checksum covers the state alone, so its own store believes a configuration that has rotted.
+func TestChangedMetadataThatRaftBelievesIsRefused(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	store := openTestSnapshots(t, dir, nil)
+	takeTestSnapshot(t, store, 101)
+	path := filepath.Join(Dir(dir), openNewest(store).ID, metaFile)
+	meta, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, bytes.ReplaceAll(meta, []byte(`"n2"`), []byte(`"n3"`)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := openNewest(openRaftSnapshots(t, dir)); got == nil || got.Configuration.Servers[1].ID != "n3" {
+		t.Errorf("Raft's store has noticed the change: got %+v", got)
+	}
+	if got := openNewest(store); got != nil {
+		t.Errorf("got %+v, want a refusal", got)
+	}
+}
