@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -198,7 +199,7 @@ func (r *reader) run(s sample, e exchange) {
 		return
 	}
 	var problem string
-	eventually(func() bool {
+	poll.Every(rerunInterval).For(patience).Holds(func() bool {
 		r.previous = r.start(saveState + e.command)
 		problem = judge(s, e, r.previous)
 		return problem == "" || !s.has("eventually")
@@ -236,7 +237,7 @@ func (r *reader) runInBackground(s sample, e exchange) {
 			r.fail(s, p, "the text %q is missing", s.directives[directive])
 		}
 	}
-	eventually(func() bool { return p.hasEnded() || missingLine(p.output(), e.shown) == "" })
+	poller.Holds(func() bool { return p.hasEnded() || missingLine(p.output(), e.shown) == "" })
 	if missing := missingLine(p.output(), e.shown); missing != "" {
 		r.fail(s, p, "the line %q is missing", missing)
 	}
@@ -266,7 +267,7 @@ func (r *reader) awaitOutput(s sample) {
 	shown := strings.Split(s.code, "\n")
 	candidates := append([]*process{r.previous}, r.background...)
 	hasPrinted := func(p *process) bool { return missingLine(p.output(), shown) == "" }
-	if eventually(func() bool { return slices.ContainsFunc(candidates, hasPrinted) }) {
+	if poller.Holds(func() bool { return slices.ContainsFunc(candidates, hasPrinted) }) {
 		return
 	}
 	var printed []string

@@ -9,12 +9,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
 	// patience bounds every wait. It only ends a test that has failed already.
 	patience     = 60 * time.Second
 	pollInterval = 25 * time.Millisecond
+	// rerunInterval is longer, because each check starts a shell.
+	rerunInterval = 150 * time.Millisecond
 )
 
 // shellPrologue makes the separate shells of a page act as one. Each takes over the variables, the functions and the
@@ -165,19 +169,9 @@ func (p *process) output() string {
 // waitForText reports whether the process prints the text before it ends.
 func (p *process) waitForText(text string) bool {
 	printed := func() bool { return strings.Contains(p.output(), text) }
-	eventually(func() bool { return p.hasEnded() || printed() })
+	poller.Holds(func() bool { return p.hasEnded() || printed() })
 	return printed()
 }
 
-// eventually reports whether a condition comes true in time. Other processes can only be watched by polling.
-func eventually(condition func() bool) bool {
-	deadline := time.After(patience)
-	for interval := pollInterval; !condition(); interval = min(interval+pollInterval, 10*pollInterval) {
-		select {
-		case <-deadline:
-			return false
-		case <-time.After(interval):
-		}
-	}
-	return true
-}
+// poller watches other processes.
+var poller = poll.Every(pollInterval).For(patience)

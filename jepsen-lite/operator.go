@@ -15,6 +15,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // This file has the steps of which drills are made.
@@ -43,6 +44,22 @@ func (o *operator) do(f func() error) {
 }
 
 func (o *operator) pause(d time.Duration) { o.do(func() error { return local.Pause(o.ctx, d) }) }
+
+// poll repeats a check until it passes. The drill fails if it never does, or if a step within the check has failed.
+func (o *operator) poll(poller poll.Poller, check func() error) {
+	if o.err != nil {
+		return
+	}
+	err := poller.Retry(o.ctx, func() error {
+		if err := check(); o.err == nil {
+			return err
+		}
+		return poll.Final(o.err)
+	})
+	if err != nil {
+		o.err = errors.Join(err, o.ctx.Err())
+	}
+}
 
 func (o *operator) kill(p *local.Node) {
 	o.nemesis.fault("kill -9 %s", p.Name)
@@ -80,15 +97,12 @@ func (o *operator) add() {
 
 // until waits for a status, and returns it.
 func (o *operator) until(what string, so func(client.ClusterStatus) bool) (s client.ClusterStatus) {
-	for end := time.Now().Add(2 * time.Minute); o.err == nil; o.pause(50 * time.Millisecond) {
-		var err error
+	o.poll(poll.Every(50*time.Millisecond).For(2*time.Minute), func() (err error) {
 		if s, err = o.nemesis.Client.Status(o.ctx); err == nil && so(s) {
-			break
+			return nil
 		}
-		if time.Now().After(end) {
-			o.err = errors.Join(fmt.Errorf("waited in vain until %s: %+v", what, s), err)
-		}
-	}
+		return errors.Join(fmt.Errorf("waited in vain until %s: %+v", what, s), err)
+	})
 	return s
 }
 
@@ -158,17 +172,17 @@ func (o *operator) when(line string, cause func()) *local.Node {
 
 // first returns within a millisecond of a node's having done something, with that node. It fails after a minute.
 func (o *operator) first(what string, has func(*local.Node) bool) *local.Node {
-	for end := time.Now().Add(time.Minute); o.err == nil; o.pause(time.Millisecond / 2) {
+	found := o.cluster.Nodes[0]
+	o.poll(poll.Every(time.Millisecond/2).For(time.Minute), func() error {
 		for _, p := range o.cluster.All() {
 			if has(p) {
-				return p
+				found = p
+				return nil
 			}
 		}
-		if time.Now().After(end) {
-			o.err = fmt.Errorf("no node has %s", what)
-		}
-	}
-	return o.cluster.Nodes[0]
+		return fmt.Errorf("no node has %s", what)
+	})
+	return found
 }
 
 // shard waits until the first shard fires and is so, and returns its nodes, the leader first.

@@ -51,7 +51,7 @@ func TestFullNamespace(t *testing.T) {
 		}
 
 		for node := range 3 {
-			eventually(t, func() error { return schedule(node, "first") })
+			poller.Eventually(t, func() error { return schedule(node, "first") })
 		}
 
 		_, err := shop.Schedule(ctx, client.Timer{ID: "more", After: time.Hour, Queue: "q"})

@@ -33,7 +33,7 @@ func chain(t *testing.T, cl *client.Client) (acked *atomic.Int64, stop func() in
 	})
 	stop = func() int64 { over.Store(true); writing.Wait(); return acked.Load() }
 	t.Cleanup(func() { stop() })
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if acked.Load() < 30 {
 			return errors.New("the chain does not grow")
 		}
@@ -77,7 +77,7 @@ func TestBackupAndRestore(t *testing.T) {
 		acked, stop := chain(t, cl)
 		var file bytes.Buffer
 		before := acked.Load()
-		eventually(t, func() error { file.Reset(); return cl.Backup(ctx, &file, nil) })
+		poller.Eventually(t, func() error { file.Reset(); return cl.Backup(ctx, &file, nil) })
 		stop()
 		_, err := cl.Restore(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{})
 		if !strings.Contains(fmt.Sprint(err), "it has timers") {
@@ -137,7 +137,7 @@ func TestScheduledBackupIsMerged(t *testing.T) {
 		}
 		written := time.Now()
 		var file []byte
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			status, err := from.client().Status(ctx)
 			if err != nil || !status.Backups.Last.After(written) {
 				return fmt.Errorf("no backup yet: %+v, %w", status.Backups, err)

@@ -30,7 +30,7 @@ func TestAWrongClockLeadsNothing(t *testing.T) {
 			}
 			return shards
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if leads() == 0 {
 				return fmt.Errorf("n1 leads nothing yet")
 			}
@@ -56,7 +56,7 @@ func TestAWrongClockLeadsNothing(t *testing.T) {
 		}
 		wrong.Store(int64(time.Hour))
 		fire("wrong-")
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			status, err := cl.Status(t.Context())
 			if err != nil || leads() > 0 || len(status.Troubles) != 1 {
 				return fmt.Errorf("n1 leads %d shards, problems %v, %w", leads(), status.Troubles, err)
@@ -74,7 +74,7 @@ func TestAWrongClockLeadsNothing(t *testing.T) {
 		}
 		wrong.Store(0)
 		fire("right-")
-		eventually(t, n1.readiness)
+		poller.Eventually(t, n1.readiness)
 		if s, err := cl.Get(t.Context(), "later"); err != nil || s.State != client.Pending {
 			t.Errorf("a timer that is due in ten minutes: %+v, %v", s, err)
 		}

@@ -23,7 +23,7 @@ func TestClustersAreKeptApartByName(t *testing.T) {
 		if id != staging.dataDir.ClusterID() || len(prod.state().Members) != 1 || len(unnamed.state().Members) != 1 {
 			t.Errorf("d has joined %s", id)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if prod.gossip.Ignored() == 0 || len(prod.gossip.Peers()) != 1 {
 				return errors.New("prod has not ignored the others")
 			}

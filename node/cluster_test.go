@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // inBubble runs a test beside the others, in simulated time: a busy machine makes it slower, and changes nothing else.
@@ -157,7 +158,7 @@ func (c *testCluster) stop(id string) time.Duration {
 // stopWithSnapshots stops a node once each of its replicas has written one.
 func (c *testCluster) stopWithSnapshots(id string) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		for s := range c.shards {
 			if r := c.nodes[id].replicas.Shard(s); r == nil || r.Status().Snapshot.Index == 0 {
 				return fmt.Errorf("%s has no snapshot of shard %d", id, s)
@@ -195,23 +196,7 @@ func (c *testCluster) client(ids ...string) *client.Client {
 	return c.dial(client.Config{Addrs: addrs})
 }
 
-// eventually waits until ok is nil; the last error is told when it never is.
-func eventually(t *testing.T, ok func() error) {
-	t.Helper()
-	end := time.Now().Add(testWait)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatal(err)
-		}
-		<-tick.C
-	}
-}
+var poller = poll.Every(20 * time.Millisecond).For(testWait)
 
 func testLogger(t *testing.T) *slog.Logger {
 	if os.Getenv("CARILLON_TEST_LOG") == "" {

@@ -115,7 +115,7 @@ func (k *contract) get(t *testing.T, id string) *carillonv1.TimerStatus {
 func (k *contract) await(t *testing.T, id string, state carillonv1.State) *carillonv1.TimerStatus {
 	t.Helper()
 	var got *carillonv1.TimerStatus
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if got = k.get(t, id); got.State != state {
 			return fmt.Errorf("%s is %v, want %v", id, got.State, state)
 		}
@@ -245,7 +245,7 @@ func (k *contract) dead(t *testing.T) {
 	if err != nil || again.Redriven != 1 {
 		t.Errorf("repeat the call: %v, %v", again, err)
 	}
-	eventually(t, func() error { // it has died again
+	poller.Eventually(t, func() error { // it has died again
 		purged, err := k.deliveries.Purge(t.Context(), &carillonv1.PurgeRequest{Queue: "c"})
 		if n -= int(purged.GetPurged()); err != nil || n != 0 {
 			return fmt.Errorf("%d left, %v", n, err)
@@ -257,7 +257,7 @@ func (k *contract) dead(t *testing.T) {
 func (k *contract) onceAndExpiry(t *testing.T) {
 	k.schedule(t, &carillonv1.Timer{Id: "once-bad", When: in(0), Guarantee: carillonv1.Guarantee_GUARANTEE_AT_MOST_ONCE})
 	k.await(t, "once-bad", carillonv1.State_STATE_FIRED)
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if k.count("once-bad") != 1 {
 			return errors.New("it does not come")
 		}
@@ -369,7 +369,7 @@ func (k *contract) filters(t *testing.T) {
 func (k *contract) explain(t *testing.T) {
 	policy := &carillonv1.RetryPolicy{InitialBackoff: durationpb.New(time.Millisecond)}
 	k.schedule(t, &carillonv1.Timer{Id: "e-bad", When: in(50 * time.Millisecond), Retry: policy})
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if k.count("e-bad") < 3 {
 			return errors.New("it does not come")
 		}

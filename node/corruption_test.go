@@ -35,7 +35,7 @@ func TestDamagedShard(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.start(config)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if code, body := c.httpGet("n1", "/readyz"); code != 503 || !strings.Contains(body, "shard 0 has failed") {
 				return fmt.Errorf("readyz: %d, %s", code, body)
 			}
@@ -51,7 +51,7 @@ func TestDamagedShard(t *testing.T) {
 			}
 		}
 		var status client.ClusterStatus
-		eventually(t, func() (err error) { // the other shard needs a moment
+		poller.Eventually(t, func() (err error) { // the other shard needs a moment
 			if status, err = c.client().Status(t.Context()); err == nil && len(status.Troubles) != 1 {
 				err = fmt.Errorf("problems: %+v", status.Troubles)
 			}
@@ -79,7 +79,7 @@ func TestDamagedShard(t *testing.T) {
 			}})
 			return err
 		}
-		eventually(t, func() error { return schedule(1) })
+		poller.Eventually(t, func() error { return schedule(1) })
 		began := time.Now()
 		if err := schedule(0); err == nil {
 			t.Error("the damaged shard took a timer")
@@ -122,7 +122,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			}
 		}
 		n := c.start(config)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if err := n.readiness(); err == nil || !strings.Contains(err.Error(), "shard 0 has failed: "+snapshotDir+" is damaged: ") {
 				return fmt.Errorf("readiness: %v", err)
 			}
@@ -232,7 +232,7 @@ func testDamagedSnapshotsHeal(t *testing.T, damage func(state string) error) {
 	schedule(130, 140)
 	n := c.start(first)
 	c.waitReady()
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		open := n.replicas.Shard(0)
 		if open == nil || open.Status().Pending != 140 {
 			return errors.New("it does not have all timers")
@@ -266,7 +266,7 @@ func TestSnapshotsThatDoNotHeal(t *testing.T) {
 		}
 		began := time.Now()
 		n := c.start(first)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if again := n.replicas.Replica(0); again == nil || again.Reopened() < 4 {
 				return errors.New("it is not opened again")
 			}

@@ -45,7 +45,7 @@ func TestDeletedNamespaceDeliversNothing(t *testing.T) {
 		if allowed, limited := n.limits.Allow("shop"); n.state().Tenancy.Namespaces["shop"].GetDeleting() && (allowed > 0 || !limited) {
 			t.Error("queues that are not paused deliver during the deletion")
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if left := n.state().Tenancy; len(left.Namespaces)+len(left.Queues) > 0 {
 				return fmt.Errorf("left: %v", left.Stored)
 			}
@@ -88,7 +88,7 @@ func TestDeletionPurgesAllDeadLetters(t *testing.T) {
 			fail := func(context.Context, client.Delivery) error { return errors.New("failed") }
 			_ = shop.Work(working, "q", fail, client.WorkOptions{})
 		})
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if count := countLetters(); count != letters {
 				return fmt.Errorf("%d of %d timers are dead", count, letters)
 			}
@@ -96,7 +96,7 @@ func TestDeletionPurgesAllDeadLetters(t *testing.T) {
 		})
 
 		must(shop.DeleteNamespace(ctx, "shop"))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if n.state().Tenancy.Namespaces["shop"] != nil {
 				return errors.New("the deletion has not ended")
 			}

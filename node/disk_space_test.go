@@ -40,7 +40,7 @@ func TestADiskThatIsNearlyFull(t *testing.T) {
 			return err
 		}
 		full.Store(follower)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			err := schedule()
 			if limit, ok := errors.AsType[*client.OverloadedError](err); !ok || !strings.Contains(limit.Limit, "disk of node "+follower) {
 				return fmt.Errorf("a new timer: %v", err)
@@ -54,13 +54,13 @@ func TestADiskThatIsNearlyFull(t *testing.T) {
 			t.Fatal(err)
 		}
 		work(t, cl, "q")
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if got, err := cl.Get(ctx, "old"); got.State.String() != "fired" {
 				return fmt.Errorf("%v, %v", got.State, err)
 			}
 			return nil
 		})
 		full.Store("")
-		eventually(t, schedule)
+		poller.Eventually(t, schedule)
 	})
 }

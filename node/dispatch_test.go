@@ -109,7 +109,7 @@ func TestKeyConcurrencyAcrossSplitAndStop(t *testing.T) {
 		c.startAll(3)
 		cl, p := c.client(), c.puller("n1")
 		must(cl.SetQueue(ctx, "q", client.QueueSettings{PerKeyConcurrency: new(1)}))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			for id, n := range c.nodes {
 				if len(n.state().Tenancy.Queues) == 0 {
 					return fmt.Errorf("%s does not know the limit", id)

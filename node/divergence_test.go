@@ -40,7 +40,7 @@ func TestAReplicaThatDiffersIsBuiltAnew(t *testing.T) {
 			t.Fatal("there are no snapshots:", err)
 		}
 		n := c.start(first)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			r := n.replicas.Replica(0)
 			if r == nil || r.Reopened() == 0 || r.Shard() == nil {
 				return errors.New("it is not built anew")

@@ -60,7 +60,7 @@ func (c *testCluster) scheduleFar(cl *client.Client, from, to int) {
 // awaitStorage waits until the status counts so many timers in each tier.
 func (c *testCluster) awaitStorage(cl *client.Client, inMemory, onDisk int64) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		status, err := cl.Status(c.t.Context())
 		if err != nil {
 			return err
@@ -79,7 +79,7 @@ func (c *testCluster) awaitSnapshots(cl *client.Client) {
 	for shard := range c.shards {
 		id, replica := idOf(shard, c.shards), c.nodes["n1"].replicas.Shard(shard)
 		applied := replica.Status().Applied
-		eventually(c.t, func() error {
+		poller.Eventually(c.t, func() error {
 			for range 10 {
 				must(cl.Schedule(c.t.Context(), client.Timer{ID: id, After: time.Hour, Queue: "filler"}))
 				must(cl.Cancel(c.t.Context(), id))
@@ -142,7 +142,7 @@ func TestFarTimersOnDisk(t *testing.T) {
 			_, metrics := c.httpGet("n1", "/metrics")
 			return metrics
 		}, fmt.Sprintf("\ncarillon_cold_timers %d\n", timers))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if spilled := counted(t, c.nodes["n1"])["carillon_cold_spilled_total"]; spilled < timers {
 				return fmt.Errorf("%v timers were counted as spilled, want %d or more", spilled, timers)
 			}
@@ -160,7 +160,7 @@ func TestFarTimersOnDisk(t *testing.T) {
 		c.awaitStorage(cl, 0, timers-cancelled)
 
 		var backup bytes.Buffer
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			backup.Reset()
 			return cl.Backup(ctx, &backup, nil)
 		})
@@ -188,7 +188,7 @@ func TestStopEndsABackupOfTimersOnDisk(t *testing.T) {
 		c.scheduleFar(cl, 0, 3)
 		c.awaitStorage(cl, 0, 3)
 		tries := 0
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			tries++
 			hold := &logv1.BackupStep{Id: fmt.Sprint("abandoned-", tries), Step: holdStep, Shards: []uint32{0}}
 			_, err := peerrpc.Backup.Call(t.Context(), c.nodes["n1"].peers, "n1", hold)

@@ -40,7 +40,7 @@ func TestReplicaIsOpenedAgain(t *testing.T) {
 		if err := r.Shard().Close(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if n := r.Reopened(); n != 1 {
 				return fmt.Errorf("opened again %d times", n)
 			}
@@ -77,7 +77,7 @@ func TestReplicaThatStopsSlowlyIsNotOpen(t *testing.T) {
 		if err := r.Shard().Close(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			err := n.readiness()
 			if err == nil ||
 				!strings.HasPrefix(err.Error(), "shard 0 is not open again since it stopped: "+group.ErrSlowStop.Error()) {
@@ -92,7 +92,7 @@ func TestReplicaThatStopsSlowlyIsNotOpen(t *testing.T) {
 			t.Errorf("opened again %d times while it ran on", again)
 		}
 		close(release)
-		eventually(t, n.readiness)
+		poller.Eventually(t, n.readiness)
 		if s, err := c.client().Get(t.Context(), "kept"); err != nil || s.State != client.Pending {
 			t.Errorf("kept: state %v, %v", s.State, err)
 		}
@@ -132,7 +132,7 @@ func TestNodeCutOff(t *testing.T) {
 			}
 			return leads, err
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if leads, err := leads(); err != nil || leads["n2"]+leads["n3"] != clusterShards {
 				return fmt.Errorf("leaders %v, %v", leads, err)
 			}
@@ -146,7 +146,7 @@ func TestNodeCutOff(t *testing.T) {
 				want++
 			}
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			leads, err := leads()
 			if err != nil || leads["n1"] != want {
 				return fmt.Errorf("leaders %v, want %d of n1; %w", leads, want, err)

@@ -22,7 +22,7 @@ func TestLevelRisesWithTheLastNode(t *testing.T) {
 		c.startAll(3)
 		level := func(want int, heldBack ...string) {
 			t.Helper()
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				s, err := c.client().Status(t.Context())
 				if err != nil || s.Level != want || !slices.Equal(s.LevelHeldBackBy, heldBack) {
 					return fmt.Errorf("level %d, held back by %v, want %d and %v: %w", s.Level, s.LevelHeldBackBy, want, heldBack, err)
@@ -52,7 +52,7 @@ func TestLevelRisesWithTheLastNode(t *testing.T) {
 		}
 		level(raftfsm.NewestLevel)
 		for id, n := range c.nodes {
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				for s := range 2 {
 					if got := n.replicas.Shard(s).Level(); got != raftfsm.NewestLevel {
 						return fmt.Errorf("%s, shard %d: level %d", id, s, got)
@@ -84,7 +84,7 @@ func (c *testCluster) movesMetadataLog(id string) {
 	if format := c.nodes[id].dataDir.Record().Format; format != datadir.FormatSharedLog {
 		t.Errorf("format %d: an older version could not have opened the data directory before the level rose", format)
 	}
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if level := c.nodes[id].dataDir.Record().Level; level != raftfsm.NewestLevel {
 			return fmt.Errorf("%s has stored level %d", id, level)
 		}
@@ -96,7 +96,7 @@ func (c *testCluster) movesMetadataLog(id string) {
 	if format := n.dataDir.Record().Format; format != datadir.FormatSeparateLog {
 		t.Errorf("format %d after a start at a new level", format)
 	}
-	eventually(t, func() error { // its log is being read
+	poller.Eventually(t, func() error { // its log is being read
 		if after, _ := n.directory.Watch(); after.Version < before.Version || len(after.Members) != 3 {
 			return fmt.Errorf("the directory has version %d and %d members, had %d", after.Version, len(after.Members), before.Version)
 		}
@@ -124,7 +124,7 @@ func TestHeldLevelRisesOnlyWhenFinalized(t *testing.T) {
 		}
 		expect := func(level int, held bool, heldBack ...string) {
 			t.Helper()
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				s, err := c.client("n1").Status(ctx)
 				if err != nil || s.Level != level || s.LevelHeld != held || !slices.Equal(s.LevelHeldBackBy, heldBack) {
 					return fmt.Errorf("level %d, held %v, held back by %v: %w", s.Level, s.LevelHeld, s.LevelHeldBackBy, err)
@@ -159,7 +159,7 @@ func TestHeldLevelRisesOnlyWhenFinalized(t *testing.T) {
 		c.waitReady()
 		expect(MinHeldLevel, true)
 		for range 2 {
-			eventually(t, func() error { _, err := c.client("n3").Finalize(ctx); return err })
+			poller.Eventually(t, func() error { _, err := c.client("n3").Finalize(ctx); return err })
 		}
 		start("n4", 0, MinHeldLevel)
 		c.waitReady()

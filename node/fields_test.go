@@ -218,7 +218,7 @@ func (w *fieldWalk) overHTTP(call string, request, response proto.Message) {
 // delivered, tried again, dead, and redriven.
 func (w *fieldWalk) delivered() {
 	leader := ""
-	eventually(w.T, func() error {
+	poller.Eventually(w.T, func() error {
 		if leader = w.c.nodes["n1"].replicas.Shard(0).Leader(); leader == "" {
 			return fmt.Errorf("there is no leader")
 		}
@@ -259,7 +259,7 @@ func (w *fieldWalk) delivered() {
 		}
 	}
 	var letters []*carillonv1.DeadLetter
-	eventually(w.T, func() error {
+	poller.Eventually(w.T, func() error {
 		page, err := deliveries.ListDeadLetters(w.Context(), &carillonv1.ListDeadLettersRequest{})
 		if letters = page.GetLetters(); len(letters) != 1 {
 			return fmt.Errorf("%d dead letters: %w", len(letters), err)
@@ -281,7 +281,7 @@ func (w *fieldWalk) childOfRepeat() {
 	if _, err := timers.FireNow(w.Context(), &carillonv1.FireNowRequest{Id: "again-n1"}); err != nil {
 		w.Fatal(err)
 	}
-	eventually(w.T, func() error {
+	poller.Eventually(w.T, func() error {
 		page, err := timers.List(w.Context(), &carillonv1.ListRequest{Prefix: "{again-n1}@"})
 		if err != nil || len(page.Timers) != 1 {
 			return fmt.Errorf("%d children: %w", len(page.GetTimers()), err)
@@ -297,7 +297,7 @@ func (w *fieldWalk) restored() {
 	for id, n := range w.c.nodes {
 		replica := n.replicas.Shard(0)
 		sending.Go(func() { _ = replica.SendSnapshot(w.Context(), "nobody") }) // it is written first; the sending ends with the node
-		eventually(w.T, func() error {
+		poller.Eventually(w.T, func() error {
 			if list, err := replica.Files().Snapshots.List(); err != nil || len(list) == 0 {
 				return fmt.Errorf("%s has no snapshot: %w", id, err)
 			}

@@ -58,7 +58,7 @@ func TestAllComeBackWhereTheyWere(t *testing.T) {
 			config.Join, config.Shards = nil, 0
 			config.ClientAddr, config.PeerAddr, config.GossipAddr, config.HTTPAddr = at.Client, at.Peer, at.Gossip, at.HTTP
 			configs = append(configs, config)
-			eventually(t, func() error { // n1 may still be telling the others
+			poller.Eventually(t, func() error { // n1 may still be telling the others
 				if known := n.dataDir.Record().Members; len(known) != 3 {
 					return fmt.Errorf("%s knows where %d members are", id, len(known))
 				}

@@ -29,7 +29,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 			}
 			return leaders
 		}
-		eventually(t, func() error { // no leadership transfer to a preferred node is on its way
+		poller.Eventually(t, func() error { // no leadership transfer to a preferred node is on its way
 			state, _ := c.nodes["n1"].directory.Watch()
 			for s, leader := range leads() {
 				if want := state.ReplicasOf(s)[0]; leader != want {
@@ -43,7 +43,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		if err := c.nodes["n2"].gossip.Leave(testWait); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			for id, n := range c.nodes {
 				if _, seen := n.gossip.Find("n2"); seen {
 					return fmt.Errorf("the gossip of %s still sees n2", id)
@@ -66,7 +66,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		if state, _ := c.nodes["n1"].directory.Watch(); state.Members["n2"].ID != "n2" {
 			t.Error("n2 is no member any more")
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			s := must(cl.Status(t.Context()))
 			const reason = "the node answers, but gossip does not see it; open the gossip ports between the nodes, for TCP and UDP"
 			want := []client.ReplicaTrouble{{Node: "n2", Shard: nodereport.OfNode, Reason: reason}}

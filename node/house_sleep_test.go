@@ -19,6 +19,20 @@ var mayPoll = map[string]string{
 	"BenchmarkPropose": "it measures the flushes of real files",
 }
 
+// pollsInRealTime lists the packages whose tests may use package poll outside of a bubble, with the reason. Elsewhere a
+// poll counts as a sleep.
+var pollsInRealTime = map[string]string{
+	"client/conformance":   "it watches other processes",
+	"cmd/carillon":         "its servers have real sockets",
+	"deploy/proxy":         "it watches other processes",
+	"docs":                 "it watches other processes",
+	"node":                 "some of its nodes have real sockets",
+	"node/internal/gossip": "memberlist has real sockets",
+	"jepsen-lite/alerts":   "it watches other processes",
+	"jepsen-lite/outbox":   "it watches other processes",
+	"shard/segment":        "it runs Raft over real files",
+}
+
 // testCode is what the test files of one package declare: the bodies by name, methods among them.
 type testCode map[string][]ast.Node
 
@@ -44,7 +58,8 @@ func TestSleepsInBubblesOnly(t *testing.T) {
 		packages[key].add(f)
 	}
 	for _, key := range slices.Sorted(maps.Keys(packages)) {
-		for _, name := range packages[key].sleepers() {
+		dir, _, _ := strings.Cut(key, " ")
+		for _, name := range packages[key].sleepers(pollsInRealTime[dir] != "") {
 			if mayPoll[name] == "" {
 				t.Errorf("%s: %s sleeps outside of a synctest bubble", key, name)
 			}
@@ -53,9 +68,10 @@ func TestSleepsInBubblesOnly(t *testing.T) {
 }
 
 // sleepers lists the tests, benchmarks and fuzz targets that reach a sleep outside of a bubble.
-func (c testCode) sleepers() []string {
+func (c testCode) sleepers(mayPollAnywhere bool) []string {
 	bubbles := c.reaching(func(n ast.Node) bool { return calls(n, "synctest", "Test") }, nil)
-	sleeping := c.reaching(func(n ast.Node) bool { return calls(n, "time", "Sleep") }, bubbles)
+	sleeps := func(n ast.Node) bool { return calls(n, "time", "Sleep") || !mayPollAnywhere && polls(n) }
+	sleeping := c.reaching(sleeps, bubbles)
 	var names []string
 	for name := range sleeping {
 		if strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Benchmark") || strings.HasPrefix(name, "Fuzz") {
@@ -96,6 +112,12 @@ func (c testCode) reaches(body ast.Node, found func(ast.Node) bool, reached, bub
 		return !yes
 	})
 	return yes
+}
+
+// polls reports whether a node makes a poll.Poller, or waits with the package's own, which is named poller.
+func polls(n ast.Node) bool {
+	waits := func(method string) bool { return calls(n, "poller", method) }
+	return calls(n, "poll", "Every") || slices.ContainsFunc([]string{"Retry", "Holds", "Until", "Eventually"}, waits)
 }
 
 func calls(n ast.Node, pkg, name string) bool {

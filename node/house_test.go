@@ -181,6 +181,7 @@ var mayImport = map[string][]string{
 	"shard/pace":            {},
 	"shard/group":           {"shard/group/snapstore", "shard/histogram", "shard/pace"},
 	"shard/group/snapstore": {},
+	"shard/group/grouptest": {},
 	"shard/histogram":       {},
 	"shard/coldstore":       {"raftfsm/cold", "shard/pace"},
 	"shard/raftlib":         {},
@@ -201,7 +202,7 @@ var mayImport = map[string][]string{
 	"proto/carillonlog/v1":  {},
 	"proto/codec":           {"proto/carillon/v1"},
 	"proto/input":           {},
-	"jepsen-lite":           {"client", "jepsen-lite/judge", "jepsen-lite/local", "jepsen-lite/workload"},
+	"jepsen-lite":           {"client", "jepsen-lite/judge", "jepsen-lite/local", "jepsen-lite/workload", "jepsen-lite/poll"},
 	"jepsen-lite/judge":     {},
 	"jepsen-lite/workload":  {"client", "jepsen-lite/judge"},
 	"jepsen-lite/local":     {},
@@ -210,13 +211,16 @@ var mayImport = map[string][]string{
 	"jepsen-lite/bubble":    {"client", "node", "jepsen-lite/local", "jepsen-lite/memnet", "jepsen-lite/simdisk"},
 	"jepsen-lite/simulate": {
 		"client", "node", "jepsen-lite/bubble", "jepsen-lite/judge", "jepsen-lite/simdisk", "jepsen-lite/workload",
-		"shard/disk",
+		"shard/disk", "jepsen-lite/poll",
 	},
-	"jepsen-lite/memnet":       {},
-	"jepsen-lite/simdisk":      {"shard/disk"},
-	"jepsen-lite/model":        {"client", "node", "jepsen-lite/bubble", "jepsen-lite/local", "proto/carillon/v1"},
+	"jepsen-lite/poll":    {},
+	"jepsen-lite/memnet":  {},
+	"jepsen-lite/simdisk": {"shard/disk"},
+	"jepsen-lite/model": {
+		"client", "node", "jepsen-lite/bubble", "jepsen-lite/local", "proto/carillon/v1", "jepsen-lite/poll",
+	},
 	"jepsen-lite/clocked":      {"node"},
-	"jepsen-lite/measure":      {"client", "jepsen-lite/local"},
+	"jepsen-lite/measure":      {"client", "jepsen-lite/local", "jepsen-lite/poll"},
 	"jepsen-lite/benchcluster": {"jepsen-lite/measure"},
 	"deploy":                   {"client"},
 	"deploy/proxy":             {},
@@ -262,8 +266,9 @@ var mayReadClock = map[string]string{
 
 // mayStart lists the files outside of tests that may have a go statement: each has a waiter of its own.
 var mayStart = map[string]string{
-	"jepsen-lite/":       "it waits for the processes and the workload by channel",
-	"shard/group/run.go": "waits for what may hang (a disk), under a limit: it may outlive its caller, and that is the point",
+	"jepsen-lite/":           "it waits for the processes and the workload by channel",
+	"shard/group/grouptest/": "Close ends it, and the bubble of the test waits for it",
+	"shard/group/run.go":     "waits for what may hang (a disk), under a limit: it may outlive its caller, and that is the point",
 }
 
 type listed struct {

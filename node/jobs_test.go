@@ -21,7 +21,7 @@ func workUntil(t *testing.T, cl *client.Client, queue string, handler client.Han
 	worker.Go(func() { _ = cl.Work(ctx, queue, handler, client.WorkOptions{Concurrency: 8}) }) // it ends with ctx
 	stop = func() { cancel(); worker.Wait() }
 	t.Cleanup(stop)
-	eventually(t, holds)
+	poller.Eventually(t, holds)
 	return stop
 }
 

@@ -37,7 +37,7 @@ func TestJWTEndsWithItsNamespace(t *testing.T) {
 	admin := l.client(l.first)
 	must(admin.DeleteNamespace(ctx, "shop"))
 	expect("401 TOKEN_REVOKED")
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if l.state().Tenancy.Namespaces["shop"].GetDeleting() {
 			return directory.DeletingError("namespace", "shop")
 		}

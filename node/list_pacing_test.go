@@ -20,7 +20,7 @@ func TestEachReplicaKnowsThatTimersFire(t *testing.T) {
 		}
 		work(t, cl, "q").wait(t, "", 1)
 		for id, n := range c.nodes {
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				if !n.router.PacesLists() {
 					return fmt.Errorf("%s does not pace lists", id)
 				}

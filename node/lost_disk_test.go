@@ -29,7 +29,7 @@ func (c *testCluster) awaitInSync(timers int64) {
 	c.t.Helper()
 	c.waitReady()
 	cl := c.client()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		s, err := cl.Status(c.t.Context())
 		if err != nil || s.Copies == 0 || s.CopiesWhole != s.Copies {
 			return fmt.Errorf("%d of %d copies, problems %+v, %w", s.CopiesWhole, s.Copies, s.Troubles, err)
@@ -145,7 +145,7 @@ func TestALostLogWaitsForWhoKnows(t *testing.T) {
 			t.Fatal(err)
 		}
 		n2, n3 := c.restart(configs[1]), c.restart(configs[2])
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			err := n3.readiness()
 			if err == nil ||
 				!strings.Contains(err.Error(), "may have had a predecessor on this node; before it votes, it needs the log position of n1") {

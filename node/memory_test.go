@@ -43,10 +43,10 @@ func TestMemoryThatIsNearlyFull(t *testing.T) {
 			refusal, ok := errors.AsType[*client.OverloadedError](err)
 			return ok && strings.Contains(refusal.Limit, "memory of node "+follower)
 		}
-		eventually(t, func() error { return errors.Join(schedule("fires", 100), schedule("goes", 100)) })
+		poller.Eventually(t, func() error { return errors.Join(schedule("fires", 100), schedule("goes", 100)) })
 		full.Store(follower)
 		count := 0
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			count++
 			if err := schedule(fmt.Sprint(count), 1); !refused(err) {
 				return fmt.Errorf("a new timer: %v", err)
@@ -56,27 +56,27 @@ func TestMemoryThatIsNearlyFull(t *testing.T) {
 		if status, err := cl.Status(ctx); !strings.Contains(fmt.Sprint(status.Troubles), "memory is nearly full") {
 			t.Errorf("problems %v, %v", status.Troubles, err)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if err := schedule("goes", 1000); !refused(err) {
 				return fmt.Errorf("a larger timer: %v", err)
 			}
 			return nil
 		})
-		eventually(t, func() error { return schedule("fires", 100) })
+		poller.Eventually(t, func() error { return schedule("fires", 100) })
 		_, cancelErr := cl.Cancel(ctx, "goes")
 		_, fireErr := cl.FireNow(ctx, "fires", client.Change{})
 		if err := errors.Join(cancelErr, fireErr); err != nil {
 			t.Fatal(err)
 		}
 		work(t, cl, "q")
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if got, err := cl.Get(ctx, "fires"); got.State.String() != "fired" {
 				return fmt.Errorf("%v, %v", got.State, err)
 			}
 			return nil
 		})
 		full.Store("")
-		eventually(t, func() error { return schedule("new", 1) })
+		poller.Eventually(t, func() error { return schedule("new", 1) })
 	})
 }
 
@@ -92,7 +92,7 @@ func TestTimersOnDiskStayThereWhileMemoryIsFull(t *testing.T) {
 		c.scheduleFar(cl, 0, timers)
 		c.awaitStorage(cl, 0, timers)
 		used.Store(limit / 100 * 80)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			guard := c.nodes["n1"].resources
 			if guard.ForShard(0).CheckCapacity(raftfsm.LoadedTimers) == nil || guard.CheckSplit() == nil {
 				return errors.New("the node has not noticed the shortage")

@@ -60,7 +60,7 @@ func TestDirectoryIsOpenedAgain(t *testing.T) {
 		before, _ := n.directory.Watch()
 		first := n.directory.Replica()
 		first.Fail(errors.New("the disk hangs"))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if state, _ := n.directory.Watch(); state.Version < before.Version {
 				t.Fatalf("version %d after %d", state.Version, before.Version)
 			}
@@ -69,7 +69,7 @@ func TestDirectoryIsOpenedAgain(t *testing.T) {
 			}
 			return n.readiness()
 		})
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			after, _ := n.directory.Watch()
 			if other, _ := c.nodes["n2"].directory.Watch(); after.Version != other.Version {
 				return fmt.Errorf("version %d, the other node has %d", after.Version, other.Version)

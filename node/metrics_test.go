@@ -88,7 +88,7 @@ func TestCountersOnlyGrow(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			look()
 			for _, r := range n.replicas.All() {
 				if r.Reopened() == 0 {
@@ -150,7 +150,7 @@ func (c *testCluster) makeEvents(n *testNode) {
 		t.Error(err)
 	}
 	<-posted
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if n.webhooks.Stats().Active > 0 {
 			return errors.New("the webhook is not settled")
 		}

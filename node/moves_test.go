@@ -33,7 +33,7 @@ func (c *testCluster) await(change client.ClusterChange, err error) {
 // holds waits until a node has the files of so many shards.
 func (c *testCluster) holds(id string, shards int) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		dirs, _ := os.ReadDir(filepath.Join(c.dir, id, datadir.ShardsDir)) // none is none
 		if noted := c.nodes[id].dataDir.Record().Replicas; len(dirs) != shards || len(noted) != shards {
 			return fmt.Errorf("%s has the directories %v and has noted %v, want %d", id, dirs, noted, shards)
@@ -86,7 +86,7 @@ func TestNewNodesAreWaitedFor(t *testing.T) {
 			c.waitReady()
 		}
 		cl := c.client()
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			s := must(cl.Status(t.Context()))
 			if len(s.Moves) != 1 || !slices.Equal(s.Moves[0].To, []string{"n2"}) || s.Copies != 4 || s.CopiesWhole != 2 {
 				return fmt.Errorf("%d of %d copies, under way %+v", s.CopiesWhole, s.Copies, s.Moves)
@@ -147,7 +147,7 @@ func TestAnOlderOnlyCopyDoesNotLead(t *testing.T) {
 		c.stop(only.ID)
 		c.copyDataDir(kept, only.Dir)
 		n := c.restart(only)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			open := n.replicas.Shard(0)
 			if open == nil || len(open.Voters()) == 0 {
 				return errors.New("it is not open")

@@ -29,7 +29,7 @@ import (
 // saysEventually waits until a text has all the parts.
 func saysEventually(t *testing.T, text func() any, parts ...string) {
 	t.Helper()
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		got := fmt.Sprintf("%+v", text())
 		for _, part := range parts {
 			if !strings.Contains(got, part) {
@@ -191,12 +191,12 @@ func TestTwoNodesCutFromEachOther(t *testing.T) {
 		}
 		saysEventually(t, c.nodes["n3"].status, "n1 cannot reach n2", "n2 cannot reach n1", "through n3")
 		for s := range 3 {
-			eventually(t, func() error { return c.leadAt("n2", s) })
+			poller.Eventually(t, func() error { return c.leadAt("n2", s) })
 			must(c.client("n3").Schedule(t.Context(), client.Timer{ID: idOf(s, 3), After: time.Millisecond, Queue: "q"}))
 		}
 		n1 := c.conn("n1")
 		came := map[string]bool{}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			request := &carillonv1.ReceiveRequest{Queue: "q", Max: 3, Ack: true}
 			got, err := carillonv1.NewDeliveriesClient(n1).Receive(t.Context(), request)
 			for _, d := range got.GetDeliveries() {

@@ -51,7 +51,7 @@ func TestQueueRate(t *testing.T) {
 		if got := receive("slow", time.Minute); len(got) != 1 {
 			t.Fatalf("%d deliveries, want 1", len(got))
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			receive("slow", 0)
 			for _, timer := range timers {
 				story, err := c.client().Explain(ctx, timer.ID)

@@ -44,7 +44,7 @@ func TestQueueConcurrency(t *testing.T) {
 			})
 			must(cl.ScheduleBatch(ctx, timers))
 			depth := func(ready, out int) {
-				eventually(t, func() error {
+				poller.Eventually(t, func() error {
 					all := must(cl.Queues(ctx))
 					q := all[slices.IndexFunc(all, func(q client.Queue) bool { return q.Name == queue })]
 					if int(q.Ready) != ready || int(q.InFlight) != out || q.Consumers != 1 {
@@ -96,7 +96,7 @@ func TestANewLimitCountsWhatIsInFlight(t *testing.T) {
 		}
 
 		must(cl.SetQueue(ctx, timers[0].Queue, client.QueueSettings{Concurrency: new(limit)}))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			for id, n := range c.nodes {
 				if len(n.state().Tenancy.Queues) == 0 {
 					return fmt.Errorf("%s does not know the limit", id)

@@ -51,7 +51,7 @@ func testQuotas(t *testing.T, c *testCluster) {
 			i,
 			strings.Repeat("x", bytes),
 		)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			url := "http://" + c.nodes[fmt.Sprint("n", 1+i%3)].Addrs().HTTP + "/v1/timers/schedule"
 			if answer := c.overHTTP(nil, url, body); answer != want {
 				return fmt.Errorf("timer %d: %s", i, answer)
@@ -63,7 +63,7 @@ func testQuotas(t *testing.T, c *testCluster) {
 		expect("shop", i, 5, "200")
 	}
 	spread := func(timers int64) { // so that no answer hangs on how quick the other nodes are
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			for id, n := range c.nodes {
 				has := int64(0)
 				for _, s := range must(peerrpc.Usage.Call(ctx, n.peers, id, &logv1.UsageQuery{Namespace: "shop"})).Shards {
@@ -117,7 +117,7 @@ func testUndoKeepsTheQuota(t *testing.T, c *testCluster) {
 	undo := func(quota int64, state, refusal string) {
 		t.Helper()
 		must(cl.UpdateNamespace(ctx, "regrets", client.NamespaceSettings{MaxTimers: &quota}))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			job = must(cl.AwaitJob(ctx, must(cl.UndoJob(ctx, job.Name)), nil))
 			count := must(cl.Count(ctx, client.CountQuery{}))
 			if count > quota {
@@ -145,7 +145,7 @@ func testUndoBooksNothingTwice(t *testing.T, c *testCluster) {
 	job := must(cl.AwaitJob(ctx, must(cl.StartJob(ctx, client.Bulk{Action: "cancel", All: true})), nil))
 	must(cl.ScheduleBatch(ctx, timers[:3]))
 	must(cl.UpdateNamespace(ctx, "again", client.NamespaceSettings{MaxTimers: new(int64(5))}))
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if job = must(cl.AwaitJob(ctx, must(cl.UndoJob(ctx, job.Name)), nil)); job.State != "undone" || job.Undone != 1 {
 			return fmt.Errorf("%+v", job)
 		}
@@ -191,7 +191,7 @@ func testDelete(t *testing.T, c *testCluster) {
 	}, client.WorkOptions{}))
 	must(stays.CreateToken(ctx, client.Token{Name: "theirs", Roles: []string{"read"}, Namespaces: []string{"leaves"}}))
 	must(stays.DeleteNamespace(ctx, "leaves"))
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		if all := fmt.Sprint(must(stays.Namespaces(ctx))); strings.Contains(all, "leaves") {
 			return fmt.Errorf("namespaces %s", all)
 		}

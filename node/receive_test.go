@@ -34,7 +34,7 @@ func TestReceiveAcrossAFailover(t *testing.T) {
 			if round == 2 {
 				c.nodes["n2"].cancel()
 			}
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				r := must(c.httpClient().Post(
 					"http://"+c.nodes["n1"].Addrs().HTTP+"/v1/deliveries/receive",
 					"",
@@ -55,7 +55,7 @@ func TestReceiveAcrossAFailover(t *testing.T) {
 			})
 		}
 		c.stop("n3")
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			w := httptest.NewRecorder()
 			c.nodes["n1"].http.ServeHTTP(
 				w,

@@ -46,7 +46,7 @@ func TestRecoveryTakesTheFurthestCopy(t *testing.T) {
 		c.stopAll()
 		prepare(t, configs[:2]...)
 		n1 := c.restart(configs[0])
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if err := n1.readiness(); !strings.Contains(fmt.Sprint(err), "the recovery waits for n2") {
 				return fmt.Errorf("readiness: %v", err)
 			}
@@ -62,7 +62,7 @@ func TestRecoveryTakesTheFurthestCopy(t *testing.T) {
 
 func (c *testCluster) recovered(timers int64) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		for id, n := range c.nodes {
 			if n.dataDir.Record().Recovery != nil {
 				return fmt.Errorf("%s recovers still: %v, %+v", id, n.readiness(), n.state())

@@ -67,7 +67,7 @@ func TestTimersComeBackWithTheClock(t *testing.T) {
 			must(cl.Schedule(ctx, client.Timer{ID: fmt.Sprint(i), Queue: "q", Repeat: repeat}))
 		}
 		ahead.Store(0)
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			for i, repeat := range repeats {
 				if due := must(cl.Get(ctx, fmt.Sprint(i))).NextDue; time.Until(due) > 25*time.Hour {
 					return fmt.Errorf("%+v is due at %v", repeat, due)
@@ -90,7 +90,7 @@ func TestRunsWaitForTheirQueueAndTheirQuota(t *testing.T) {
 			repeat := client.Repeat{Every: 5 * time.Millisecond, Overlap: client.OverlapAllow}
 			must(cl.Schedule(ctx, client.Timer{ID: id, Queue: id, Repeat: repeat}))
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			full := &raftfsm.Record{Namespace: "default", Queue: "full", ID: "full"}
 			if c.nodes["n1"].recurring.WaitReason(full) == "" {
 				return fmt.Errorf("no run waits for the quota")

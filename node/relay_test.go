@@ -56,7 +56,7 @@ func TestAWorkerReachesANodeThroughAnother(t *testing.T) {
 				}
 			}
 			came.wait(t, "", count)
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				streams := c.nodes["n1"].server.Stats().Relayed + c.nodes["n3"].server.Stats().Relayed
 				if status, err := producer.Status(ctx); err != nil || status.Pending != 0 || (streams > 0) != relayed {
 					return fmt.Errorf("%d pending, %d streams relayed, %v", status.Pending, streams, err)

@@ -192,7 +192,7 @@ func startSecretWalk(t *testing.T) *secretWalk {
 		token := client.Token{Name: fmt.Sprint("caller-", i), Roles: strings.Split(roles, ","), Namespaces: []string{"*"}}
 		w.tokens[roles] = must(admin.CreateToken(t.Context(), token)).Secret
 	}
-	eventually(t, func() error { // the bucket cannot be used, and the problem quotes its URL
+	poller.Eventually(t, func() error { // the bucket cannot be used, and the problem quotes its URL
 		if problems := fmt.Sprint(must(admin.Status(t.Context())).Troubles); !strings.Contains(problems, inBucket) {
 			return fmt.Errorf("the admin sees the problems %s", problems)
 		}
@@ -270,7 +270,7 @@ func (w *secretWalk) plant() *planted {
 	})).Name
 
 	timers := carillonv1.NewTimersClient(w.conn)
-	eventually(w.t, func() error {
+	poller.Eventually(w.t, func() error {
 		pending := must(timers.List(ctx, &carillonv1.ListRequest{Namespace: p.namespace})).Timers
 		finished := must(timers.ListFinished(ctx, &carillonv1.ListFinishedRequest{Namespace: p.namespace})).Timers
 		p.ids = nil

@@ -29,7 +29,7 @@ func TestSplit(t *testing.T) {
 			if _, err := cl.Split(ctx, shards); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, func() error {
+			poller.Eventually(t, func() error {
 				least := acked.Load()
 				if n, err := cl.Count(ctx, client.CountQuery{}); err == nil && (n < least || n > acked.Load()+1) {
 					t.Fatalf("%d timers, want %d to %d", n, least, acked.Load()+1)

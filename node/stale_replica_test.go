@@ -60,7 +60,7 @@ func TestAnOlderCopyDoesNotVote(t *testing.T) {
 		c.stop("n3")
 		c.copyDataDir(kept, configs[2].Dir)
 		n1, n3 := c.restart(configs[0]), c.restart(configs[2])
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if err := n3.readiness(); err == nil || !strings.Contains(err.Error(), "n2") || !strings.Contains(err.Error(), "copy") {
 				return fmt.Errorf("readiness: %v", err)
 			}
@@ -74,7 +74,7 @@ func TestAnOlderCopyDoesNotVote(t *testing.T) {
 		if count, err := c.client().Count(t.Context(), client.CountQuery{}); err != nil || count != 5 {
 			t.Errorf("%d timers, %v", count, err)
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if left := n3.dataDir.Record().PossiblyStale; len(left) > 0 {
 				return fmt.Errorf("unproven: %v", left)
 			}

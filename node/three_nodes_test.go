@@ -60,7 +60,7 @@ func work(t *testing.T, cl *client.Client, queue string) *collector {
 func (c *collector) wait(t *testing.T, prefix string, n int) []client.Delivery {
 	t.Helper()
 	var first []client.Delivery
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		first = first[:0]
 		seen := map[string]bool{}
 		c.mu.Lock()
@@ -112,7 +112,7 @@ func (c *testCluster) scheduleWorkAck(t *testing.T) {
 	if !slices.Equal(ids, want) {
 		t.Errorf("delivered %v", ids)
 	}
-	eventually(t, func() error { // the ack of the last may still be on its way
+	poller.Eventually(t, func() error { // the ack of the last may still be on its way
 		for _, id := range want {
 			if s, err := cl.Get(t.Context(), id); err != nil || s.State != client.Fired {
 				return fmt.Errorf("%s: state %v, %w", id, s.State, err)
@@ -165,7 +165,7 @@ func scheduleOrder(t *testing.T, cl *client.Client, prefix string, unit time.Dur
 func (c *testCluster) epochs(t *testing.T, cl *client.Client) []int64 {
 	t.Helper()
 	var epochs []int64
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		epochs = nil
 		shards, err := cl.Shards(t.Context())
 		for _, s := range shards {
@@ -199,7 +199,7 @@ func (c *testCluster) anyNodeAnswers(t *testing.T) {
 				IfExists: carillonv1.IfExists_IF_EXISTS_KEEP,
 			})
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			resp, err := api.ScheduleBatch(t.Context(), batch)
 			for i, r := range resp.GetResults() {
 				if r.GetOk() == nil {
@@ -236,7 +236,7 @@ func (c *testCluster) anyNodeAnswers(t *testing.T) {
 func (c *testCluster) views(t *testing.T) {
 	cl := c.client()
 	c.epochs(t, cl)
-	eventually(t, func() error { // a leader may change between two calls
+	poller.Eventually(t, func() error { // a leader may change between two calls
 		status, err := cl.Status(t.Context())
 		if err != nil ||
 			!status.Ready ||
@@ -271,7 +271,7 @@ func (c *testCluster) views(t *testing.T) {
 }
 
 func (c *testCluster) serveHTTP(t *testing.T) {
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		for path, want := range map[string]string{"/healthz": "ok", "/readyz": "ready", "/metrics": "carillon_shard_pending_timers"} {
 			if code, body := c.httpGet("n1", path); code != 200 || !strings.Contains(body, want) {
 				return fmt.Errorf("%s: %d, %.200s", path, code, body)
@@ -306,7 +306,7 @@ func (c *testCluster) stopAndBack(t *testing.T) {
 	if took := c.stop("n2"); took > config.StopTimeout {
 		t.Errorf("the stop took %v", took)
 	}
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		leads, err := leaders()
 		if err != nil || leads["n2"] != 0 || leads["n1"]+leads["n3"] != clusterShards {
 			return fmt.Errorf("leaders %v, %w", leads, err)
@@ -318,7 +318,7 @@ func (c *testCluster) stopAndBack(t *testing.T) {
 	}
 	c.start(config)
 	c.waitReady()
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		leads, err := leaders()
 		if err != nil || leads["n2"] != preferred["n2"] {
 			return fmt.Errorf("leaders %v, want %v; %w", leads, preferred, err)
@@ -339,7 +339,7 @@ func (c *testCluster) restartAll(t *testing.T) {
 			t.Errorf("%s: state %v, %v", id, s.State, err)
 		}
 	}
-	eventually(t, func() error { // the directory has learnt the new addresses
+	poller.Eventually(t, func() error { // the directory has learnt the new addresses
 		members, err := cl.Members(t.Context())
 		state, _ := c.nodes["n1"].directory.Watch()
 		for _, m := range members {

@@ -33,7 +33,7 @@ func TestTLSModes(t *testing.T) {
 					c.start(config)
 				}
 				if modes[0] == TLSRequire {
-					eventually(t, func() error {
+					poller.Eventually(t, func() error {
 						if !c.nodes["n2"].gossip.SeedsAsked() {
 							return errors.New("n2 has not asked n1 yet")
 						}
@@ -50,7 +50,7 @@ func TestTLSModes(t *testing.T) {
 					must(cl.Schedule(t.Context(), client.Timer{ID: fmt.Sprint(i), After: time.Millisecond, Queue: "q"}))
 				}
 				work(t, cl, "q").wait(t, "", 10)
-				eventually(t, func() error {
+				poller.Eventually(t, func() error {
 					problems := fmt.Sprint(must(cl.Status(t.Context())).Troubles)
 					if strings.Count(problems, "that of others "+modes[1]) != 1 {
 						return fmt.Errorf("problems: %s", problems)
@@ -70,7 +70,7 @@ func TestCertificatesAreRenewedInPlace(t *testing.T) {
 		must(0, os.WriteFile(filepath.Join(l.certs, "gossip.keys"), []byte("\ufeff"+base64.StdEncoding.EncodeToString(key)+"\r\n"), 0o600))
 		admin := l.client(l.first)
 		must(0, must(certs.OpenAuthority(l.certs, time.Now().AddDate(-1, 0, 0))).IssueNode("n1", []string{firstHost}, soon))
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			conn := l.dialTLS(l.Addrs().HTTP, l.tls(""))
 			defer conn.Close()
 			var secured memberlist.Config

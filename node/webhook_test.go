@@ -136,7 +136,7 @@ func TestWebhooks(t *testing.T) {
 
 func (c *testCluster) awaitState(cl *client.Client, id string, want client.State) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		if s, err := cl.Get(c.t.Context(), id); err != nil || s.State != want {
 			return fmt.Errorf("%s: state %v, %w; want %v", id, s.State, err, want)
 		}
@@ -175,7 +175,7 @@ func (c *testCluster) hookAcrossLeaders(cl *client.Client, h *hook) {
 		}
 	}
 	for s := range clusterShards {
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if len(h.of(held(s))) == 0 {
 				return fmt.Errorf("the post of shard %d has not come", s)
 			}
@@ -185,7 +185,7 @@ func (c *testCluster) hookAcrossLeaders(cl *client.Client, h *hook) {
 	cl = c.client("n2", "n3")
 	var stop sync.WaitGroup
 	stop.Go(func() { c.stop("n1") })
-	eventually(t, func() error {
+	poller.Eventually(t, func() error {
 		shards, err := cl.Shards(t.Context())
 		for _, s := range shards {
 			if s.Leader == "n1" || s.Leader == "" {
@@ -226,7 +226,7 @@ func TestWebhooksOfNodeCutOff(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if n := h.posts("hold-"); n < len(ids) {
 				return fmt.Errorf("%d of %d posts have come", n, len(ids))
 			}
@@ -244,7 +244,7 @@ func TestWebhooksOfNodeCutOff(t *testing.T) {
 			}
 			return n
 		}
-		eventually(t, func() error {
+		poller.Eventually(t, func() error {
 			if again() == 0 {
 				return errors.New("the next leader has not posted")
 			}
@@ -266,7 +266,7 @@ func TestWebhooksOfNodeCutOff(t *testing.T) {
 // awaitHealed waits until n1 has no delivery to settle and leads again.
 func (c *testCluster) awaitHealed() {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	poller.Eventually(c.t, func() error {
 		shards, err := c.client().Shards(c.t.Context())
 		leads := 0
 		for _, s := range shards {
@@ -307,7 +307,7 @@ func TestWebhookKinds(t *testing.T) {
 		if len(seen) != 5 {
 			t.Errorf("%d due times of the recurring timer came, want 5: %v", len(seen), h.of("repeat"))
 		}
-		eventually(t, func() error { // it is settled before it is posted
+		poller.Eventually(t, func() error { // it is settled before it is posted
 			if n := len(h.of("once")); n != 1 {
 				return fmt.Errorf("the at-most-once timer came %d times", n)
 			}

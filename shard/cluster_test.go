@@ -14,10 +14,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 	"github.com/carillon-timers/carillon/transport/peer"
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
@@ -129,7 +131,7 @@ func (c *cluster) stop() {
 func (n *node) open() {
 	n.c.t.Helper()
 	_, n.transport = raft.NewInmemTransportWithTimeout(raft.ServerAddress(n.id), 200*time.Millisecond)
-	n.peers, n.served = observed{n.transport}, func() {}
+	n.peers, n.served = grouptest.Transport{InmemTransport: n.transport}, func() {}
 	n.heartbeat = n.heartbeatInMemory(n.transport)
 	if n.c.serve != nil {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -203,40 +205,31 @@ func (n *node) restart() {
 	n.run()
 }
 
-// heal connects everybody with everybody.
-func (c *cluster) heal() {
-	for _, a := range c.nodes {
-		for _, b := range c.nodes {
-			if a != b && a.transport != nil && b.transport != nil {
-				a.transport.Connect(raft.ServerAddress(b.id), b.transport)
-			}
-		}
+func (c *cluster) transports() (all []*raft.InmemTransport) {
+	for _, n := range c.nodes {
+		all = append(all, n.transport)
 	}
+	return all
 }
 
-// cut cuts a node off from the others, both ways.
-func (c *cluster) cut(n *node) {
-	for _, other := range c.nodes {
-		if other != n {
-			other.transport.Disconnect(raft.ServerAddress(n.id))
-			n.transport.Disconnect(raft.ServerAddress(other.id))
-		}
-	}
-}
+func (c *cluster) heal() { grouptest.Heal(c.transports()) }
+
+func (c *cluster) cut(n *node) { grouptest.Cut(n.transport, c.transports()) }
 
 // leader waits until a replica fires, other than those given.
 func (c *cluster) leader(not ...*node) *node {
 	c.t.Helper()
-	for range 2000 {
+	var leader *node
+	poll.Every(10*time.Millisecond).For(20*time.Second).Until(c.t, "a replica leads", func() bool {
 		for _, n := range c.nodes {
 			if !slices.Contains(not, n) && n.shard.Holds() {
-				return n
+				leader = n
+				return true
 			}
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	c.t.Fatal("no leader in 20 s")
-	return nil
+		return false
+	})
+	return leader
 }
 
 // propose applies commands as a client does: it looks for the leader, and repeats after an unknown outcome.

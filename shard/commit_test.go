@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 )
 
 // drowsyTransport is a transport of a busy machine: Raft asks it for a peer's encoding while it makes a message, between
 // reading how far its log goes and reading how far it is committed, and the goroutine may lose its core there.
 type drowsyTransport struct {
-	observed
+	grouptest.Transport
 	nap func()
 }
 
@@ -30,7 +32,7 @@ func drowsy(seed uint64) []func(*cluster) {
 		var mu sync.Mutex
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		c.deps = func(d *Deps) {
-			d.Transport = &drowsyTransport{d.Transport.(observed), func() {
+			d.Transport = &drowsyTransport{d.Transport.(grouptest.Transport), func() {
 				mu.Lock()
 				nap := time.Duration(rnd.IntN(300)) * time.Millisecond
 				if rnd.IntN(8) > 0 {

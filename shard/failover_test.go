@@ -56,12 +56,7 @@ func TestFlipsStrandNone(t *testing.T) {
 			flips++
 			time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
 		}
-		for range 1200 {
-			if c.leader().shard.Status().Pending == 0 {
-				break
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
+		c.drains()
 		c.sink.quiet()
 		if left := c.leader().shard.Status(); left.Pending != 0 {
 			t.Errorf("%d of 1000 timers are stranded after %d flips: %+v", left.Pending, flips, left.Executor)

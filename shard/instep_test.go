@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/hashicorp/raft"
 )
@@ -16,17 +17,14 @@ func (c *cluster) inStep() {
 	c.t.Helper()
 	type state struct{ index, hash uint64 }
 	var states []state
-	for range 30000 {
+	poll.Every(10 * time.Millisecond).For(5 * time.Minute).Holds(func() bool {
 		states = states[:0]
 		for _, n := range c.nodes {
 			index, hash := n.shard.fsm.HashAt()
 			states = append(states, state{index, hash})
 		}
-		if !slices.ContainsFunc(states, func(s state) bool { return s.index != states[0].index }) {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return !slices.ContainsFunc(states, func(s state) bool { return s.index != states[0].index })
+	})
 	if slices.ContainsFunc(states, func(s state) bool { return s != states[0] }) {
 		c.t.Errorf("the replicas differ: %+v", states)
 		for _, n := range c.nodes {

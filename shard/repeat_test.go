@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -149,14 +150,17 @@ func (c *cluster) unruly(t *testing.T, rnd *rand.Rand, length time.Duration) {
 	}
 }
 
+// drains reports whether the last pending timer ends within two minutes.
+func (c *cluster) drains() bool {
+	isEmpty := func() bool { return c.leader().shard.Status().Pending == 0 }
+	return poll.Every(100 * time.Millisecond).For(2 * time.Minute).Holds(isEmpty)
+}
+
 // settleAll waits until nothing is pending any more.
 func (c *cluster) settleAll(t *testing.T) {
 	t.Helper()
-	for range 1200 {
-		if c.leader().shard.Status().Pending == 0 {
-			return
-		}
-		time.Sleep(100 * time.Millisecond)
+	if c.drains() {
+		return
 	}
 	left := c.leader().shard.Status()
 	t.Errorf("%d timers are stranded: %+v", left.Pending, left.Executor)

@@ -15,13 +15,14 @@ import (
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/group"
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
 // flippingTransport changes a byte of the first snapshots that it sends.
 type flippingTransport struct {
-	observed
+	grouptest.Transport
 	left *atomic.Int64
 }
 
@@ -89,7 +90,7 @@ func TestSnapshotIsDamagedOnItsWay(t *testing.T) {
 		}
 	}, func(c *cluster) {
 		c.config = func(c *Config) { c.SnapshotEntries, c.TrailingLogs = 500, group.MinTrailingLogs }
-		c.deps = func(d *Deps) { d.Transport = &flippingTransport{d.Transport.(observed), &left} }
+		c.deps = func(d *Deps) { d.Transport = &flippingTransport{d.Transport.(grouptest.Transport), &left} }
 	})
 }
 

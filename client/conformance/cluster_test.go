@@ -123,7 +123,7 @@ func (c *cluster) cut(ctx context.Context, a, b string) error {
 	}
 	c.Proxies.Cut(a, b)
 	namesCut := func(t client.ReplicaTrouble) bool { return strings.Contains(t.Reason, " cannot reach ") }
-	return until(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		status, err := c.admin.Status(ctx)
 		if err == nil && !slices.ContainsFunc(status.Troubles, namesCut) {
 			return fmt.Errorf("the status does not name the cut: %+v", status.Troubles)
@@ -134,7 +134,7 @@ func (c *cluster) cut(ctx context.Context, a, b string) error {
 
 // awaitLeader waits until a node leads a shard: a fault of any other node would prove little.
 func (c *cluster) awaitLeader(ctx context.Context, name string) error {
-	return until(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		shards, err := c.admin.Shards(ctx)
 		if err == nil && !slices.ContainsFunc(shards, func(s client.Shard) bool { return s.Leader == name }) {
 			return fmt.Errorf("%s leads no shard", name)

@@ -59,7 +59,7 @@ type handlerCall struct {
 // verifyHandled waits until no timer is left. Each loaded timer must then be acked, and must have reached the handler:
 // never early, and always with the same deduplication key.
 func (s *session) verifyHandled(ctx context.Context) error {
-	if err := until(ctx, func() error { return s.expect("list", nil, []any{}) }); err != nil {
+	if err := poller.Retry(ctx, func() error { return s.expect("list", nil, []any{}) }); err != nil {
 		return err
 	}
 	var calls []handlerCall

@@ -24,7 +24,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 var (
@@ -34,8 +34,7 @@ var (
 
 const (
 	// stepTimeout is longer than the 30 s for which an SDK retries a call.
-	stepTimeout  = 45 * time.Second
-	pollInterval = 50 * time.Millisecond
+	stepTimeout = 45 * time.Second
 	// goDriverVariable makes the test binary act as the driver of the Go SDK.
 	goDriverVariable = "CONFORMANCE_GO_DRIVER"
 )
@@ -145,7 +144,7 @@ type session struct {
 
 func (s *session) take(ctx context.Context, step string) error {
 	if call, repeats := strings.CutPrefix(step, "until "); repeats {
-		return until(ctx, func() error { return s.take(ctx, call) })
+		return poller.Retry(ctx, func() error { return s.take(ctx, call) })
 	}
 	step = strings.NewReplacer(
 		"<namespace>", s.namespace,
@@ -208,15 +207,7 @@ func (s *session) succeed(op string, args, result any) error {
 	return json.Unmarshal([]byte(asJSON(got)), result)
 }
 
-// until repeats a check until it passes. When the context ends it returns the last failure.
-func until(ctx context.Context, check func() error) error {
-	for {
-		err := check()
-		if err == nil || local.Pause(ctx, pollInterval) != nil {
-			return err
-		}
-	}
-}
+var poller = poll.Every(50 * time.Millisecond)
 
 // driver is the process of one SDK. One goroutine at a time calls it.
 type driver struct {

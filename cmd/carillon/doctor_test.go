@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/cmd/carillon/internal/exit"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/node"
 )
 
@@ -117,12 +118,10 @@ func TestABundleHasNoSecretsAndNoPayloads(t *testing.T) {
 	if err := json.Unmarshal([]byte(created), &reader); err != nil || reader.Secret == "" {
 		t.Fatal(created, err)
 	}
-	poll := time.NewTicker(100 * time.Millisecond)
-	defer poll.Stop()
-	for status := ""; !strings.Contains(status, "Problems:"); { // the backups fail, and their error may quote the URL
-		status = mustRun(t, "cluster", "status")
-		<-poll.C
-	}
+	// The backups fail, and their error may quote the URL.
+	poll.Every(100*time.Millisecond).For(time.Minute).Until(t, "the status shows a problem", func() bool {
+		return strings.Contains(mustRun(t, "cluster", "status"), "Problems:")
+	})
 	name := filepath.Join(t.TempDir(), "bundle.zip")
 	mustRun(t, "doctor", "--fail-on", "never", "--bundle", name, "--cpu-profile", "50ms")
 	files := readBundle(t, name)

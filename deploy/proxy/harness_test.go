@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // patience bounds each wait for a process.
@@ -101,7 +102,7 @@ func (s *site) startProxy(t *testing.T, name string, changes *strings.Replacer) 
 			t.Logf("the log of %s:\n%s", name, must(os.ReadFile(process.Log)))
 		}
 	})
-	await(t, name+" to listen", func() bool {
+	poller.Until(t, name+" listens", func() bool {
 		if !process.Up() {
 			t.Fatalf("%s has ended", name)
 		}
@@ -193,13 +194,4 @@ func (s *site) cli(t *testing.T, args ...string) (output string, err error) {
 	return string(out), err
 }
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for !done() {
-		if local.Pause(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-	}
-}
+var poller = poll.Every(20 * time.Millisecond).For(patience)

@@ -60,10 +60,10 @@ func (s *site) testAbandonedPoll(t *testing.T) {
 		defer leave()
 		var caller sync.WaitGroup
 		caller.Go(func() { s.send(s.request(ctx, http.MethodPost, "/v1/deliveries/receive", poll), http2) })
-		await(t, "the poll to reach a node", func() bool { return s.polling(t.Context()) })
+		poller.Until(t, "the poll reaches a node", func() bool { return s.polling(t.Context()) })
 		leave()
 		caller.Wait()
-		await(t, "the node to learn that the caller has gone", func() bool { return !s.polling(t.Context()) })
+		poller.Until(t, "the node learns that the caller has gone", func() bool { return !s.polling(t.Context()) })
 		id := fmt.Sprint("once-", http2)
 		s.expect(t, http.MethodPut, "/v1/timers/"+id, `{"in":0,"queue":"once","maxAttempts":1}`, `"due"`)
 		s.expect(t, http.MethodPost, "/v1/deliveries/receive", `{"queue":"once","wait":"30s","ack":true}`, id)
@@ -131,7 +131,7 @@ func (s *site) testWorker(t *testing.T) {
 			must(c.Schedule(ctx, client.Timer{ID: fmt.Sprint(round, i), After: time.Millisecond, Queue: "many"}))
 		}
 		for i := range timers {
-			await(t, fmt.Sprint("the timer ", round, i), func() bool {
+			poller.Until(t, fmt.Sprint("the timer ", round, i, " is delivered"), func() bool {
 				_, found := delivered.Load(fmt.Sprint(round, i))
 				return found
 			})

@@ -78,7 +78,7 @@ func (s scenario) run(d *drill) {
 func (d *drill) awaitAlerts(names []string) {
 	for _, name := range names {
 		for _, server := range d.monitoring.servers {
-			d.await(func() error {
+			d.poller().Eventually(d, func() error {
 				fired, err := server.fired(d.job, d.began)
 				if err == nil && !slices.Contains(fired, name) {
 					err = fmt.Errorf("the %s server has raised %q, but not %s", server.Name, fired, name)
@@ -93,7 +93,7 @@ func (d *drill) awaitAlerts(names []string) {
 // awaitQuiet waits until no alert fires, or is about to.
 func (d *drill) awaitQuiet() {
 	for _, server := range d.monitoring.servers {
-		d.await(func() error {
+		d.poller().Eventually(d, func() error {
 			active, err := server.active(d.job)
 			if active = without(active, ofTheMachine); len(active) > 0 {
 				return fmt.Errorf("the cluster is healthy, and the %s server has %q", server.Name, active)

@@ -113,7 +113,7 @@ func swapSnapshots(d *drill) {
 	for i := range 300 {
 		d.mustSchedule(fmt.Sprint("t", i), `"queue": "q", "delay": "1h"`)
 	}
-	d.await(func() error {
+	d.poller().Eventually(d, func() error {
 		for _, shard := range []string{"0", "1"} {
 			entries, err := os.ReadDir(snapshots(shard))
 			if err != nil || len(entries) == 0 || strings.HasSuffix(entries[0].Name(), ".tmp") {

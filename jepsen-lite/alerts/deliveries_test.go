@@ -131,7 +131,7 @@ func completeWithoutMajority(d *drill) {
 		d.mustSchedule(fmt.Sprint(i), `"queue": "q", "delay": "1ms", "guarantee": "GUARANTEE_AT_MOST_ONCE"`)
 	}
 	var leader *local.Node
-	d.await(func() error {
+	d.poller().Eventually(d, func() error {
 		if leader = d.leader(); leader == nil {
 			return errors.New("shard 0 has no leader")
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -83,20 +84,12 @@ func (d *drill) check(err error) {
 	}
 }
 
-// await repeats a check until it passes.
-func (d *drill) await(check func() error) {
-	d.Helper()
-	limit := patience
+// poller waits longer for a drill in real time.
+func (d *drill) poller() poll.Poller {
 	if *realTime {
-		limit = realTimePatience
+		return poll.Every(pollEvery).For(realTimePatience)
 	}
-	ctx, cancel := context.WithTimeout(d.Context(), limit)
-	defer cancel()
-	for err := check(); err != nil; err = check() {
-		if local.Pause(ctx, pollEvery) != nil {
-			d.Fatal(err)
-		}
-	}
+	return poll.Every(pollEvery).For(patience)
 }
 
 // awaitSeries waits until both servers have a result for an expression, in which JOB stands for the job's label.
@@ -104,7 +97,7 @@ func (d *drill) awaitSeries(expr string) {
 	d.Helper()
 	expr = strings.ReplaceAll(expr, "JOB", fmt.Sprintf("job=%q", d.job))
 	for _, server := range d.monitoring.servers {
-		d.await(func() error {
+		d.poller().Eventually(d, func() error {
 			series, err := server.query(expr)
 			if err == nil && len(series) == 0 {
 				err = fmt.Errorf("the %s server has nothing for %s", server.Name, expr)

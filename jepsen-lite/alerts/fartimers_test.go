@@ -64,7 +64,7 @@ func storesOf(dataDir string, shard int) string {
 func scheduleMoreThanFits(d *drill) {
 	fields := strings.Replace(largeTimer, `"1h"`, `"45s"`, 1)
 	for i := range 3000 {
-		d.await(func() error {
+		d.poller().Eventually(d, func() error {
 			if status, answer := d.schedule(fmt.Sprint(i), fields); status != http.StatusOK {
 				return fmt.Errorf("schedule %d: %d %s", i, status, answer)
 			}

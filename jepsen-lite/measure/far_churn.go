@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -68,11 +69,11 @@ func (c *farCluster) bytesWrittenFor(ctx context.Context, churn churnLoad) (int6
 		return 0, fmt.Errorf("churn: %w", err)
 	}
 	snapshots := fmt.Sprintf(`carillon_shard_snapshots_total{shard="%d"}`, shard)
-	err = poll(ctx, snapshotLimit, func() (bool, error) {
+	err = poll.Every(pollEvery).For(snapshotLimit).Retry(ctx, func() error {
 		now, err := c.metrics(ctx)
-		return err == nil && leastGrowth(before, now, snapshots) > 0, err
+		return pollResult(err == nil && leastGrowth(before, now, snapshots) > 0, err)
 	})
-	if errors.Is(err, errNotInTime) {
+	if errors.Is(err, errNotInTime) && ctx.Err() == nil {
 		c.note("no snapshot followed the churn within %v, so its figure is too low.", snapshotLimit)
 	} else if err != nil {
 		return 0, err

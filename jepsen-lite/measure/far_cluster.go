@@ -12,6 +12,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -182,18 +183,15 @@ func (c *farCluster) awaitCalm(ctx context.Context, before string, limit time.Du
 // errNotInTime says that a wait or a read has reached its time limit.
 var errNotInTime = errors.New("not in time")
 
-// poll waits until a condition holds.
-func poll(ctx context.Context, limit time.Duration, holds func() (bool, error)) error {
-	for end := time.Now().Add(limit); time.Now().Before(end); {
-		ok, err := holds()
-		if ok || err != nil {
-			return err
-		}
-		if err := local.Pause(ctx, pollEvery); err != nil {
-			return err
-		}
+// pollResult turns what a check has found into its result for a Poller. An error ends the wait.
+func pollResult(holds bool, err error) error {
+	switch {
+	case err != nil:
+		return poll.Final(err)
+	case !holds:
+		return errNotInTime
 	}
-	return errNotInTime
+	return nil
 }
 
 // record adds a row to the column, and shows it at once.

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -42,14 +44,14 @@ func (c *farCluster) onDisk(ctx context.Context) error {
 func (c *farCluster) awaitSpill(ctx context.Context) error {
 	const margin, slack = 1.1, 50 // the number of those timers is random
 	var inMemory, allowed float64
-	err := poll(ctx, spillLimit, func() (bool, error) {
+	err := poll.Every(pollEvery).For(spillLimit).Retry(ctx, func() error {
 		all, err := c.metrics(ctx)
 		inMemory = 0
 		for _, m := range all {
 			inMemory = max(inMemory, float64(c.progress.Filled)-m["carillon_cold_timers"])
 		}
 		allowed = margin*c.timers.dueBy(time.Now().Add(diskHorizon), c.progress.Filled) + slack
-		return inMemory <= allowed, err
+		return pollResult(inMemory <= allowed, err)
 	})
 	if err != nil {
 		return fmt.Errorf("%.0f far timers are in memory: expected at most %.0f: %w", inMemory, allowed, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 const (
@@ -81,9 +82,9 @@ func (c *farCluster) mend(ctx context.Context) error {
 		return err
 	}
 	stop := c.driver.working(ctx, func(string) {})
-	err := poll(ctx, callLimit, func() (bool, error) {
+	err := poll.Every(pollEvery).For(callLimit).Retry(ctx, func() error {
 		count, err := c.client.Count(ctx, client.CountQuery{})
-		return count <= c.progress.Filled, err
+		return pollResult(count <= c.progress.Filled, err)
 	})
 	if err := errors.Join(err, stop()); err != nil {
 		return fmt.Errorf("work off the near timers of the earlier run: %w", err)

@@ -2,7 +2,6 @@ package model
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -116,24 +116,5 @@ func reasonOf(err error) string {
 	return carillonv1.FailureOf(status.Convert(err)).Reason
 }
 
-// eventually repeats a check until it passes, and returns its last error when the run's patience is over.
-func eventually(ctx context.Context, check func() error) error { return within(ctx, patience, check) }
-
-// within is eventually with a limit of its own, which counts from the end of the first check.
-func within(ctx context.Context, limit time.Duration, check func() error) error {
-	err := check()
-	for deadline := time.Now().Add(limit); ; err = check() {
-		if _, isFinal := errors.AsType[finalError](err); isFinal {
-			return err
-		}
-		if err == nil || time.Now().After(deadline) || local.Pause(ctx, retryPause) != nil {
-			return err
-		}
-	}
-}
-
-// finalError is one that no waiting can mend.
-type finalError struct{ error }
-
-// final makes eventually return an error at once.
-func final(err error) error { return finalError{err} }
+// poller repeats a check until the run's patience is over. The first check may wait out a fault, so it does not count.
+var poller = poll.Every(retryPause).For(patience).AfterFirstCheck()

@@ -45,7 +45,7 @@ const comparePatience = time.Second
 
 // compare holds all timers and dead letters of a tenant against the model, and adopts what the model did not know exactly.
 func (r *run) compare(ctx context.Context, t *tenant) error {
-	return within(ctx, comparePatience, func() error { return r.compareOnce(ctx, t) })
+	return poller.For(comparePatience).Retry(ctx, func() error { return r.compareOnce(ctx, t) })
 }
 
 func (r *run) compareOnce(ctx context.Context, t *tenant) error {
@@ -201,7 +201,7 @@ func (t *timer) isDue(due millis) bool {
 func query(ctx context.Context, r *run, t *tenant) error {
 	limit := now()/second*second + pick(r, second, 10*second, 45*minute, 90*minute)
 	r.note("what is due before %s in %s", show(limit), t.namespace)
-	return eventually(ctx, func() error { // timers may move between the calls
+	return poller.Retry(ctx, func() error { // timers may move between the calls
 		return errors.Join(r.compareQueries(ctx, t, limit), r.compareHealthQueries(ctx, t))
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -125,10 +126,10 @@ func snapshot(ctx context.Context, r *run, _ *tenant) error {
 		return err
 	}
 	filler := r.fillerBatch("filler", day)
-	err = eventually(ctx, func() error {
+	err = poller.Retry(ctx, func() error {
 		for range snapshotEntries / 4 {
 			if _, _, err := ask(ctx, r, carillonv1.TimersClient.ScheduleBatch, filler); err != nil {
-				return final(err)
+				return poll.Final(err)
 			}
 		}
 		after, err := snapshotCounts(ctx, node)

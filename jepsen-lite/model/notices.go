@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -180,7 +181,7 @@ func (t *tenant) replaceNotice(id string, by *notice, earlier []*period) error {
 	}
 	if replaced := t.notices[id]; replaced != nil {
 		if *replaced != *by {
-			return final(errors.New("a notice replaces one that is of another timer or kind, or does not wait"))
+			return poll.Final(errors.New("a notice replaces one that is of another timer or kind, or does not wait"))
 		}
 		replaced.waits = false
 		return nil
@@ -193,7 +194,7 @@ func (t *tenant) replaceNotice(id string, by *notice, earlier []*period) error {
 		}
 	}
 	if !found {
-		return final(errors.New("a notice replaces one that has never been"))
+		return poll.Final(errors.New("a notice replaces one that has never been"))
 	}
 	return nil
 }
@@ -226,7 +227,7 @@ func outage(ctx context.Context, r *run, t *tenant) error {
 // takeNotices receives notices until all that wait have come, and acks them.
 func takeNotices(ctx context.Context, r *run, t *tenant) error {
 	owed := t.waitingNotices()
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		owed = slices.DeleteFunc(owed, func(id string) bool { return !t.notices[id].waits })
 		if len(owed) == 0 {
 			return nil
@@ -234,14 +235,14 @@ func takeNotices(ctx context.Context, r *run, t *tenant) error {
 		request := &carillonv1.ReceiveRequest{Namespace: t.namespace, Queue: noticeQueue, Max: 100, Wait: protoDuration(2 * second)}
 		response, _, err := ask(ctx, r, carillonv1.DeliveriesClient.Receive, request)
 		if err != nil {
-			return final(err)
+			return poll.Final(err)
 		}
 		if err := r.compare(ctx, t); err != nil { // some may be new
-			return final(err)
+			return poll.Final(err)
 		}
 		for _, d := range response.Deliveries {
 			if err := r.ackNotice(ctx, t, d); err != nil {
-				return final(err)
+				return poll.Final(err)
 			}
 		}
 		return fmt.Errorf("a consumer waits and does not get %s", strings.Join(owed, ", "))

@@ -81,7 +81,7 @@ type leadership struct {
 // leadershipOf waits until the shard of a hash tag has a leader.
 func (r *run) leadershipOf(ctx context.Context, tag string) (found leadership, err error) {
 	shard := carillonv1.ShardOf(raceNamespace, tag, r.cluster.shards)
-	err = eventually(ctx, func() error {
+	err = poller.Retry(ctx, func() error {
 		list, _, err := ask(ctx, r, carillonv1.ClusterClient.Shards, &carillonv1.ShardsRequest{})
 		if err != nil {
 			return err

@@ -110,7 +110,7 @@ func (r *racer) close(ctx context.Context) {
 	for _, repeat := range r.repeats { // the racers have ended
 		repeat(ctx)
 	}
-	err := eventually(ctx, func() error {
+	err := poller.Retry(ctx, func() error {
 		r.receive(ctx)
 		if status := r.read(ctx); status.GetState() == pending && instantOf(status.NextDue) <= now() {
 			return errors.New("a consumer waits and does not get the timer")
@@ -282,7 +282,7 @@ func (r *racer) answer(ctx context.Context) {
 	}
 	var outcome carillonv1.SettleOutcome
 	attempts := 0
-	err := eventually(ctx, func() error {
+	err := poller.Retry(ctx, func() error {
 		attempts++
 		response, err := r.attemptAnswer(ctx, nack)
 		if err != nil {
@@ -321,7 +321,7 @@ func (r *racer) runJob(ctx context.Context) {
 		request.By = protoDuration(racingMove)
 	}
 	var started *carillonv1.Job
-	err := eventually(ctx, func() (err error) {
+	err := poller.Retry(ctx, func() (err error) {
 		started, _, err = send(ctx, r.cluster, carillonv1.JobsClient.Start, request) // a repeated start shows the job
 		if err == nil && started.State != "done" {
 			err = fmt.Errorf("it does not end: %s", compact(started))

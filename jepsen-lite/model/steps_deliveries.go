@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -16,11 +17,11 @@ const settled = 2 * second
 // receive asks for a few deliveries of one queue and leaves them in flight. If the model has one to deliver, one must come.
 func receive(ctx context.Context, r *run, t *tenant) error {
 	queue, most := pick(r, queueNames...), pick[int32](r, 1, 1, 2, 5)
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		owed := t.owed(queue, now())
 		count, err := r.receiveOnce(ctx, t, queue, most, len(owed) > 0)
 		if err != nil {
-			return final(err)
+			return poll.Final(err)
 		}
 		if count == 0 && len(owed) > 0 {
 			return notDelivered(owed)
@@ -33,10 +34,10 @@ func receive(ctx context.Context, r *run, t *tenant) error {
 func drain(ctx context.Context, r *run, t *tenant) error {
 	start := now()
 	for _, queue := range queueNames {
-		err := eventually(ctx, func() error {
+		err := poller.Retry(ctx, func() error {
 			for len(t.inFlight) > 0 {
 				if err := r.settle(ctx, t, t.inFlight[0], nil); err != nil {
-					return final(err)
+					return poll.Final(err)
 				}
 			}
 			owed := t.owed(queue, start)
@@ -44,7 +45,7 @@ func drain(ctx context.Context, r *run, t *tenant) error {
 				return nil
 			}
 			if _, err := r.receiveOnce(ctx, t, queue, 100, true); err != nil {
-				return final(err)
+				return poll.Final(err)
 			}
 			return notDelivered(owed)
 		})
@@ -280,7 +281,7 @@ func lapse(ctx context.Context, r *run, t *tenant) error {
 	if response.Results[0].LeaseEnd == nil && r.retries == retries {
 		return fmt.Errorf("the lease of %s cannot be changed, but it is %v", tm.id, tm)
 	}
-	err = eventually(ctx, func() error {
+	err = poller.Retry(ctx, func() error {
 		got, _, err := ask(ctx, r, carillonv1.TimersClient.Get, &carillonv1.GetRequest{Namespace: t.namespace, Id: tm.id})
 		if got.GetTimer().GetState() == firing {
 			return fmt.Errorf("the lease of %s does not end", tm.id)
@@ -368,10 +369,10 @@ func untilSettled[Request any](
 	ctx context.Context, r *run, m method[carillonv1.DeliveriesClient, Request, *carillonv1.SettleResponse], request Request,
 ) (done bool, at interval, err error) {
 	start := now()
-	err = eventually(ctx, func() error {
+	err = poller.Retry(ctx, func() error {
 		response, _, err := ask(ctx, r, m, request)
 		if err != nil {
-			return final(err)
+			return poll.Final(err)
 		}
 		for _, answer := range response.Settled {
 			if answer.Outcome == carillonv1.SettleOutcome_SETTLE_OUTCOME_FAILED {

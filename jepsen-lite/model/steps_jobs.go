@@ -75,7 +75,7 @@ func startJob(ctx context.Context, r *run, t *tenant) error {
 }
 
 func (r *run) awaitJob(ctx context.Context, t *tenant, j *job, state string) error {
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		list, _, err := ask(ctx, r, carillonv1.JobsClient.List, &carillonv1.ListJobsRequest{Namespace: t.namespace})
 		for _, listed := range list.GetJobs() {
 			if listed.Name == j.name && listed.State == state {

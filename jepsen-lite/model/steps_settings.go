@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -176,11 +177,11 @@ func (r *run) delete(ctx context.Context, namespace string) error {
 		return err
 	}
 	queues := append([]string{noticeQueue}, queueNames...)
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		request := &carillonv1.ReceiveRequest{Namespace: namespace, Queues: queues, Wait: protoDuration(100)}
 		response, _, _ := ask(ctx, r, carillonv1.DeliveriesClient.Receive, request) // a refusal delivers nothing, either
 		if len(response.GetDeliveries()) > 0 {
-			return final(fmt.Errorf("%s was delivered from a namespace that is being deleted", response.Deliveries[0].Id))
+			return poll.Final(fmt.Errorf("%s was delivered from a namespace that is being deleted", response.Deliveries[0].Id))
 		}
 		list, _, err := ask(ctx, r, carillonv1.AdminClient.ListNamespaces, &carillonv1.ListNamespacesRequest{})
 		for _, left := range list.GetNamespaces() {

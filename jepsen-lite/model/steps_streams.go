@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -37,7 +38,7 @@ func work(ctx context.Context, r *run, t *tenant) error {
 	if t.queues[queue].oncePerKey || t.queues[queue].spacing == hour {
 		return nil // a delivery that is taken as the stream closes would use up the rate unseen
 	}
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		owed := t.owed(queue, now())
 		if len(owed) == 0 {
 			return nil
@@ -49,7 +50,7 @@ func work(ctx context.Context, r *run, t *tenant) error {
 		for _, node := range r.cluster.up() {
 			got, err := r.workAt(ctx, t, queue, r.cluster.conns[node], wait)
 			if err != nil {
-				return final(fmt.Errorf("on a stream to %s: %w", node.Name, err))
+				return poll.Final(fmt.Errorf("on a stream to %s: %w", node.Name, err))
 			}
 			if got {
 				return nil

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
 
@@ -39,10 +40,10 @@ func (r *run) scheduleHooks(ctx context.Context, hooks []*hook, lease millis) (i
 		batch.Items = append(batch.Items, &carillonv1.ScheduleRequest{Timer: timer, RequestId: r.newName("request")})
 	}
 	r.note("the webhooks %s to %s", ids[0], ids[len(ids)-1])
-	return ids, eventually(ctx, func() error {
+	return ids, poller.Retry(ctx, func() error {
 		response, _, err := ask(ctx, r, carillonv1.TimersClient.ScheduleBatch, batch)
 		if err != nil {
-			return final(err)
+			return poll.Final(err)
 		}
 		for i, result := range response.Results {
 			if result.GetError() != nil {
@@ -106,7 +107,7 @@ func holdPath(ctx context.Context, r *run, t *tenant) error {
 
 // passHeldPath waits until the held path has requests, and then for some webhooks to the fast path.
 func (r *run) passHeldPath(ctx context.Context) error {
-	err := eventually(ctx, func() (err error) {
+	err := poller.Retry(ctx, func() (err error) {
 		r.receiver.locked(func() {
 			if r.receiver.held == 0 {
 				err = errors.New("no webhook comes to the held path")
@@ -121,7 +122,7 @@ func (r *run) passHeldPath(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return eventually(ctx, func() error { return r.receiver.missing(ids) })
+	return poller.Retry(ctx, func() error { return r.receiver.missing(ids) })
 }
 
 func dueNow(path string, count int) (hooks []*hook) {
@@ -135,7 +136,7 @@ func dueNow(path string, count int) (hooks []*hook) {
 func awaitWebhooks(ctx context.Context, r *run, _ *tenant) error {
 	var ids []string
 	r.receiver.locked(func() { ids = slices.Sorted(maps.Keys(r.receiver.hooks)) })
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		left, err := r.list(ctx, newTenant(webhookNamespace), nil)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/node"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 )
@@ -43,7 +44,7 @@ func (r *run) compareReplicas(ctx context.Context) error {
 	// A follower applies an entry when it hears of the next one. These timers are due at once, so they never go to a disk.
 	nudge := r.fillerBatch("nudge", 0)
 	seen := bubble.Hashes{}
-	err := eventually(ctx, func() error {
+	err := poller.Retry(ctx, func() error {
 		nodes := r.cluster.up()
 		for _, n := range nodes {
 			metrics, err := n.Metrics(ctx)
@@ -52,7 +53,7 @@ func (r *run) compareReplicas(ctx context.Context) error {
 			}
 			r.tierUse.Note(metrics)
 			if err := seen.Add(n.Name, metrics); err != nil {
-				return final(err)
+				return poll.Final(err)
 			}
 		}
 		agreed := seen.ShardsAgreed(len(nodes))
@@ -60,7 +61,7 @@ func (r *run) compareReplicas(ctx context.Context) error {
 			return nil
 		}
 		if _, _, err := ask(ctx, r, carillonv1.TimersClient.ScheduleBatch, nudge); err != nil {
-			return final(err)
+			return poll.Final(err)
 		}
 		return fmt.Errorf("the replicas of only %d of %d shards have shown a hash for the same entry", agreed, r.cluster.shards)
 	})

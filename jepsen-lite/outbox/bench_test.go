@@ -61,7 +61,7 @@ func fill(b *testing.B, s *site) {
 
 // awaitApplied asks the relay, because counting the rows would slow the database down.
 func awaitApplied(b *testing.B, r *relay, rows int) {
-	eventually(b, "all rows are applied", func() bool { return r.metric(`sends_total{result="applied"}`) >= float64(rows) })
+	poller.Until(b, "all rows are applied", func() bool { return r.metric(`sends_total{result="applied"}`) >= float64(rows) })
 }
 
 func perSecond(n int, since time.Time) float64 { return float64(n) / time.Since(since).Seconds() }
@@ -72,7 +72,7 @@ func measureBacklog(b *testing.B, s *site) {
 	fill(b, s)
 	b.ReportMetric(perSecond(*benchRows, began), "written-rows/s")
 	r := s.startRelay()
-	eventually(b, "the relay is active", r.isActive)
+	poller.Until(b, "the relay is active", r.isActive)
 	began = time.Now()
 	awaitApplied(b, r, *benchRows)
 	b.ReportMetric(perSecond(*benchRows, began), "relayed-rows/s")
@@ -81,7 +81,7 @@ func measureBacklog(b *testing.B, s *site) {
 // measureEndToEnd writes and relays at the same time.
 func measureEndToEnd(b *testing.B, s *site) {
 	r := s.startRelay()
-	eventually(b, "the relay is active", r.isActive)
+	poller.Until(b, "the relay is active", r.isActive)
 	began := time.Now()
 	fill(b, s)
 	awaitApplied(b, r, *benchRows)
@@ -92,7 +92,7 @@ func measureEndToEnd(b *testing.B, s *site) {
 func measureOneTimer(b *testing.B, s *site) {
 	rows := *benchRows / 200
 	r := s.startRelay()
-	eventually(b, "the relay is active", r.isActive)
+	poller.Until(b, "the relay is active", r.isActive)
 	s.exec("SELECT carillon.touch('cart', "+benchBody+") FROM generate_series(1, $1::int)", rows)
 	began := time.Now()
 	awaitApplied(b, r, rows)
@@ -101,7 +101,7 @@ func measureOneTimer(b *testing.B, s *site) {
 
 // measureLatency compares PostgreSQL's commit timestamps with the times at which Carillon created the timers.
 func measureLatency(b *testing.B, s *site) {
-	eventually(b, "the relay is active", s.startRelay().isActive)
+	poller.Until(b, "the relay is active", s.startRelay().isActive)
 	s.exec("CREATE TABLE orders (id text)")
 	for n := range *benchRows / 100 {
 		s.exec(fmt.Sprintf("INSERT INTO orders VALUES ('%d'); SELECT carillon.schedule('%[1]d', %s)", n, benchBody))

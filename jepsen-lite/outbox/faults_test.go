@@ -141,7 +141,7 @@ func (n *nemesis) active(except *relay) (active *relay) {
 	n.t.Helper()
 	const applied = `sends_total{result="applied"}`
 	var before float64
-	eventually(n.t, "a relay is at work", func() bool {
+	poller.Until(n.t, "a relay is at work", func() bool {
 		i := slices.IndexFunc(n.relays, func(r *relay) bool { return r != except && r.isActive() })
 		if i < 0 {
 			return false
@@ -168,7 +168,7 @@ func (n *nemesis) freezeRelay() {
 	victim.Signal(syscall.SIGSTOP)
 	n.active(victim)
 	victim.Signal(syscall.SIGCONT)
-	eventually(n.t, "the relay that woke up stands by", func() bool { return victim.get("/readyz") == "standby" })
+	poller.Until(n.t, "the relay that woke up stands by", func() bool { return victim.get("/readyz") == "standby" })
 }
 
 func (n *nemesis) stopRelay() {
@@ -189,7 +189,7 @@ func (n *nemesis) killLeader() {
 	n.active(nil)
 	var leader *local.Node
 	c := n.dial(n.name)
-	eventually(n.t, "a shard has a leader", func() bool {
+	poller.Until(n.t, "a shard has a leader", func() bool {
 		shards, err := c.Shards(n.t.Context())
 		must(n.t, err)
 		name := shards[rand.IntN(len(shards))].Leader

@@ -23,6 +23,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/local"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 var (
@@ -94,17 +95,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// eventually waits for a condition. Other processes can only be watched by polling.
-func eventually(t testing.TB, what string, condition func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for !condition() {
-		if local.Pause(ctx, 50*time.Millisecond) != nil {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
+// poller watches other processes.
+var poller = poll.Every(50 * time.Millisecond).For(patience)
 
 func startPostgres(t testing.TB, settings ...string) *local.Postgres {
 	t.Helper()
@@ -204,7 +196,7 @@ func (s *site) count(from string) (n int) {
 
 func (s *site) awaitEmpty() {
 	s.t.Helper()
-	eventually(s.t, "the outbox is empty", func() bool { return s.count("carillon.outbox") == 0 })
+	poller.Until(s.t, "the outbox is empty", func() bool { return s.count("carillon.outbox") == 0 })
 }
 
 func (s *site) dial(namespace string) *client.Client {

@@ -41,7 +41,7 @@ func (s *site) relayAndWork(deliveries int) map[string][]time.Time {
 	}()
 	s.startRelay()
 	s.awaitEmpty()
-	eventually(s.t, "the timers are delivered", func() bool {
+	poller.Until(s.t, "the timers are delivered", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return deliveries <= 0
@@ -89,7 +89,7 @@ func TestTimesCountFromTheRow(t *testing.T) {
 		expect(id, delivered[id][0], time.Minute)
 	}
 	var timers map[string]client.TimerStatus
-	eventually(t, "the runs that came too late are skipped", func() bool {
+	poller.Until(t, "the runs that came too late are skipped", func() bool {
 		timers = s.timers(s.name)
 		return timers["too-late"].Due.After(time.Now()) && timers["none"].Due.After(time.Now())
 	})
@@ -129,7 +129,7 @@ func TestACancelPassesARowThatWaits(t *testing.T) {
 	s.startRelay()
 	s.exec("SELECT carillon.schedule('x', " + inAnHour + ")")
 	s.exec("SELECT carillon.schedule('x', $1)", `{"in":"1h","queue":"q","text":"`+strings.Repeat("x", 5000)+`"}`)
-	eventually(t, "the second row waits", func() bool { return s.count("carillon.outbox WHERE last_error ~ 'limit'") == 1 })
+	poller.Until(t, "the second row waits", func() bool { return s.count("carillon.outbox WHERE last_error ~ 'limit'") == 1 })
 	s.exec("SELECT carillon.cancel('x')")
 	s.awaitEmpty()
 	if timers := s.timers(s.name); len(timers) > 0 {

@@ -85,7 +85,7 @@ func TestRowsWaitUntilTheRecoveryIsOver(t *testing.T) {
 			startCluster(t, s.cluster)
 			relays = append(relays, s.startRelay()) // it has never seen the old cluster
 			for _, r := range relays {
-				eventually(t, "the relay waits", r.waitsForRecovery)
+				poller.Until(t, "the relay waits", r.waitsForRecovery)
 			}
 			s.expectTimers()
 			s.carillon(append(restore, backup)...)
@@ -97,7 +97,7 @@ func TestRowsWaitUntilTheRecoveryIsOver(t *testing.T) {
 			s.carillon("outbox", "resume", "--postgres", s.url()) // a repetition is harmless
 			s.expectStatus("relaying", 0)
 			for _, r := range relays {
-				eventually(t, "the relay is ready", func() bool {
+				poller.Until(t, "the relay is ready", func() bool {
 					return (r.isActive() || r.get("/readyz") == "standby") && r.metric("cluster_changed") == 0
 				})
 			}
@@ -144,15 +144,15 @@ func TestNoRowReachesAClusterThatTakesOverAtOnce(t *testing.T) {
 	target.Store(new(node.Client))
 	node.Client = forward(t, &target)
 	r := s.startRelay()
-	eventually(t, "the relay is active", r.isActive)
+	poller.Until(t, "the relay is active", r.isActive)
 
 	s.exec("SELECT carillon.schedule('busy', " + inAnHour + ") FROM generate_series(1, 500)") // they go one by one
-	eventually(t, "rows are in flight", func() bool { return s.count("carillon.outbox") < 500 })
+	poller.Until(t, "rows are in flight", func() bool { return s.count("carillon.outbox") < 500 })
 	target.Store(new(next.Nodes[0].Client))
 	s.cluster.Kill()
 	s.cluster = next
 	s.exec("SELECT carillon.schedule('later', " + inAnHour + ")")
-	eventually(t, "the relay waits", r.waitsForRecovery)
+	poller.Until(t, "the relay waits", r.waitsForRecovery)
 	s.expectTimers()
 	if n := s.count("carillon.refusals"); n > 0 {
 		t.Errorf("%d rows were refused", n)
@@ -168,14 +168,14 @@ func TestAStandbyRemembersTheClusterOfAnOlderRelay(t *testing.T) {
 	}
 	holdAsOlder()
 	r := s.startRelay()
-	eventually(t, "the relay stands by", func() bool {
+	poller.Until(t, "the relay stands by", func() bool {
 		holdAsOlder()
 		return r.get("/readyz") == "standby"
 	})
 	s.loseCluster()
 	s.exec("UPDATE carillon.lease SET expires_at = now(); SELECT carillon.schedule('x', " + inAnHour + ")")
 	startCluster(t, s.cluster)
-	eventually(t, "the relay waits", r.waitsForRecovery)
+	poller.Until(t, "the relay waits", r.waitsForRecovery)
 	s.expectTimers()
 	s.carillon("outbox", "resume", "--postgres", s.url())
 	s.awaitEmpty()
@@ -185,7 +185,7 @@ func TestAStandbyRemembersTheClusterOfAnOlderRelay(t *testing.T) {
 // An operator who forgets --addr must not stop the relays of a healthy cluster.
 func TestResumeRefusesWhileARelayServesAnotherCluster(t *testing.T) {
 	s := newSharedSite(t)
-	eventually(t, "the relay is active", s.startRelay().isActive)
+	poller.Until(t, "the relay is active", s.startRelay().isActive)
 	right := s.cluster
 	s.useOwnCluster()
 	out, err := s.command("outbox", "resume", "--postgres", s.url()).CombinedOutput()

@@ -38,7 +38,7 @@ func TestARefusedRowHoldsUpNoOther(t *testing.T) {
 	if timers := s.timers(s.name); len(timers) != 1 || string(timers["a"].Payload) != "second" {
 		t.Errorf("got %v", timers)
 	}
-	eventually(t, "the refusals are counted", func() bool { return r.metric(`sends_total{result="refused"}`) == 3 })
+	poller.Until(t, "the refusals are counted", func() bool { return r.metric(`sends_total{result="refused"}`) == 3 })
 }
 
 // More rows wait than the relay ever has in flight, and all of them come before the rows that can pass.
@@ -55,7 +55,7 @@ func TestAFullNamespaceHoldsUpNoOther(t *testing.T) {
 	s.exec(`SELECT carillon.schedule('first', '{"in":"2h","queue":"q"}')`)
 	r := s.startRelay()
 
-	eventually(t, "only the rows that need the quota are left", func() bool {
+	poller.Until(t, "only the rows that need the quota are left", func() bool {
 		return r.metric("waiting_rows") == rows-1 && r.metric("rows") == rows-1
 	})
 	if age := r.metric("oldest_row_age_seconds"); age <= 0 {
@@ -81,7 +81,7 @@ func TestRowsOfADeletedNamespaceAreRefused(t *testing.T) {
 	s.exec("SELECT carillon.schedule('before', " + inAnHour + ")")
 	_, err := admin.DeleteNamespace(t.Context(), s.name)
 	must(t, err)
-	eventually(t, "the deletion has ended", func() bool {
+	poller.Until(t, "the deletion has ended", func() bool {
 		all, err := admin.Namespaces(t.Context())
 		must(t, err)
 		return !slices.ContainsFunc(all, func(ns client.Namespace) bool { return ns.Name == s.name })
@@ -116,7 +116,7 @@ func TestLockedRowsHoldUpNoOther(t *testing.T) {
 	s.exec("SELECT carillon.schedule('new', " + inAnHour + "), carillon.schedule('waited', " + inAnHour + ")")
 	s.exec("UPDATE carillon.outbox SET retry_at = now() WHERE id = 'waited'")
 	r := s.startRelay()
-	eventually(t, "the other IDs have passed", func() bool {
+	poller.Until(t, "the other IDs have passed", func() bool {
 		return s.count("carillon.outbox") == rows+1 && s.count("carillon.outbox WHERE last_error LIKE '%locked%'") == 1
 	})
 	must(t, giveUp.Commit(t.Context()))
@@ -146,7 +146,7 @@ func TestADeadShardHoldsUpNoOther(t *testing.T) {
 	victim.Kill()
 	s.startRelay()
 	s.exec("SELECT carillon.schedule('t' || n, " + inAnHour + ") FROM generate_series(0, 299) n")
-	eventually(t, "only the rows of the dead node wait", func() bool {
+	poller.Until(t, "only the rows of the dead node wait", func() bool {
 		return stranded > 0 && s.count("carillon.outbox") == stranded && s.count("carillon.outbox WHERE attempts = 0") == 0
 	})
 	startCluster(t, s.cluster)
@@ -159,7 +159,7 @@ func TestADeadShardHoldsUpNoOther(t *testing.T) {
 func TestAStoppedRelayReleasesTheLease(t *testing.T) {
 	s := newSharedSite(t)
 	r := s.startRelay()
-	eventually(t, "the relay is active", r.isActive)
+	poller.Until(t, "the relay is active", r.isActive)
 	r.Stop()
 	if s.count("carillon.lease WHERE expires_at > clock_timestamp()") > 0 || !strings.Contains(r.logged(), "relay stopped") {
 		t.Error("the relay has kept the lease")
@@ -188,7 +188,7 @@ func TestTLSAndTokens(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "token")
 		issue(file, token)
 		r := s.startRelayAt(s.url(), "--tls", certs, "--token-file", file)
-		eventually(t, "the relay ends", func() bool { return !r.Up() })
+		poller.Until(t, "the relay ends", func() bool { return !r.Up() })
 		if log := r.logged(); !strings.Contains(log, want) || strings.Contains(log, "relay is active") {
 			t.Errorf("got %q, want %q", log, want)
 		}
@@ -199,13 +199,13 @@ func TestTLSAndTokens(t *testing.T) {
 	issue(file, client.Token{Name: "first", Roles: schedule, Namespaces: own, Prefix: "own"})
 	r := s.startRelayAt(s.url(), "--tls", certs, "--token-file", file)
 	s.exec("SELECT carillon.schedule('foreign', " + inAnHour + ", 'other'), carillon.schedule('own', " + inAnHour + ")")
-	eventually(t, "only the row of the other namespace waits", func() bool {
+	poller.Until(t, "only the row of the other namespace waits", func() bool {
 		return s.count("carillon.outbox") == 1 && s.count("carillon.outbox WHERE last_error LIKE '%token%'") == 1
 	})
 	_, err = admin.RevokeToken(t.Context(), "first")
 	must(t, err)
 	s.exec("SELECT carillon.schedule('later', " + inAnHour + ")")
-	eventually(t, "the relay is not ready", func() bool { return r.get("/readyz") == "cluster unavailable" })
+	poller.Until(t, "the relay is not ready", func() bool { return r.get("/readyz") == "cluster unavailable" })
 	issue(file, client.Token{Name: "second", Roles: schedule, Namespaces: []string{s.name, "other"}})
 	s.awaitEmpty()
 	if got := s.texts("SELECT message FROM carillon.refusals"); len(got) > 0 {
@@ -217,14 +217,14 @@ func TestARelayIsNotReadyWithoutAMajority(t *testing.T) {
 	s := newSharedSite(t)
 	s.cluster = startCluster(t, planCluster(t, 3, 1))
 	r := s.startRelay()
-	eventually(t, "the relay is active", r.isActive)
+	poller.Until(t, "the relay is active", r.isActive)
 	s.cluster.Nodes[1].Kill()
 	s.cluster.Nodes[2].Kill()
-	eventually(t, "the relay is not ready", func() bool {
+	poller.Until(t, "the relay is not ready", func() bool {
 		return r.get("/readyz") == "cluster unavailable" && r.metric("cluster_up") == 0
 	})
 	startCluster(t, s.cluster)
-	eventually(t, "the relay is active again", r.isActive)
+	poller.Until(t, "the relay is active again", r.isActive)
 }
 
 func TestAMistakeInTheSetupEndsTheRelay(t *testing.T) {
@@ -243,7 +243,7 @@ func TestAMistakeInTheSetupEndsTheRelay(t *testing.T) {
 		"its default namespace is":                             {s.url(), "--namespace", "shop"},
 	} {
 		r := s.startRelayAt(flags[0], flags[1:]...)
-		eventually(t, "the relay ends", func() bool { return !r.Up() })
+		poller.Until(t, "the relay ends", func() bool { return !r.Up() })
 		if log := r.logged(); !strings.Contains(log, want) || strings.Contains(log, "hunter") {
 			t.Errorf("got %q, want %q and no password", log, want)
 		}
@@ -282,9 +282,9 @@ default_pool_size = 1
 
 	url := fmt.Sprintf("postgres://postgres@127.0.0.1:%d/%s", ports[0], s.name)
 	first := s.startRelayAt(url)
-	eventually(t, "the first relay is active", first.isActive)
+	poller.Until(t, "the first relay is active", first.isActive)
 	second := s.startRelayAt(url)
-	eventually(t, "the second relay stands by", func() bool { return second.get("/readyz") == "standby" })
+	poller.Until(t, "the second relay stands by", func() bool { return second.get("/readyz") == "standby" })
 	s.exec("SELECT carillon.schedule('a', " + inAnHour + ")")
 	s.awaitEmpty()
 	first.Stop()

@@ -113,7 +113,7 @@ func (r *run) startStories(ctx, calling, working context.Context) {
 		notices.Kill = func(node string) func(context.Context) error {
 			m := r.machine(node)
 			m.kill(2 * time.Second)
-			return func(ctx context.Context) error { return eventually(ctx, func() error { return m.Ready(ctx) }) }
+			return func(ctx context.Context) error { return poller.Retry(ctx, func() error { return m.Ready(ctx) }) }
 		}
 		r.callers.Go(func() { r.report(notices.Run(ctx)...) })
 	}

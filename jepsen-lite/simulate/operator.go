@@ -67,7 +67,7 @@ func split(o *operator) error {
 	if err != nil {
 		return err
 	}
-	return eventually(o.ctx, func() error {
+	return poller.Retry(o.ctx, func() error {
 		status, err := o.admin.Status(o.ctx)
 		if err == nil && (status.Shards != want || status.CopiesWhole != status.Copies) {
 			return fmt.Errorf("the shards are not doubled: %+v", status)
@@ -79,7 +79,7 @@ func split(o *operator) error {
 func join(o *operator) error {
 	added := o.addMachine()
 	o.say("operator: add %s", added.Name)
-	return eventually(o.ctx, func() error { return added.Ready(o.ctx) })
+	return poller.Retry(o.ctx, func() error { return added.Ready(o.ctx) })
 }
 
 // drain moves replicas away from a node and back, so that some return to where they have just been deleted.
@@ -141,7 +141,7 @@ func replace(o *operator) error {
 
 // awaitGone waits until a removed node has ended. One that has lost its disk meanwhile may join again, as a new node.
 func (o *operator) awaitGone(m *machine) error {
-	return eventually(o.ctx, func() error {
+	return poller.Retry(o.ctx, func() error {
 		if now := m.current(); now.gone || now.damaged && m.Ready(o.ctx) == nil {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/jepsen-lite/bubble"
 	"github.com/carillon-timers/carillon/jepsen-lite/judge"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // patience is how long a healed cluster may take for each thing that it must do, in simulated time.
@@ -229,7 +230,7 @@ func (r *run) heal() {
 func (r *run) awaitHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		for _, m := range r.members() {
 			if err := m.Ready(ctx); err != nil {
 				return err
@@ -243,21 +244,8 @@ func (r *run) awaitHealth(ctx context.Context) error {
 	})
 }
 
-// eventually repeats a check until it passes. When the context ends, it returns the last error that is not the context's.
-func eventually(ctx context.Context, check func() error) (last error) {
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err
-		}
-		if !sleep(ctx, 250*time.Millisecond) {
-			return last
-		}
-	}
-}
+// poller repeats a check until its context ends.
+var poller = poll.Every(250 * time.Millisecond)
 
 // sleep waits, and says whether the context still lasts.
 func sleep(ctx context.Context, d time.Duration) bool {

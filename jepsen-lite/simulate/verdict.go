@@ -66,7 +66,7 @@ func (r *run) awaitAgreement(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	clear(r.hashes) // agreement on an early entry says too little
-	return eventually(ctx, func() error {
+	return poller.Retry(ctx, func() error {
 		sleep(ctx, time.Second) // an idle leader tells its followers what is committed only so often
 		r.compareHashes(ctx)
 		status, err := r.admin.Status(ctx) // each time, because a node may be late to hear of a split

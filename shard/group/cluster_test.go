@@ -15,6 +15,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 )
 
 // words is a state that is as simple as can be: the commands that were applied.
@@ -161,7 +164,7 @@ func (n *node) open() {
 	config.ID, config.Name, config.Node = 7, "group 7", n.id
 	n.c.config(&config)
 	deps := Deps{
-		Transport: observed{n.transport},
+		Transport: grouptest.Transport{InmemTransport: n.transport},
 		Stores:    &Stores{Log: n.log, Stable: n.log, Snapshots: n.snapshots},
 		Logger:    slog.New(slog.DiscardHandler),
 	}
@@ -186,37 +189,31 @@ func (n *node) restart() {
 	n.run()
 }
 
-// heal connects everybody with everybody, cut cuts a node off.
-func (c *cluster) heal() {
-	for _, a := range c.nodes {
-		for _, b := range c.nodes {
-			if a != b && a.transport != nil && b.transport != nil {
-				a.transport.Connect(raft.ServerAddress(b.id), b.transport)
-			}
-		}
+func (c *cluster) transports() (all []*raft.InmemTransport) {
+	for _, n := range c.nodes {
+		all = append(all, n.transport)
 	}
+	return all
 }
 
-func (c *cluster) cut(n *node) {
-	for _, other := range c.nodes {
-		other.transport.Disconnect(raft.ServerAddress(n.id))
-		n.transport.Disconnect(raft.ServerAddress(other.id))
-	}
-}
+func (c *cluster) heal() { grouptest.Heal(c.transports()) }
+
+func (c *cluster) cut(n *node) { grouptest.Cut(n.transport, c.transports()) }
 
 // leader waits until a replica may act as the leader, other than those given.
 func (c *cluster) leader(not ...*node) *node {
 	c.t.Helper()
-	for range 2000 {
+	var leader *node
+	poll.Every(10*time.Millisecond).For(20*time.Second).Until(c.t, "a replica leads", func() bool {
 		for _, n := range c.nodes {
 			if !slices.Contains(not, n) && n.group.Holds() {
-				return n
+				leader = n
+				return true
 			}
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	c.t.Fatal("no leader in 20 s")
-	return nil
+		return false
+	})
+	return leader
 }
 
 // propose has a leader apply a command.
@@ -235,11 +232,10 @@ func (c *cluster) propose(word string) {
 // inStep waits until all replicas have the same state.
 func (c *cluster) inStep() {
 	c.t.Helper()
-	for range 3000 {
-		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.words.text() != c.nodes[0].words.text() }) {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
+	differs := func(n *node) bool { return n.words.text() != c.nodes[0].words.text() }
+	agree := func() bool { return !slices.ContainsFunc(c.nodes, differs) }
+	if poll.Every(10 * time.Millisecond).For(30 * time.Second).Holds(agree) {
+		return
 	}
 	for _, n := range c.nodes {
 		c.t.Errorf("%s: %s", n.id, n.words.text())

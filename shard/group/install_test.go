@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/transport/peer"
 	"github.com/hashicorp/raft"
 )
@@ -107,11 +108,7 @@ func (c *cluster) beginTransfer(refuse func() error) (leader, follower *node) {
 	follower.open()
 	follower.library.refuse = refuse
 	follower.run()
-	for began := time.Now(); !follower.group.snapshots.isReceiving(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			c.t.Fatal("no transfer begins")
-		}
-	}
+	poll.Every(100*time.Millisecond).For(time.Minute).Until(c.t, "a transfer begins", follower.group.snapshots.isReceiving)
 	return leader, follower
 }
 

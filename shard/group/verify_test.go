@@ -8,12 +8,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
 // slowHeartbeats holds heartbeats back, once hold is set, until a moment after it is closed.
 type slowHeartbeats struct {
-	observed
+	grouptest.Transport
 	hold   *atomic.Bool
 	closed chan struct{}
 	linger func() // waits for that moment
@@ -23,7 +24,7 @@ func (t slowHeartbeats) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if !raftlib.IsHeartbeat(args) || !t.hold.Load() {
-		return t.observed.AppendEntries(id, target, args, resp)
+		return t.Transport.AppendEntries(id, target, args, resp)
 	}
 	<-t.closed
 	t.linger()
@@ -37,7 +38,7 @@ func (t slowHeartbeats) Close() error {
 	default:
 		close(t.closed)
 	}
-	return t.observed.Close()
+	return t.Transport.Close()
 }
 
 // Reads were confirmed by the node's heartbeats while Raft's heartbeats were slow, and each left a future of VerifyLeader behind. When
@@ -64,10 +65,10 @@ func TestStopAfterManyReads(t *testing.T) {
 	}, func(c *cluster) {
 		c.deps = func(d *Deps) {
 			d.Transport = slowHeartbeats{
-				observed: d.Transport.(observed),
-				hold:     &hold,
-				closed:   make(chan struct{}),
-				linger:   func() { time.Sleep(time.Millisecond) },
+				Transport: d.Transport.(grouptest.Transport),
+				hold:      &hold,
+				closed:    make(chan struct{}),
+				linger:    func() { time.Sleep(time.Millisecond) },
 			}
 		}
 	})

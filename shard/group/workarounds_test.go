@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
+	"github.com/carillon-timers/carillon/shard/group/grouptest"
 	"github.com/carillon-timers/carillon/transport/peer"
 )
 
@@ -28,7 +29,7 @@ func (n *node) term() uint64 { return n.group.Status().Term }
 
 // fastPath is a transport that counts the heartbeat handlers which it is given.
 type fastPath struct {
-	observed
+	grouptest.Transport
 	handlers *atomic.Int32
 }
 
@@ -51,7 +52,9 @@ func TestHeartbeatFastPathIsOff(t *testing.T) {
 		}
 	}, func(c *cluster) {
 		c.config = func(c *Config) { c.CommitTimeout = time.Minute }
-		c.deps = func(d *Deps) { d.Transport = fastPath{observed: d.Transport.(observed), handlers: &handlers} }
+		c.deps = func(d *Deps) {
+			d.Transport = fastPath{Transport: d.Transport.(grouptest.Transport), handlers: &handlers}
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // lines is a state machine that keeps all it was told.
@@ -147,13 +150,8 @@ func TestRaft(t *testing.T) {
 		}
 		for g := range raftGroups {
 			for i, n := range nodes {
-				deadline := time.After(20 * time.Second)
-				for n.fsms[g].String() != want[g] {
-					select {
-					case <-time.After(5 * time.Millisecond):
-					case <-deadline:
-						t.Fatalf("node %d, group %d holds %d bytes, not %d", i, g, len(n.fsms[g].String()), len(want[g]))
-					}
+				if !poller.Holds(func() bool { return n.fsms[g].String() == want[g] }) {
+					t.Fatalf("node %d, group %d holds %d bytes, not %d", i, g, len(n.fsms[g].String()), len(want[g]))
 				}
 			}
 		}
@@ -163,22 +161,13 @@ func TestRaft(t *testing.T) {
 	})
 }
 
+var poller = poll.Every(5 * time.Millisecond).For(20 * time.Second)
+
 // applyOn has the leader of a group apply a word.
 func applyOn(t *testing.T, nodes []*raftNode, g int, word string) {
 	t.Helper()
-	for deadline := time.After(20 * time.Second); ; {
-		for _, n := range nodes {
-			if n == nil || n.groups[g].State() != raft.Leader {
-				continue
-			}
-			if n.groups[g].Apply([]byte(word), time.Second).Error() == nil {
-				return
-			}
-		}
-		select {
-		case <-time.After(5 * time.Millisecond):
-		case <-deadline:
-			t.Fatalf("group %d has no leader", g)
-		}
+	applies := func(n *raftNode) bool {
+		return n != nil && n.groups[g].State() == raft.Leader && n.groups[g].Apply([]byte(word), time.Second).Error() == nil
 	}
+	poller.Until(t, fmt.Sprintf("group %d has a leader", g), func() bool { return slices.ContainsFunc(nodes, applies) })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/jepsen-lite/memnet"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // host is one mux on a network in memory; its address is its node ID.
@@ -176,12 +177,4 @@ func openReplica(t *testing.T, h *host, group uint32, old *replica, servers []ra
 	return r
 }
 
-// until waits, in the bubble's time, for a condition.
-func until(t *testing.T, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(limit); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", limit, what)
-		}
-	}
-}
+var poller = poll.Every(5 * time.Millisecond).For(30 * time.Second)

@@ -58,7 +58,7 @@ func (c *cluster) stop() {
 func (c *cluster) leader(group int, not ...int) int {
 	c.t.Helper()
 	at := -1
-	until(c.t, 30*time.Second, fmt.Sprintf("group %d has a leader", group), func() bool {
+	poller.Until(c.t, fmt.Sprintf("group %d has a leader", group), func() bool {
 		for i, rs := range c.replicas {
 			if !slices.Contains(not, i) && rs[group].raft.State() == raft.Leader &&
 				rs[group].raft.VerifyLeader().Error() == nil {
@@ -75,7 +75,7 @@ func (c *cluster) leader(group int, not ...int) int {
 func (c *cluster) same(group, count int) {
 	c.t.Helper()
 	for i := range c.replicas {
-		until(c.t, 30*time.Second, fmt.Sprintf("group %d on %s has applied %d", group, names[i], count), func() bool {
+		poller.Until(c.t, fmt.Sprintf("group %d on %s has applied %d", group, names[i], count), func() bool {
 			return c.replicas[i][group].fsm.count() == count
 		})
 		if got, want := c.replicas[i][group].fsm.list, c.replicas[0][group].fsm.list; !slices.Equal(got, want) {

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"context"
 	"io"
 	"net"
 	"sync"
@@ -10,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 )
 
 // These tests use loopback ports, which memberlist opens by itself.
@@ -41,28 +40,18 @@ func open(t *testing.T, node string, seeds ...string) *Gossip {
 	return g
 }
 
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testWait)
-	defer cancel()
-	for !holds() {
-		if ctx.Err() != nil {
-			t.Fatalf("timed out until %s", what)
-		}
-		loop.Sleep(ctx, 10*time.Millisecond)
-	}
-}
+var poller = poll.Every(10 * time.Millisecond).For(testWait)
 
 func TestNodesMeetThroughASeedAndHearUpdates(t *testing.T) {
 	t.Parallel()
 	first := open(t, "n1")
 	second := open(t, "n2", first.BoundAddr())
-	await(t, "n2 has asked its seed", second.SeedsAsked)
+	poller.Until(t, "n2 has asked its seed", second.SeedsAsked)
 	if p, found := second.Find("n1"); !found || p.Gossip != first.SeenAs() {
 		t.Errorf("after asking its seed, n2 sees %+v", second.Peers())
 	}
 	second.Update(time.Millisecond, func(m *Meta) { m.Leaving = true })
-	await(t, "n1 hears that n2 is leaving", func() bool { return first.Leaving("n2") })
+	poller.Until(t, "n1 hears that n2 is leaving", func() bool { return first.Leaving("n2") })
 }
 
 // A node that had left gossip a quarter of a minute earlier panicked in its stop, when it announced that it was leaving.
@@ -72,7 +61,7 @@ func TestNothingIsAnnouncedAfterLeaving(t *testing.T) {
 	if err := g.Leave(time.Second); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "memberlist has forgotten the process", func() (forgotten bool) {
+	poller.Until(t, "memberlist has forgotten the process", func() (forgotten bool) {
 		defer func() { forgotten = recover() != nil }() // its panic is the only sign
 		return g.list.LocalNode().Name == ""
 	})

@@ -11,11 +11,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
 	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
-	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
@@ -164,14 +164,15 @@ func (c *cluster) stop(id string) {
 // await checks the nodes, as their readiness loops would, until a condition holds.
 func (c *cluster) await(what string, holds func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); loop.Sleep(c.t.Context(), 10*time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatal("waited in vain until " + what)
+	poll.Every(10*time.Millisecond).For(time.Minute).Until(c.t, what, func() bool {
+		if holds() {
+			return true
 		}
 		for _, n := range c.nodes {
 			n.CheckCaughtUp(c.t.Context())
 		}
-	}
+		return false
+	})
 }
 
 // awaitReady waits until no running node's replica of shard 0 has a problem.
