@@ -7,6 +7,9 @@
 // leads and who votes. A Snapshot that is an Attacher has files beside its state, which are read only to be sent.
 // Package snapstore keeps the snapshots on disk.
 //
+// A term is Raft's number. An epoch is a term in which this replica is the established leader: it has won the election
+// and applied the term's first entry. The Machine is told epochs, and puts them into its tokens.
+//
 // Invariants:
 //
 //  1. A result means that the command is on the disks of a majority and applied here. Every error says what is known

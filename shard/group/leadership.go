@@ -20,35 +20,35 @@ const wedgedAfter = 12
 // elect one whose disk works: 1 s by default.
 const silentAfter = 2
 
-// term is the time in which this replica leads under one epoch: from its first entry being applied to the end of Raft's
-// term.
-type term struct {
-	epoch uint64
+// epoch is a term in which this replica is the established leader: from when it has applied the term's first entry
+// until the term ends.
+type epoch struct {
+	term uint64
 	// ended is closed when it is over.
 	ended chan struct{}
 }
 
-func (t *term) over() bool {
-	if t == nil {
+func (e *epoch) over() bool {
+	if e == nil {
 		return false
 	}
 	select {
-	case <-t.ended:
+	case <-e.ended:
 		return true
 	default:
 		return false
 	}
 }
 
-// leadership follows what Raft decides: it opens an epoch, has the state lead, and ends both.
+// leadership follows what Raft decides: it proposes the first entry of a term, begins the epoch, and ends it.
 type leadership struct {
 	r *replica // set before sharing
 	// wake holds at most one signal. Any signal means: the term may have changed.
 	wake chan struct{}
-	// begun is the epoch whose first entry was applied here last. Written by the goroutine that applies.
+	// begun is the term whose first entry was applied here last. Written by the goroutine that applies.
 	begun atomic.Uint64
-	// term is nil unless this replica leads.
-	term atomic.Pointer[term]
+	// epoch is nil unless this replica leads.
+	epoch atomic.Pointer[epoch]
 
 	// silent says that a write of this leader hangs.
 	silent atomic.Bool
@@ -61,7 +61,7 @@ type leadership struct {
 	// transfers lets one transfer happen at a time.
 	transfers sync.Mutex
 
-	// asked is the term for which an epoch was opened, askedAt when its first entry was sent last. Touched by run
+	// asked is the term that this replica has won last, askedAt when its first entry was sent last. Touched by run
 	// alone.
 	asked   uint64
 	askedAt time.Time
@@ -75,10 +75,10 @@ func newLeadership(r *replica) *leadership {
 	return &leadership{r: r, wake: make(chan struct{}, 1)}
 }
 
-// began is called when the first entry of an epoch, which this replica proposed in the term that it names, is applied
+// began is called when the first entry of a term, which this replica proposed in that same term, is applied
 // here.
-func (l *leadership) began(epoch uint64) {
-	l.begun.Store(epoch)
+func (l *leadership) began(term uint64) {
+	l.begun.Store(term)
 	signal(l.wake)
 }
 
@@ -124,7 +124,7 @@ func (l *leadership) look() {
 			l.follow()
 		}
 		l.open(term)
-	case l.term.Load() == nil:
+	case l.epoch.Load() == nil:
 		if l.begun.Load() == term {
 			l.lead(term)
 		} else {
@@ -138,7 +138,7 @@ func (l *leadership) look() {
 			l.repeat()
 		}
 	}
-	if l.term.Load() != nil {
+	if l.epoch.Load() != nil {
 		l.watch(term)
 	}
 }
@@ -155,7 +155,7 @@ func leadsTerm(r *raft.Raft) (term uint64, leads bool) {
 	}
 }
 
-// open proposes the first entry of the epoch. It is the barrier: when it is applied here, so is all that was committed
+// open proposes the first entry of the term. It is the barrier: when it is applied here, so is all that was committed
 // before.
 func (l *leadership) open(term uint64) {
 	l.asked, l.askedAt = term, l.r.d.Monotonic()
@@ -168,25 +168,25 @@ func (l *leadership) open(term uint64) {
 func (l *leadership) repeat() {
 	if now := l.r.d.Monotonic(); now.Sub(l.askedAt) > l.r.c.ElectionTimeout {
 		l.askedAt = now
-		l.r.proposals.reopenEpoch()
+		l.r.proposals.requestFirstEntry()
 	}
 }
 
-// lead starts to lead and to propose under the epoch.
-func (l *leadership) lead(epoch uint64) {
+// lead makes the term an epoch: the replica starts to lead and to propose.
+func (l *leadership) lead(term uint64) {
 	l.heldAt = l.r.d.Monotonic()
-	l.term.Store(&term{epoch, make(chan struct{})})
-	l.r.state.Lead(epoch)
-	l.r.proposals.become(leading, epoch, nil)
-	l.r.log.Info("leadership acquired", "epoch", epoch)
+	l.epoch.Store(&epoch{term: term, ended: make(chan struct{})})
+	l.r.state.Lead(term)
+	l.r.proposals.become(leading, term, nil)
+	l.r.log.Info("leadership acquired", "epoch", term)
 }
 
 // follow stops both.
 func (l *leadership) follow() {
 	l.r.state.Follow()
-	if old := l.term.Swap(nil); old != nil {
+	if old := l.epoch.Swap(nil); old != nil {
 		close(old.ended)
-		l.r.log.Info("leadership ended", "epoch", old.epoch)
+		l.r.log.Info("leadership ended", "epoch", old.term)
 	}
 	l.endTransfer()
 	l.asked = 0
@@ -238,19 +238,19 @@ func (l *leadership) watch(term uint64) {
 // Holds says whether this replica leads, holds its lease and is not handing the leadership over: whether it may act as
 // the leader now.
 func (r *replica) Holds() bool {
-	t := r.leadership.term.Load()
-	if t == nil || r.leadership.transferring.Load() {
+	e := r.leadership.epoch.Load()
+	if e == nil || r.leadership.transferring.Load() {
 		return false
 	}
 	// Raft announces that it has stepped down only after it has stored its vote, which may have elected the next leader.
 	term, leads := leadsTerm(r.raft.Load())
-	return leads && term == t.epoch && r.lease.held(t.epoch)
+	return leads && term == e.term && r.lease.held(e.term)
 }
 
 // Epoch is that under which this replica leads; 0 if it does not.
 func (r *replica) Epoch() uint64 {
-	if t := r.leadership.term.Load(); t != nil {
-		return t.epoch
+	if e := r.leadership.epoch.Load(); e != nil {
+		return e.term
 	}
 	return 0
 }

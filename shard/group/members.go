@@ -84,7 +84,7 @@ func (r *replica) Reconfigure(ctx context.Context, index uint64, change Change, 
 	}
 	limit, cancel := context.WithTimeout(ctx, r.c.ApplyTimeout)
 	defer cancel()
-	_ = r.until(limit, r.leadership.term.Load(), func() bool { return r.Servers().Index != index })
+	_ = r.until(limit, r.leadership.epoch.Load(), func() bool { return r.Servers().Index != index })
 	s := r.Servers()
 	wantVoter, wantNonvoter := change == Promote, change == Add || change == Demote
 	if slices.Contains(s.Voters, node) != wantVoter || slices.Contains(s.Nonvoters, node) != wantNonvoter {

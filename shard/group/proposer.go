@@ -13,7 +13,7 @@ type role int
 const (
 	// following: what comes is refused.
 	following role = iota
-	// opening: Raft has made this replica the leader, the entry that opens the epoch is not applied yet. What comes
+	// opening: Raft has made this replica the leader, the first entry of the term is not applied yet. What comes
 	// waits.
 	opening
 	// leading: what comes is sent.
@@ -97,9 +97,9 @@ type proposer[C, R any] struct {
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
-	role  role
-	epoch uint64
-	// begin asks the sender for an entry that opens the epoch.
+	role role
+	term uint64
+	// begin asks the sender for the first entry of the term.
 	begin bool
 	// entryWanted says that an entry is to be made even if no command waits, see State.Behind.
 	entryWanted bool
@@ -216,7 +216,7 @@ func (p *proposer[C, R]) enqueue(c *submission[C, R]) error {
 	case stopped:
 		return ErrUnavailable
 	case leading:
-		if !p.r.lease.heldAt(p.epoch, c.since) {
+		if !p.r.lease.heldAt(p.term, c.since) {
 			return fmt.Errorf("%w: no majority answers", ErrUnavailable)
 		}
 	}

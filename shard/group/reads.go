@@ -12,27 +12,27 @@ import (
 // The proof is that a majority accepts a message that was sent after the call had come: so this replica led then. What
 // it acknowledged itself it had applied, and all before that came with the entry that opened the epoch.
 func (r *replica) Read(ctx context.Context) error {
-	t := r.leadership.term.Load()
-	if t == nil {
+	e := r.leadership.epoch.Load()
+	if e == nil {
 		return r.NotLeader()
 	}
 	from := r.d.Monotonic()
 	signal(r.reads)
-	return r.confirm(ctx, t, from)
+	return r.confirm(ctx, e, from)
 }
 
 // confirm waits until a majority has accepted a message of the term that was sent at from or later.
-func (r *replica) confirm(ctx context.Context, t *term, from time.Time) error {
+func (r *replica) confirm(ctx context.Context, e *epoch, from time.Time) error {
 	limit := time.NewTimer(2 * r.c.ElectionTimeout)
 	defer limit.Stop()
 	for {
-		since, changed := r.lease.since(t.epoch)
+		since, changed := r.lease.since(e.term)
 		if !since.Before(from) {
 			return nil
 		}
 		select {
 		case <-changed:
-		case <-t.ended:
+		case <-e.ended:
 			return r.NotLeader()
 		case <-limit.C:
 			return fmt.Errorf("%w: no majority answers", ErrUnavailable)
@@ -53,11 +53,11 @@ func (r *replica) confirmReads(quit <-chan struct{}) {
 		case <-quit:
 			return
 		}
-		if t := r.leadership.term.Load(); t != nil {
+		if e := r.leadership.epoch.Load(); e != nil {
 			from := r.d.Monotonic()
 			r.liveness.hurry()
 			r.verifying.start(r.raft.Load())
-			_ = r.confirm(context.Background(), t, from)
+			_ = r.confirm(context.Background(), e, from)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func (p *proposer[C, R]) take() *Entry[C, R] {
 	e := &Entry[C, R]{
 		Proposer: p.r.incarnation,
 		Sequence: p.sequence,
-		Epoch:    p.epoch,
+		Epoch:    p.term,
 		First:    p.role != leading,
 		Behind:   p.entryWanted,
 		sentAt:   p.r.d.Monotonic(),
@@ -253,15 +253,15 @@ func (p *proposer[C, R]) failEntry(e *Entry[C, R], why error) {
 	}
 }
 
-// become changes the role. Unless it goes on to lead under the same epoch, all waiters are failed.
-func (p *proposer[C, R]) become(next role, epoch uint64, why error) {
+// become changes the role. Unless it goes on to lead in the same term, all waiters are failed.
+func (p *proposer[C, R]) become(next role, term uint64, why error) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.role == stopped {
 		return
 	}
-	same := p.epoch == epoch && next != following && next != stopped
-	p.role, p.epoch, p.begin = next, epoch, next == opening
+	same := p.term == term && next != following && next != stopped
+	p.role, p.term, p.begin = next, term, next == opening
 	if !same {
 		p.failAll(why)
 	}
@@ -298,8 +298,8 @@ func (p *proposer[C, R]) requestEntry() {
 	}
 }
 
-// reopenEpoch asks for another entry that opens the epoch: the one before may have been refused.
-func (p *proposer[C, R]) reopenEpoch() {
+// requestFirstEntry asks for another first entry of the term: the one before may have been refused.
+func (p *proposer[C, R]) requestFirstEntry() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.role == opening || p.role == pausing {
@@ -330,11 +330,11 @@ func (p *proposer[C, R]) stats() ProposerStats {
 	return stats
 }
 
-// pause keeps what comes waiting; false if this replica does not lead under the epoch.
-func (p *proposer[C, R]) pause(epoch uint64) bool {
+// pause keeps what comes waiting; false if this replica does not lead in the term.
+func (p *proposer[C, R]) pause(term uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.role != leading || p.epoch != epoch {
+	if p.role != leading || p.term != term {
 		return false
 	}
 	p.role = pausing
@@ -344,12 +344,12 @@ func (p *proposer[C, R]) pause(epoch uint64) bool {
 // proposals is a proposer of whatever commands.
 type proposals interface {
 	send(quit <-chan struct{})
-	become(next role, epoch uint64, why error)
+	become(next role, term uint64, why error)
 	failWaiters()
-	reopenEpoch()
+	requestFirstEntry()
 	requestEntry()
 	flushDeferred() bool
-	pause(epoch uint64) bool
+	pause(term uint64) bool
 	expire()
 	oldest() (at time.Time, found bool)
 	stats() ProposerStats

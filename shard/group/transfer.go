@@ -28,8 +28,8 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 		return fmt.Errorf("%w: another transfer is in progress", ErrTransfer)
 	}
 	defer l.transfers.Unlock()
-	t := l.term.Load()
-	if t == nil {
+	e := l.epoch.Load()
+	if e == nil {
 		return r.NotLeader()
 	}
 	if !r.mayLead(to) {
@@ -40,22 +40,22 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 	}
 	limit, cancel := context.WithTimeout(ctx, r.TransferLimit())
 	defer cancel()
-	_ = r.until(limit, t, r.proposals.flushDeferred)
-	if !r.proposals.pause(t.epoch) {
+	_ = r.until(limit, e, r.proposals.flushDeferred)
+	if !r.proposals.pause(e.term) {
 		l.transferring.Store(false)
 		return r.NotLeader()
 	}
-	err := r.transferTo(limit, t, to)
+	err := r.transferTo(limit, e, to)
 	if err == nil {
 		l.transferring.Store(false)
-		return r.reportSuccessor(t, to)
+		return r.reportSuccessor(e, to)
 	}
 	// Raft may refuse entries for a while yet. An entry that is applied shows that it is over.
 	l.begun.Store(0)
 	l.resuming.Store(true)
-	r.proposals.reopenEpoch()
+	r.proposals.requestFirstEntry()
 	signal(l.wake)
-	if t.over() {
+	if e.over() {
 		l.endTransfer()
 	}
 	return fmt.Errorf("%w: %w", ErrTransfer, err)
@@ -63,14 +63,14 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 
 // reportSuccessor judges a transfer whose term is over. A term also ends without a transfer, as when the leader is cut
 // off from the others.
-func (r *replica) reportSuccessor(t *term, wanted string) error {
+func (r *replica) reportSuccessor(e *epoch, wanted string) error {
 	switch leader := r.Leader(); {
 	case leader == "":
 		return fmt.Errorf("%w: this node has stepped down, and knows of no new leader", ErrTransfer)
 	case leader == r.c.Node || wanted != "" && leader != wanted:
 		return fmt.Errorf("%w: an election has made %s the leader", ErrTransfer, leader)
 	default:
-		r.log.Info("leadership transferred", "epoch", t.epoch, "to", leader)
+		r.log.Info("leadership transferred", "epoch", e.term, "to", leader)
 		return nil
 	}
 }
@@ -83,12 +83,12 @@ func (r *replica) mayLead(node string) bool {
 }
 
 // transferTo empties the window, then asks Raft and waits until the term is over and the next leader is known.
-func (r *replica) transferTo(ctx context.Context, t *term, to string) error {
-	if err := r.until(ctx, t, func() bool { _, flies := r.proposals.oldest(); return !flies }); err != nil {
+func (r *replica) transferTo(ctx context.Context, e *epoch, to string) error {
+	if err := r.until(ctx, e, func() bool { _, flies := r.proposals.oldest(); return !flies }); err != nil {
 		return err
 	}
 	// The state tells others only now, when no entry can change it any more.
-	if tell := r.state.Pause(t.epoch, to); tell != nil {
+	if tell := r.state.Pause(e.term, to); tell != nil {
 		limit, cancel := context.WithTimeout(ctx, r.c.ElectionTimeout/2)
 		tell(limit)
 		cancel()
@@ -101,10 +101,10 @@ func (r *replica) transferTo(ctx context.Context, t *term, to string) error {
 	} else {
 		r.raft.Load().LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to))
 	}
-	if err := r.until(ctx, t, func() bool { return refused.Load() != nil }); err != nil {
+	if err := r.until(ctx, e, func() bool { return refused.Load() != nil }); err != nil {
 		return err
 	}
-	if err := refused.Load(); err != nil && !t.over() {
+	if err := refused.Load(); err != nil && !e.over() {
 		return *err
 	}
 	_ = r.until(ctx, nil, func() bool { return r.Leader() != "" })
@@ -112,10 +112,10 @@ func (r *replica) transferTo(ctx context.Context, t *term, to string) error {
 }
 
 // until waits until something is so, or the term is over.
-func (r *replica) until(ctx context.Context, t *term, so func() bool) error {
+func (r *replica) until(ctx context.Context, e *epoch, so func() bool) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for !so() && !t.over() {
+	for !so() && !e.over() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
