@@ -272,7 +272,7 @@ func TestStoreWithoutFilesRefusesAttachedOnes(t *testing.T) {
 		n := c.leader()
 		n.snapshot()
 		n.shelve("a", "far")
-		if n.group.snapshots.take(t.Context()) {
+		if n.group.snapshots.create(t.Context()) {
 			t.Error("a snapshot was taken without its files")
 		}
 	}, withLibraries, func(c *cluster) { c.deps = func(*Deps) {} })

@@ -67,7 +67,7 @@ func (r *replica) compact(ctx context.Context, s Shortage) error {
 		return err
 	}
 	pays, err := r.snapshotPays(s)
-	if err != nil || !pays || !r.snapshots.take(ctx) {
+	if err != nil || !pays || !r.snapshots.create(ctx) {
 		return err
 	}
 	return r.dropSpare()
@@ -82,7 +82,7 @@ func (r *replica) pad(ctx context.Context) error {
 		return nil
 	}
 	last, count := r.applied.Load(), r.minTrailing()
-	_, large, err := r.reachBack(last, last-min(last, count), worthFreeing)
+	_, large, err := r.scanBack(last, last-min(last, count), worthFreeing)
 	if err != nil || !large {
 		return err
 	}
@@ -114,7 +114,7 @@ func (r *replica) snapshotPays(s Shortage) (bool, error) {
 		return true, nil
 	}
 	applied := r.applied.Load()
-	_, pays, err := r.reachBack(applied-min(applied, r.minTrailing()), 0, needed)
+	_, pays, err := r.scanBack(applied-min(applied, r.minTrailing()), 0, needed)
 	return pays, err
 }
 
@@ -145,7 +145,7 @@ func (r *replica) trim(keepBytes int64, retain bool) error {
 		return nil
 	}
 	byCount := covered - min(covered, r.c.TrailingLogs)
-	byBytes, exceeded, err := r.reachBack(covered, byCount, keepBytes)
+	byBytes, exceeded, err := r.scanBack(covered, byCount, keepBytes)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (r *replica) trim(keepBytes int64, retain bool) error {
 		cut = max(cut, min(byBytes, covered-r.minTrailing()))
 	}
 	if retain {
-		cut = r.retention.lower(cut)
+		cut = r.retention.limitCut(cut)
 	}
 	if err := r.cache.cut(first, cut); err != nil {
 		return fmt.Errorf("truncate the log: %w", err)
@@ -162,9 +162,9 @@ func (r *replica) trim(keepBytes int64, retain bool) error {
 	return nil
 }
 
-// reachBack adds up the sizes of the entries from an index downwards, down to the one after stop or to the first of
+// scanBack adds up the sizes of the entries from an index downwards, down to the one after stop or to the first of
 // the log, and returns the entry with which they exceed so many bytes, if they do.
-func (r *replica) reachBack(from, stop uint64, bytes int64) (index uint64, exceeded bool, err error) {
+func (r *replica) scanBack(from, stop uint64, bytes int64) (index uint64, exceeded bool, err error) {
 	for index = from; index > stop; index-- {
 		size, err := entryBytes(r.stores.Log, index)
 		if errors.Is(err, raft.ErrLogNotFound) {

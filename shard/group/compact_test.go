@@ -139,7 +139,7 @@ func TestReplayReadsLittleAhead(t *testing.T) {
 		n.wg.Wait()
 		n.restart()
 		synctest.Wait()
-		turns.take(0, nil) // another replica's
+		turns.acquire(0, nil) // another replica's
 		time.Sleep(3 * time.Second)
 		ahead := n.group.cache.readAhead
 		ahead.mu.Lock()
@@ -148,7 +148,7 @@ func TestReplayReadsLittleAhead(t *testing.T) {
 		if read < 16 || read > 20 {
 			t.Errorf("%d entries wait in memory, want about one batch of 16", read)
 		}
-		turns.give()
+		turns.release()
 		c.leader()
 		if n.words.text() != want {
 			t.Error("the state is not as it was")

@@ -15,18 +15,18 @@ import (
 
 // submitted is a call of a story about patience.
 type submitted struct {
-	word    string
-	patient bool
-	at      time.Time
-	took    time.Duration
-	err     error
+	word       string
+	deferrable bool
+	at         time.Time
+	took       time.Duration
+	err        error
 }
 
 // submit has a leader apply words, patiently or not, and notes how that ends. The word is in its line when it returns.
-func (n *node) submit(wait *sync.WaitGroup, patient bool, words ...string) *submitted {
-	s := &submitted{word: strings.Join(words, " "), patient: patient, at: time.Now()}
+func (n *node) submit(wait *sync.WaitGroup, deferrable bool, words ...string) *submitted {
+	s := &submitted{word: strings.Join(words, " "), deferrable: deferrable, at: time.Now()}
 	propose := n.group.Propose
-	if patient {
+	if deferrable {
 		propose = n.group.ProposeDeferrable
 	}
 	wait.Go(func() {
@@ -38,8 +38,8 @@ func (n *node) submit(wait *sync.WaitGroup, patient bool, words ...string) *subm
 }
 
 // Patient calls travel with others or at the next instant of the grid, whatever comes when: all is applied in the order
-// in which it came, who is in a hurry waits for nothing, who is patient for no longer than the patience.
-func TestPatientCallsTravelInCompany(t *testing.T) {
+// in which it came, who is in a hurry waits for nothing, who is deferrable for no longer than the patience.
+func TestDeferrableCallsAreBatched(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestPatientCallsTravelInCompany(t *testing.T) {
 				for _, s := range all {
 					words = append(words, s.word)
 					limit := time.Duration(0)
-					if s.patient {
+					if s.deferrable {
 						limit = patience
 						if left := patience - time.Duration(s.at.UnixNano())%patience; s.took > left {
 							t.Errorf("%s waited for %v, the next instant was %v away", s.word, s.took, left)
@@ -82,7 +82,7 @@ func TestPatientCallsTravelInCompany(t *testing.T) {
 }
 
 // What waits patiently goes at once when it is much, and before the leadership is handed over; afterwards it is refused as all else.
-func TestPatienceEnds(t *testing.T) {
+func TestDeferralEnds(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader := c.leader()
@@ -121,8 +121,8 @@ func TestPatienceEnds(t *testing.T) {
 	})
 }
 
-// A patient call that is given up on is gone, and leaves nothing that others would wait for or with.
-func TestPatientCallGivenUp(t *testing.T) {
+// A deferrable call that is given up on is gone, and leaves nothing that others would wait for or with.
+func TestDeferrableCallIsAbandoned(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, c *cluster) {
 		leader := c.leader()

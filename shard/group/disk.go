@@ -46,17 +46,17 @@ type guardedLog struct {
 	raft.LogStore
 	raft.StableStore
 	// These are set before sharing.
-	now    func() time.Time
-	failed func(error)   // told of the first error; it does not wait
-	leads  func() bool   // whether Raft is a leader; nil if no write is to be early
-	log    earlyLog      // LogStore, if it is one; else nil
-	quit   chan struct{} // closed when Raft has been told to shut down
-	dead   chan struct{} // closed when broken is set
-	broken atomic.Pointer[DiskError]
+	now       func() time.Time
+	onFailure func(error)   // told of the first error; it does not wait
+	leads     func() bool   // whether Raft is a leader; nil if no write is to be early
+	log       earlyLog      // LogStore, if it is one; else nil
+	quit      chan struct{} // closed when Raft has been told to shut down
+	dead      chan struct{} // closed when broken is set
+	broken    atomic.Pointer[DiskError]
 	// running says that Raft is started.
 	running atomic.Bool
-	// barred refuses the vote for a candidate; nil refuses none. Set before Raft is started.
-	barred func(candidate string) error
+	// checkVote refuses the vote for a candidate; nil refuses none. Set before Raft is started.
+	checkVote func(candidate string) error
 
 	mu sync.Mutex
 	// writes are under way, or early ones that have failed, in the order in which they began. Guarded by mu.
@@ -98,7 +98,7 @@ func newDisk(s *Stores, now func() time.Time, failed func(error)) *guardedLog {
 		LogStore:    s.Log,
 		StableStore: s.Stable,
 		now:         now,
-		failed:      failed,
+		onFailure:   failed,
 		quit:        make(chan struct{}),
 		dead:        make(chan struct{}),
 	}
@@ -111,7 +111,7 @@ func (d *guardedLog) begin(w *write) error {
 	defer d.mu.Unlock()
 	w.start, w.ended = d.now(), make(chan struct{})
 	d.writes = append(d.writes, w)
-	return d.sound()
+	return d.err()
 }
 
 // end takes the outcome of a write.
@@ -120,7 +120,7 @@ func (d *guardedLog) end(w *write, err error) error {
 	if err != nil {
 		err = d.fail(w.op, err)
 	} else {
-		err = d.sound() // it may have taken too long
+		err = d.err() // it may have taken too long
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -134,7 +134,7 @@ func (d *guardedLog) end(w *write, err error) error {
 // write does a write and waits for it, behind the early ones: behind one that has failed nothing may follow, or there
 // were a gap.
 func (d *guardedLog) write(op string, times *histogram.Histogram, do func() error) error {
-	if err := d.flushed(math.MaxUint64, nil); err != nil {
+	if err := d.awaitFlushed(math.MaxUint64, nil); err != nil {
 		return err
 	}
 	w := &write{op: op, times: times}
@@ -145,8 +145,8 @@ func (d *guardedLog) write(op string, times *histogram.Histogram, do func() erro
 	return d.end(w, err)
 }
 
-// sound says why nothing may be written any more; nil if it may.
-func (d *guardedLog) sound() error {
+// err says why nothing may be written any more; nil if it may.
+func (d *guardedLog) err() error {
 	if broken := d.broken.Load(); broken != nil {
 		return broken
 	}
@@ -157,7 +157,7 @@ func (d *guardedLog) fail(op string, cause error) error {
 	err := &DiskError{op, cause}
 	if d.broken.CompareAndSwap(nil, err) {
 		close(d.dead)
-		d.failed(err)
+		d.onFailure(err)
 	}
 	return d.broken.Load()
 }
@@ -181,7 +181,7 @@ func (d *guardedLog) StoreLogs(entries []*raft.Log) error {
 	w := &write{op: "append", times: &d.appends, entries: entries}
 	err := d.begin(w)
 	if err == nil {
-		err = d.log.Begin(entries, d.sound, func(err error) { _ = d.end(w, err) })
+		err = d.log.Begin(entries, d.err, func(err error) { _ = d.end(w, err) })
 	}
 	if err != nil {
 		return d.end(w, err)
@@ -215,8 +215,8 @@ func onlyCommands(entries []*raft.Log) bool {
 	return !slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
 }
 
-// flushed waits until the early writes up to an entry are flushed, or never will be, or until quit is closed.
-func (d *guardedLog) flushed(index uint64, quit <-chan struct{}) error {
+// awaitFlushed waits until the early writes up to an entry are flushed, or never will be, or until quit is closed.
+func (d *guardedLog) awaitFlushed(index uint64, quit <-chan struct{}) error {
 	var last *write
 	d.mu.Lock()
 	for _, w := range d.writes {
@@ -234,11 +234,11 @@ func (d *guardedLog) flushed(index uint64, quit <-chan struct{}) error {
 	case <-quit:
 		return errStopping
 	}
-	return d.sound()
+	return d.err()
 }
 
-// bound is the last entry before all that is not flushed here.
-func (d *guardedLog) bound() uint64 {
+// flushedIndex is the last entry before all that is not flushed here.
+func (d *guardedLog) flushedIndex() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, w := range d.writes {
@@ -285,8 +285,8 @@ func (d *guardedLog) deleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (d *guardedLog) Set(key, value []byte) error {
-	if d.barred != nil && d.running.Load() && string(key) == raftlib.KeyVoteCandidate {
-		if err := d.barred(string(value)); err != nil {
+	if d.checkVote != nil && d.running.Load() && string(key) == raftlib.KeyVoteCandidate {
+		if err := d.checkVote(string(value)); err != nil {
 			return err
 		}
 	}
@@ -307,8 +307,8 @@ func (d *guardedLog) SetUint64(key []byte, value uint64) error {
 	return err
 }
 
-// writing is how long the oldest write under way has taken; 0 if there is none. Beyond the limit it has failed.
-func (d *guardedLog) writing(limit time.Duration) time.Duration {
+// checkWriteAge returns how long the oldest write under way has taken; 0 if there is none. Beyond the limit it has failed.
+func (d *guardedLog) checkWriteAge(limit time.Duration) time.Duration {
 	d.mu.Lock()
 	var oldest *write
 	if len(d.writes) > 0 {
@@ -338,6 +338,6 @@ func (d *guardedLog) wait() {
 func (d *guardedLog) stats() DiskStats {
 	return DiskStats{
 		Appends: d.appends.Snapshot(), Votes: d.votes.Snapshot(), Deletes: d.deletes.Snapshot(),
-		Bytes: d.bytes.Load(), Writing: d.writing(math.MaxInt64), Broken: d.sound(),
+		Bytes: d.bytes.Load(), Writing: d.checkWriteAge(math.MaxInt64), Broken: d.err(),
 	}
 }

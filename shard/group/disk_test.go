@@ -123,28 +123,28 @@ func TestEarlyWrites(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				told := 0
-				d := newEarlyDisk(&begunLog{raft.NewInmemStore(), c.answer, c.fault}, func(error) { told++ })
+				failures := 0
+				d := newEarlyDisk(&begunLog{raft.NewInmemStore(), c.answer, c.fault}, func(error) { failures++ })
 				if err := d.StoreLogs([]*raft.Log{{Index: 1}}); !errors.Is(err, c.fault) {
 					t.Errorf("it begins with %v", err)
 				}
 				time.Sleep(6 * time.Second)
-				d.writing(5 * time.Second)
-				if err := d.flushed(1, nil); !errors.Is(err, c.want) {
+				d.checkWriteAge(5 * time.Second)
+				if err := d.awaitFlushed(1, nil); !errors.Is(err, c.want) {
 					t.Errorf("%v, want %v", err, c.want)
 				}
 				if c.want == nil {
-					if d.writing(time.Second) != 0 {
+					if d.checkWriteAge(time.Second) != 0 {
 						t.Error("it says that it is writing")
 					}
 					return
 				}
 				var disk *DiskError
-				if err := d.StoreLogs([]*raft.Log{{Index: 2}}); !errors.As(err, &disk) || told != 1 {
-					t.Errorf("the next write: %v, told %d times", err, told)
+				if err := d.StoreLogs([]*raft.Log{{Index: 2}}); !errors.As(err, &disk) || failures != 1 {
+					t.Errorf("the next write: %v, told %d times", err, failures)
 				}
-				if err := d.DeleteRange(1, 1); !errors.As(err, &disk) || told != 1 {
-					t.Errorf("the next cut: %v, told %d times", err, told)
+				if err := d.DeleteRange(1, 1); !errors.As(err, &disk) || failures != 1 {
+					t.Errorf("the next cut: %v, told %d times", err, failures)
 				}
 			})
 		})
@@ -169,13 +169,13 @@ func TestUnflushedEntriesCanBeRead(t *testing.T) {
 			if err := d.GetLog(7, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
 				t.Errorf("%s: entry 7: %v", when, err)
 			}
-			if bound := d.bound(); bound != 4 {
+			if bound := d.flushedIndex(); bound != 4 {
 				t.Errorf("%s: committed up to %d may be said", when, bound)
 			}
 		}
 		read("while it is flushed")
 		time.Sleep(6 * time.Second)
-		d.writing(5 * time.Second)
+		d.checkWriteAge(5 * time.Second)
 		read("after its deadline")
 		close(d.quit)
 		read("while the replica stops")

@@ -18,39 +18,39 @@ type Entry[C, R any] struct {
 	Bytes    int
 
 	// What follows is the sender's until formed is set, then guarded by proposer.mu.
-	places  []place[C, R]
+	refs    []commandRef[C, R]
 	refused []refusal[C, R]
 	sentAt  time.Time
 	// reads is what its commands count for beside Bytes, see Reader.
 	reads int
-	// formed says that its bytes have been made, landed that it is out of the window. Guarded by proposer.mu.
+	// formed says that its bytes have been made, ended that it is out of the window. Guarded by proposer.mu.
 	formed, ended bool
 }
 
-// place is where the result of one command belongs.
-type place[C, R any] struct {
-	call *submission[C, R]
-	at   int
+// commandRef is where the result of one command belongs.
+type commandRef[C, R any] struct {
+	call  *submission[C, R]
+	index int
 }
 
 // refusal is the answer to a command that does not come into the log.
 type refusal[C, R any] struct {
-	place[C, R]
+	commandRef[C, R]
 	result R
 }
 
 // Refuse takes the commands out for which why has an answer.
 func (e *Entry[C, R]) Refuse(why func(i int) *R) {
 	kept := 0
-	for i, p := range e.places {
+	for i, p := range e.refs {
 		if r := why(i); r != nil {
 			e.refused = append(e.refused, refusal[C, R]{p, *r})
 			continue
 		}
-		e.places[kept], e.Commands[kept] = p, e.Commands[i]
+		e.refs[kept], e.Commands[kept] = p, e.Commands[i]
 		kept++
 	}
-	e.places, e.Commands = e.places[:kept], e.Commands[:kept]
+	e.refs, e.Commands = e.refs[:kept], e.Commands[:kept]
 }
 
 // Tag is what tells the entry from others, for the extensions of a log entry whose data has no room for it.

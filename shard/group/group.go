@@ -60,7 +60,7 @@ type State interface {
 	Behind() bool
 	// Pause comes before the leadership is handed over to a node, or to any if to is empty. What it returns, if it is
 	// not nil, is called next; it tells others. Resume comes if that has failed, and may come without a Pause.
-	Pause(epoch uint64, to string) (tell func(context.Context))
+	Pause(epoch uint64, to string) (notify func(context.Context))
 	Resume()
 }
 
@@ -147,16 +147,16 @@ type replica struct {
 	cache       *logCache     // disk, as Raft sees it
 	shortages   chan Shortage // holds at most one call of Compact
 
-	// kept is the last entry that the log had when Raft was started. Set before that.
-	kept uint64
-	raft atomic.Pointer[raft.Raft]
+	// lastIndexAtStart is the last entry that the log had when Raft was started. Set before that.
+	lastIndexAtStart uint64
+	raft             atomic.Pointer[raft.Raft]
 	// refusedAt is when this replica last refused its vote to one that stood without waiting for a time-out, since its
 	// own log is longer.
 	refusedAt atomic.Pointer[time.Time]
-	// applied, applies (the configuration) and poisoned are written by the goroutine that applies.
-	applied  atomic.Uint64
-	applies  atomic.Pointer[Servers]
-	poisoned atomic.Pointer[ApplyError]
+	// applied, appliedServers and poisoned are written by the goroutine that applies.
+	applied        atomic.Uint64
+	appliedServers atomic.Pointer[Servers]
+	poisoned       atomic.Pointer[ApplyError]
 
 	// started is closed when raft is set.
 	started chan struct{}
@@ -220,19 +220,19 @@ func open(c Config, d Deps, state State) (*replica, error) {
 		return running != nil && running.State() == raft.Leader
 	}
 	r.lease = newLease(raft.ServerID(c.Node), c.LeaseTimeout, d.Monotonic, r.servers)
-	if t, ok := d.Transport.(breaking); ok {
+	if t, ok := d.Transport.(breakNotifier); ok {
 		t.OnBroken(func(node raft.ServerAddress) {
 			r.lease.forget(node)
 			r.ranking.forget(raft.ServerID(node))
 		})
 	}
-	if t, ok := d.Transport.(termTelling); ok {
-		t.OnTerm(r.lease.noteTerm)
+	if t, ok := d.Transport.(termNotifier); ok {
+		t.OnTerm(r.lease.observeTerm)
 	}
-	if t, ok := d.Transport.(transferChecking); ok {
+	if t, ok := d.Transport.(transferChecker); ok {
 		t.OnTransfer(r.checkTransfer)
 	}
-	if t, ok := d.Transport.(candidatePresenting); ok {
+	if t, ok := d.Transport.(candidatePresenter); ok {
 		t.OnCandidate(r.presentCandidate)
 	}
 	r.leadership, r.liveness, r.snapshots = newLeadership(r), newLiveness(r), newSnapshots(r)

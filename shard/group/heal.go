@@ -21,7 +21,7 @@ var errReceiving = errors.New("replica is not open: waiting for a snapshot")
 
 // SendSnapshot sends a new snapshot of this replica to a node that waits for one in ReceiveSnapshot.
 func (r *replica) SendSnapshot(ctx context.Context, node string) error {
-	if r.raft.Load() == nil || !r.snapshots.take(ctx) {
+	if r.raft.Load() == nil || !r.snapshots.create(ctx) {
 		return fmt.Errorf("%w: no snapshot can be taken now", ErrUnavailable)
 	}
 	list, err := r.stores.Snapshots.List()
@@ -41,21 +41,22 @@ func (r *replica) SendSnapshot(ctx context.Context, node string) error {
 		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	}
 	response := &raft.InstallSnapshotResponse{}
-	err = r.transport.InstallSnapshot(raft.ServerID(node), raft.ServerAddress(node), request, response, wanted{content, ctx})
+	stream := contextReader{Reader: content, ctx: ctx}
+	err = r.transport.InstallSnapshot(raft.ServerID(node), raft.ServerAddress(node), request, response, stream)
 	if err == nil && !response.Success {
 		err = errors.New("replica is not waiting for a snapshot")
 	}
 	return err
 }
 
-// wanted is read as long as its context lasts: a Raft that has been started meanwhile would read all of it, and do
-// nothing else.
-type wanted struct {
+// contextReader is read as long as its context lasts: a Raft that has been started meanwhile would read all of it, and
+// do nothing else.
+type contextReader struct {
 	io.Reader
 	ctx context.Context
 }
 
-func (w wanted) Read(b []byte) (int, error) {
+func (w contextReader) Read(b []byte) (int, error) {
 	if err := w.ctx.Err(); err != nil {
 		return 0, err
 	}

@@ -101,8 +101,8 @@ func TestReceiveSnapshotEndsWithItsContext(t *testing.T) {
 		dir := t.TempDir()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		content, more := io.Pipe()
-		defer more.Close()
+		content, writer := io.Pipe()
+		defer writer.Close()
 		go func() {
 			_ = from.InstallSnapshot("to", "to", &raft.InstallSnapshotRequest{SnapshotVersion: 1, LastLogIndex: 70, Size: 1 << 40,
 				Configuration: raft.EncodeConfiguration(raft.Configuration{})}, &raft.InstallSnapshotResponse{}, content)

@@ -37,9 +37,9 @@ type Heartbeats struct {
 	// for.
 	groups  map[uint32]*liveness
 	sending map[raft.ServerAddress]bool
-	// lookedAt is when Run looked last, and awakeSince from when on it did so in time: a process that stood still has
+	// tickedAt is when Run looked last, and awakeSince from when on it did so in time: a process that stood still has
 	// missed nobody.
-	lookedAt, awakeSince time.Time
+	tickedAt, awakeSince time.Time
 }
 
 // NewHeartbeats makes them; Run has to last as long as any of their groups runs.
@@ -52,15 +52,15 @@ func NewHeartbeats(c HeartbeatConfig) *Heartbeats {
 // receiver's commit index and 1. A leader may add from which entry on it retains its log: that claim has the index in
 // the place of the term, and is answered with 0, as it is by versions that do not know it.
 type claim struct {
-	of   *liveness
-	to   raft.Server
-	term uint64
-	kind byte
+	group *liveness
+	to    raft.Server
+	term  uint64
+	kind  byte
 }
 
 const (
-	claimLeads, claimMisses, claimRetains byte = 1, 2, 3
-	claimBytes, answerBytes                    = 13, 8
+	claimLeads, claimSuspects, claimRetains byte = 1, 2, 3
+	claimBytes, answerBytes                      = 13, 8
 )
 
 // join has a replica served until leave is called.
@@ -93,11 +93,12 @@ func (b *Heartbeats) Run(ctx context.Context) error {
 		now := b.c.Monotonic()
 		groups, awake := b.view(now)
 		b.mu.Lock()
-		b.lookedAt = now
+		b.tickedAt = now
 		b.mu.Unlock()
 		wait, byNode := untilGrid(now, every), map[raft.ServerAddress][]claim{}
+		add := func(c claim) { byNode[c.to.Address] = append(byNode[c.to.Address], c) }
 		for _, l := range groups {
-			wait = min(wait, l.look(now, awake, func(c claim) { byNode[c.to.Address] = append(byNode[c.to.Address], c) }))
+			wait = min(wait, l.collectClaims(now, awake, add))
 		}
 		for node, claims := range byNode {
 			if b.setSending(node, true) {
@@ -121,7 +122,7 @@ func untilGrid(now time.Time, step time.Duration) time.Duration {
 func (b *Heartbeats) view(now time.Time) (groups map[uint32]*liveness, awake time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now.Sub(b.lookedAt) > b.c.Lease*3/4 {
+	if now.Sub(b.tickedAt) > b.c.Lease*3/4 {
 		b.awakeSince = now
 	}
 	return b.groups, now.Sub(b.awakeSince)
@@ -140,7 +141,7 @@ func (b *Heartbeats) setSending(node raft.ServerAddress, is bool) bool {
 func (b *Heartbeats) send(ctx context.Context, node raft.ServerAddress, claims []claim) {
 	heartbeat := make([]byte, 0, len(claims)*claimBytes)
 	for _, c := range claims {
-		heartbeat = binary.LittleEndian.AppendUint32(heartbeat, c.of.r.c.ID)
+		heartbeat = binary.LittleEndian.AppendUint32(heartbeat, c.group.r.c.ID)
 		heartbeat = append(binary.LittleEndian.AppendUint64(heartbeat, c.term), c.kind)
 	}
 	ctx, cancel := context.WithTimeout(ctx, b.c.Lease)
@@ -156,13 +157,13 @@ func (b *Heartbeats) send(ctx context.Context, node raft.ServerAddress, claims [
 		switch answer := binary.LittleEndian.Uint64(answers[i*answerBytes:]); {
 		case c.kind == claimRetains:
 		case c.kind == claimLeads && answer > 0:
-			c.of.followed(c.to, c.term, answer-1, sent)
+			c.group.heartbeatAccepted(c.to, c.term, answer-1, sent)
 		case c.kind == claimLeads:
-			c.of.notFollowed(node)
+			c.group.heartbeatRejected(node)
 		case answer > 0:
-			c.of.missesToo(node, c.term, now, awake)
+			c.group.recordSuspicion(node, c.term, now, awake)
 		default:
-			c.of.hears(node)
+			c.group.clearSuspicion(node)
 		}
 	}
 }
@@ -182,12 +183,12 @@ func (b *Heartbeats) Answer(from string, heartbeat []byte) ([]byte, error) {
 		switch {
 		case l == nil:
 		case kind == claimLeads:
-			l.r.lease.noteTerm(term)
-			agrees = l.follows(node, term, now)
-		case kind == claimMisses:
-			agrees = l.missesToo(node, term, now, awake)
+			l.r.lease.observeTerm(term)
+			agrees = l.acceptHeartbeat(node, term, now)
+		case kind == claimSuspects:
+			agrees = l.recordSuspicion(node, term, now, awake)
 		case kind == claimRetains && l.r.Leader() == from:
-			l.r.retention.ask(term, now)
+			l.r.retention.recordLeaderMinimum(term, now)
 		}
 		if agrees {
 			answer = l.r.raft.Load().CommitIndex() + 1

@@ -48,24 +48,24 @@ func (t *contactTransport) installAttached(
 		*resp = raft.InstallSnapshotResponse{RPCHeader: answer.RPCHeader, Term: answer.Term, Success: answer.Success}
 		return nil
 	}
-	t.r.retention.note(id, progress{term: args.Term, index: args.LastLogIndex})
+	t.r.retention.recordProgress(id, progress{term: args.Term, index: args.LastLogIndex})
 	if t.r.snapshotIndex() > args.LastLogIndex { // the probe has waited for a node that was away
 		return errOutdated
 	}
 	t.sending.Add(1)
 	defer t.sending.Add(-1)
-	stream := continued{Reader: data, log: t.r.disk, index: args.LastLogIndex}
+	stream := whileLogContinues{Reader: data, log: t.r.disk, index: args.LastLogIndex}
 	return t.Transport.InstallSnapshot(id, target, args, resp, stream)
 }
 
-// continued reads the snapshot of an index as long as the log goes on from there.
-type continued struct {
+// whileLogContinues reads the snapshot of an index as long as the log goes on from there.
+type whileLogContinues struct {
 	io.Reader
 	log   raft.LogStore
 	index uint64
 }
 
-func (c continued) Read(b []byte) (int, error) {
+func (c whileLogContinues) Read(b []byte) (int, error) {
 	if first, err := c.log.FirstIndex(); err == nil && first > c.index+1 {
 		return 0, errOutdated
 	}
@@ -85,8 +85,8 @@ func (n *snapshots) setReceiving(is bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.receiving = is
-	if is && n.leaveSlot != nil {
-		n.leaveSlot()
+	if is && n.releaseSlot != nil {
+		n.releaseSlot()
 	}
 }
 

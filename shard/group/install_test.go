@@ -17,16 +17,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slowLine connects the replicas by the real transport, and has each snapshot take transferTime.
-type slowLine struct {
-	// begun counts the transfers, stood the elections that were started early.
-	begun, stood atomic.Int32
+// slowLink connects the replicas by the real transport, and has each snapshot take transferTime.
+type slowLink struct {
+	// begun counts the transfers, campaigns the elections that were started early.
+	begun, campaigns atomic.Int32
 }
 
 // transferTime is far beyond all time-outs of a group.
 const transferTime = 25 * time.Second
 
-func (l *slowLine) connect(c *cluster) {
+func (l *slowLink) connect(c *cluster) {
 	withShortLogs(c)
 	network, muxes, deps := memnet.New(), map[string]*peer.Mux{}, c.deps
 	c.deps = func(d *Deps) {
@@ -35,7 +35,7 @@ func (l *slowLine) connect(c *cluster) {
 		if muxes[id] == nil {
 			muxes[id] = runMux(c.t, network, id)
 		}
-		d.Transport = slowTransport{peerTransport: muxes[id].Group(7).(peerTransport), line: l}
+		d.Transport = slowTransport{peerTransport: muxes[id].Group(7).(peerTransport), link: l}
 	}
 }
 
@@ -70,11 +70,11 @@ type peerTransport interface {
 
 type slowTransport struct {
 	peerTransport
-	line *slowLine
+	link *slowLink
 }
 
 func (t slowTransport) Campaign(ctx context.Context) error {
-	t.line.stood.Add(1)
+	t.link.campaigns.Add(1)
 	return t.peerTransport.Campaign(ctx)
 }
 
@@ -82,7 +82,7 @@ func (t slowTransport) InstallSnapshot(
 	id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,
 ) error {
-	t.line.begun.Add(1)
+	t.link.begun.Add(1)
 	return t.peerTransport.InstallSnapshot(id, to, args, resp, trickle{Reader: data, size: args.Size})
 }
 
@@ -116,31 +116,31 @@ func (c *cluster) beginTransfer(refuse func() error) (leader, follower *node) {
 // other groups of its node.
 func TestLongTransferIsNeededOnce(t *testing.T) {
 	t.Parallel()
-	var line slowLine
+	var link slowLink
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader, follower := c.beginTransfer(nil)
 		epoch := leader.group.Epoch()
 		leader.write(300)
 		leader.snapshot()
-		if follower.group.snapshots.take(t.Context()) {
+		if follower.group.snapshots.create(t.Context()) {
 			t.Error("it has asked Raft for a snapshot")
 		}
 		follower.group.PeerLost(t.Context(), leader.id)
-		if got := line.stood.Load(); got > 0 {
+		if got := link.campaigns.Load(); got > 0 {
 			t.Errorf("it stood %d times", got)
 		}
 		time.Sleep(transferTime)
 		c.inStep()
-		if got := line.begun.Load(); got != 1 || leader.group.Epoch() != epoch {
+		if got := link.begun.Load(); got != 1 || leader.group.Epoch() != epoch {
 			t.Errorf("%d transfers; the epoch went from %d to %d", got, epoch, leader.group.Epoch())
 		}
-	}, line.connect)
+	}, link.connect)
 }
 
 // Its entries wait for the follower, and a restart of the leader would only begin the transfer again.
 func TestLeaderThatWaitsForATransferIsNotWedged(t *testing.T) {
 	t.Parallel()
-	var line slowLine
+	var link slowLink
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader, follower := c.beginTransfer(nil)
 		c.followerOf(follower).stop()
@@ -148,30 +148,30 @@ func TestLeaderThatWaitsForATransferIsNotWedged(t *testing.T) {
 			t.Errorf("propose: %v", err)
 		}
 		time.Sleep(transferTime)
-		if !strings.HasSuffix(follower.words.text(), "late") || line.begun.Load() != 1 {
-			t.Errorf("the follower lacks the entry after %d transfers", line.begun.Load())
+		if !strings.HasSuffix(follower.words.text(), "late") || link.begun.Load() != 1 {
+			t.Errorf("the follower lacks the entry after %d transfers", link.begun.Load())
 		}
-	}, line.connect)
+	}, link.connect)
 }
 
 func TestSnapshotThatHasArrivedIsNotSentAgain(t *testing.T) {
 	t.Parallel()
-	var line slowLine
+	var link slowLink
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader, follower := c.beginTransfer(func() error { return syscall.EMFILE })
 		follower.wg.Wait()
 		follower.restart()
 		leader.write(1)
 		c.inStep()
-		if got := line.begun.Load(); got != 1 {
+		if got := link.begun.Load(); got != 1 {
 			t.Errorf("%d transfers", got)
 		}
-	}, line.connect)
+	}, link.connect)
 }
 
 func TestTransferEndsWhenTheLogIsCutBehindIt(t *testing.T) {
 	t.Parallel()
-	var line slowLine
+	var link slowLink
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		leader, follower := c.beginTransfer(nil)
 		leader.write(300)
@@ -179,15 +179,15 @@ func TestTransferEndsWhenTheLogIsCutBehindIt(t *testing.T) {
 		leader.group.Compact(Shortage{Local: true})
 		time.Sleep(2 * transferTime)
 		c.inStep()
-		if got := follower.group.Status().Snapshot.Restored; got != 1 || line.begun.Load() != 2 {
-			t.Errorf("%d of %d transfers came to their end, want the second alone", got, line.begun.Load())
+		if got := follower.group.Status().Snapshot.Restored; got != 1 || link.begun.Load() != 2 {
+			t.Errorf("%d of %d transfers came to their end, want the second alone", got, link.begun.Load())
 		}
 		for _, n := range []*node{leader, follower} {
 			if left := n.inSnapshots(""); len(left) != 1 {
 				t.Errorf("%s has %v, want one snapshot", n.id, left)
 			}
 		}
-	}, line.connect)
+	}, link.connect)
 }
 
 func TestSnapshotThatIsOvertakenByAnInstallIsGivenUp(t *testing.T) {

@@ -28,7 +28,7 @@ type epoch struct {
 	ended chan struct{}
 }
 
-func (e *epoch) over() bool {
+func (e *epoch) hasEnded() bool {
 	if e == nil {
 		return false
 	}
@@ -45,8 +45,8 @@ type leadership struct {
 	r *replica // set before sharing
 	// wake holds at most one signal. Any signal means: the term may have changed.
 	wake chan struct{}
-	// begun is the term whose first entry was applied here last. Written by the goroutine that applies.
-	begun atomic.Uint64
+	// appliedTerm is the term whose first entry was applied here last. Written by the goroutine that applies.
+	appliedTerm atomic.Uint64
 	// epoch is nil unless this replica leads.
 	epoch atomic.Pointer[epoch]
 
@@ -56,29 +56,29 @@ type leadership struct {
 	transferring atomic.Bool
 	// resuming says that a transfer has failed: when another first entry is applied, proposing goes on.
 	resuming atomic.Bool
-	// refused is why the successor could not be asked.
-	refused atomic.Pointer[error]
+	// transferErr is why the successor could not be asked.
+	transferErr atomic.Pointer[error]
 	// transfers lets one transfer happen at a time.
 	transfers sync.Mutex
 
-	// asked is the term that this replica has won last, askedAt when its first entry was sent last. Touched by run
-	// alone.
-	asked   uint64
-	askedAt time.Time
-	// heldAt is when the lease was last seen held, movedAt when the replica was last seen to apply something, up to
-	// moved. Touched by run alone.
-	heldAt, movedAt time.Time
-	moved           uint64
+	// wonTerm is the term that this replica has won last, firstEntrySentAt when its first entry was sent last. Touched
+	// by run alone.
+	wonTerm          uint64
+	firstEntrySentAt time.Time
+	// heldAt is when the lease was last seen held, progressAt when the replica was last seen to apply something, up to
+	// lastApplied. Touched by run alone.
+	heldAt, progressAt time.Time
+	lastApplied        uint64
 }
 
 func newLeadership(r *replica) *leadership {
 	return &leadership{r: r, wake: make(chan struct{}, 1)}
 }
 
-// began is called when the first entry of a term, which this replica proposed in that same term, is applied
+// firstEntryApplied is called when the first entry of a term, which this replica proposed in that same term, is applied
 // here.
-func (l *leadership) began(term uint64) {
-	l.begun.Store(term)
+func (l *leadership) firstEntryApplied(term uint64) {
+	l.appliedTerm.Store(term)
 	signal(l.wake)
 }
 
@@ -89,9 +89,9 @@ func (l *leadership) run(ctx context.Context) {
 	defer tick.Stop()
 	changed := l.r.raft.Load().LeaderCh() // Raft waits for nobody to read it
 	for {
-		l.look()
+		l.reconcile()
 		every := l.r.c.HeartbeatTimeout * 2 / 5
-		if l.asked == 0 {
+		if l.wonTerm == 0 {
 			every *= 5
 		}
 		tick.Reset(untilGrid(l.r.d.Monotonic(), every))
@@ -105,41 +105,41 @@ func (l *leadership) run(ctx context.Context) {
 	}
 }
 
-// look compares what Raft says with what this replica does.
-func (l *leadership) look() {
+// reconcile compares what Raft says with what this replica does.
+func (l *leadership) reconcile() {
 	l.r.proposals.expire()
-	l.silent.Store(l.r.disk.writing(l.r.c.WriteTimeout) > silentAfter*l.r.c.ElectionTimeout)
+	l.silent.Store(l.r.disk.checkWriteAge(l.r.c.WriteTimeout) > silentAfter*l.r.c.ElectionTimeout)
 	term, leads := leadsTerm(l.r.raft.Load())
 	switch {
 	case !leads:
-		if l.asked != 0 {
-			resigned := term == l.asked
+		if l.wonTerm != 0 {
+			resigned := term == l.wonTerm
 			l.follow()
 			if resigned && l.r.d.Resigned != nil {
 				l.r.d.Resigned()
 			}
 		}
-	case term != l.asked:
-		if l.asked != 0 {
+	case term != l.wonTerm:
+		if l.wonTerm != 0 {
 			l.follow()
 		}
-		l.open(term)
+		l.proposeFirstEntry(term)
 	case l.epoch.Load() == nil:
-		if l.begun.Load() == term {
+		if l.appliedTerm.Load() == term {
 			l.lead(term)
 		} else {
-			l.repeat()
+			l.retryFirstEntry()
 		}
 	case l.resuming.Load():
-		if l.begun.Load() == term {
+		if l.appliedTerm.Load() == term {
 			l.endTransfer()
-			l.r.proposals.become(leading, term, nil)
+			l.r.proposals.setRole(leading, term, nil)
 		} else {
-			l.repeat()
+			l.retryFirstEntry()
 		}
 	}
 	if l.epoch.Load() != nil {
-		l.watch(term)
+		l.checkProgress(term)
 	}
 }
 
@@ -155,19 +155,19 @@ func leadsTerm(r *raft.Raft) (term uint64, leads bool) {
 	}
 }
 
-// open proposes the first entry of the term. It is the barrier: when it is applied here, so is all that was committed
-// before.
-func (l *leadership) open(term uint64) {
-	l.asked, l.askedAt = term, l.r.d.Monotonic()
-	l.r.lease.enter(term)
-	l.r.proposals.become(opening, term, nil)
+// proposeFirstEntry proposes the first entry of the term. It is the barrier: when it is applied here, so is all that
+// was committed before.
+func (l *leadership) proposeFirstEntry(term uint64) {
+	l.wonTerm, l.firstEntrySentAt = term, l.r.d.Monotonic()
+	l.r.lease.enterTerm(term)
+	l.r.proposals.setRole(opening, term, nil)
 	l.r.log.Debug("election won; committing the term's first entry", "epoch", term)
 }
 
-// repeat proposes the first entry again if the one before may have been refused.
-func (l *leadership) repeat() {
-	if now := l.r.d.Monotonic(); now.Sub(l.askedAt) > l.r.c.ElectionTimeout {
-		l.askedAt = now
+// retryFirstEntry proposes the first entry again if the one before may have been refused.
+func (l *leadership) retryFirstEntry() {
+	if now := l.r.d.Monotonic(); now.Sub(l.firstEntrySentAt) > l.r.c.ElectionTimeout {
+		l.firstEntrySentAt = now
 		l.r.proposals.requestFirstEntry()
 	}
 }
@@ -177,7 +177,7 @@ func (l *leadership) lead(term uint64) {
 	l.heldAt = l.r.d.Monotonic()
 	l.epoch.Store(&epoch{term: term, ended: make(chan struct{})})
 	l.r.state.Lead(term)
-	l.r.proposals.become(leading, term, nil)
+	l.r.proposals.setRole(leading, term, nil)
 	l.r.log.Info("leadership acquired", "epoch", term)
 }
 
@@ -189,8 +189,8 @@ func (l *leadership) follow() {
 		l.r.log.Info("leadership ended", "epoch", old.term)
 	}
 	l.endTransfer()
-	l.asked = 0
-	l.r.proposals.become(following, 0, l.r.NotLeader())
+	l.wonTerm = 0
+	l.r.proposals.setRole(following, 0, l.r.NotLeader())
 }
 
 // endTransfer ends a transfer that has failed, once.
@@ -201,11 +201,11 @@ func (l *leadership) endTransfer() {
 	}
 }
 
-// watch looks after what is in flight. If no majority has answered for an election time-out (and Raft has not noticed:
-// its loop waits for the disk, or the process was frozen) the waiters are told that the outcome is unknown. If the
-// majority answers, the disk is not waited for, and yet an entry does not come through, the group is wedged and the
+// checkProgress looks after what is in flight. If no majority has answered for an election time-out (and Raft has not
+// noticed: its loop waits for the disk, or the process was frozen) the waiters are told that the outcome is unknown. If
+// the majority answers, the disk is not waited for, and yet an entry does not come through, the group is wedged and the
 // replica stops.
-func (l *leadership) watch(term uint64) {
+func (l *leadership) checkProgress(term uint64) {
 	now, limit := l.r.d.Monotonic(), l.r.c.ElectionTimeout
 	if !l.r.lease.held(term) {
 		if now.Sub(l.heldAt) > limit {
@@ -217,18 +217,18 @@ func (l *leadership) watch(term uint64) {
 	if l.r.state.Behind() {
 		l.r.proposals.requestEntry()
 	}
-	if applied := l.r.applied.Load(); applied != l.moved {
-		l.moved, l.movedAt = applied, now // it works off what came before
+	if applied := l.r.applied.Load(); applied != l.lastApplied {
+		l.lastApplied, l.progressAt = applied, now // it works off what came before
 	}
-	at, found := l.r.proposals.oldest()
-	if !found || l.r.disk.writing(l.r.c.WriteTimeout) > limit {
+	at, found := l.r.proposals.oldestInFlight()
+	if !found || l.r.disk.checkWriteAge(l.r.c.WriteTimeout) > limit {
 		return
 	}
 	if l.r.awaitsTransfer() {
-		l.movedAt = now
+		l.progressAt = now
 		return
 	}
-	if wait := min(now.Sub(at), now.Sub(l.movedAt)); wait > wedgedAfter*limit {
+	if wait := min(now.Sub(at), now.Sub(l.progressAt)); wait > wedgedAfter*limit {
 		l.r.log.Error("entry not applied although a quorum answers; stopping the replica",
 			"epoch", term, "waited", wait)
 		l.r.Fail(ErrWedged)

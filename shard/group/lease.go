@@ -29,40 +29,40 @@ type lease struct {
 	majority time.Time
 	// changed is closed when majority moves on; nil until somebody waits for that.
 	changed chan struct{}
-	// rival is the later term that was heard of last, rivalSince when that was first.
-	rival      uint64
-	rivalSince time.Time
+	// laterTerm is the later term that was heard of last, laterTermSince when that was first.
+	laterTerm      uint64
+	laterTermSince time.Time
 }
 
-// always is when a leader has last heard of itself.
-var always = time.Unix(1<<40, 0)
+// selfContact is when a leader has last heard of itself.
+var selfContact = time.Unix(1<<40, 0)
 
 func newLease(self raft.ServerID, timeout time.Duration, now func() time.Time, voters func() []raft.Server) *lease {
 	return &lease{self: self, timeout: timeout, now: now, voters: voters, broken: map[raft.ServerID]time.Time{}}
 }
 
-// enter forgets the contacts of other terms.
-func (l *lease) enter(term uint64) {
+// enterTerm forgets the contacts of other terms.
+func (l *lease) enterTerm(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.enterLocked(term)
-	l.count()
+	l.enterTermLocked(term)
+	l.updateMajority()
 }
 
-func (l *lease) enterLocked(term uint64) {
+func (l *lease) enterTermLocked(term uint64) {
 	if term > l.term {
 		l.term, l.contacts, l.majority = term, map[raft.ServerID]time.Time{}, time.Time{}
 	}
 }
 
-// note takes down that the server accepted a message of the term that was sent at sent.
-func (l *lease) note(server raft.ServerID, term uint64, sent time.Time) {
+// recordContact takes down that the server accepted a message of the term that was sent at sent.
+func (l *lease) recordContact(server raft.ServerID, term uint64, sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.enterLocked(term)
+	l.enterTermLocked(term)
 	if term == l.term && sent.After(l.contacts[server]) && sent.After(l.broken[server]) {
 		l.contacts[server] = sent
-		l.count()
+		l.updateMajority()
 	}
 }
 
@@ -77,30 +77,30 @@ func (l *lease) forget(address raft.ServerAddress) {
 			l.broken[server.ID] = l.now()
 		}
 	}
-	l.count()
+	l.updateMajority()
 }
 
-// noteTerm takes down the term of another replica's message. A later term than the leader's suspends the lease at once:
-// a successor may be about to act, and Raft's loop may be waiting for the disk or the CPU.
+// observeTerm takes down the term of another replica's message. A later term than the leader's suspends the lease at
+// once: a successor may be about to act, and Raft's loop may be waiting for the disk or the CPU.
 //
 // The lease is not ended for good, because Raft may ignore the message and go on leading, as when a removed replica asks
 // for a vote. It is suspended for its own length, so that afterwards only newer answers count.
-func (l *lease) noteTerm(term uint64) {
+func (l *lease) observeTerm(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if term > l.term && term != l.rival {
-		l.rival, l.rivalSince = term, l.now()
+	if term > l.term && term != l.laterTerm {
+		l.laterTerm, l.laterTermSince = term, l.now()
 	}
 }
 
-// count computes majority. Called with mu held.
-func (l *lease) count() {
+// updateMajority computes majority. Called with mu held.
+func (l *lease) updateMajority() {
 	heard := make([]time.Time, 0, 8)
 	for _, server := range l.voters() {
 		switch {
 		case server.Suffrage != raft.Voter:
 		case server.ID == l.self:
-			heard = append(heard, always)
+			heard = append(heard, selfContact)
 		default:
 			heard = append(heard, l.contacts[server.ID])
 		}
@@ -124,15 +124,16 @@ func (l *lease) held(term uint64) bool { return l.heldAt(term, l.now()) }
 func (l *lease) heldAt(term uint64, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.rival > term && now.Sub(l.rivalSince) < l.timeout {
+	if l.laterTerm > term && now.Sub(l.laterTermSince) < l.timeout {
 		return false
 	}
 	since := l.majority
 	return l.term == term && !since.IsZero() && now.Sub(since) < l.timeout && now.Round(0).Sub(since.Round(0)) < l.timeout
 }
 
-// since is when a majority was last in contact, in the term; zero if it was not. changed is closed when that moves on.
-func (l *lease) since(term uint64) (at time.Time, changed <-chan struct{}) {
+// lastQuorumContact is when a majority was last in contact, in the term; zero if it was not. changed is closed when
+// that moves on.
+func (l *lease) lastQuorumContact(term uint64) (at time.Time, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.changed == nil {

@@ -26,32 +26,32 @@ func TestLease(t *testing.T) {
 				t.Fatalf("held(%d) is %t, want %t", term, got, want)
 			}
 		}
-		l.enter(3)
+		l.enterTerm(3)
 		check(3, false)
-		l.note("n4", 3, l.now())
+		l.recordContact("n4", 3, l.now())
 		check(3, false) // no voter
-		l.note("n2", 2, l.now())
+		l.recordContact("n2", 2, l.now())
 		check(3, false) // another term
 		sent := l.now()
 		time.Sleep(300 * time.Millisecond)
-		l.note("n2", 3, sent)
+		l.recordContact("n2", 3, sent)
 		check(3, true)
 		check(4, false)
 		time.Sleep(100 * time.Millisecond)
 		check(3, false)
-		l.note("n3", 3, l.now())
+		l.recordContact("n3", 3, l.now())
 		check(3, true)
 		wall = time.Hour
 		check(3, false) // the machine was suspended, or its clock was set
-		l.note("n2", 5, l.now())
+		l.recordContact("n2", 5, l.now())
 		check(3, false)
 		check(5, true)
 		voters = voters[:1]
-		l.enter(5)
+		l.enterTerm(5)
 		wall = 2 * time.Hour
 		check(5, true) // alone
 		voters = nil
-		l.enter(6)
+		l.enterTerm(6)
 		check(6, false)
 	})
 }

@@ -17,8 +17,8 @@ import (
 // when a majority misses them.
 type liveness struct {
 	r *replica // set before sharing
-	// missed holds at most one leader that a majority misses.
-	missed chan string
+	// suspectedLeader holds at most one leader that a majority misses.
+	suspectedLeader chan string
 
 	mu sync.Mutex
 	// What follows is guarded by mu. followers are those that accepted the last joint heartbeat; nil unless run runs.
@@ -29,8 +29,8 @@ type liveness struct {
 	leader  raft.ServerAddress
 	term    uint64
 	heardAt time.Time
-	// missing are the others that miss it, too, and when they said so last.
-	missing map[raft.ServerAddress]time.Time
+	// suspectedAt has the others that miss that leader, too, and when they said so last.
+	suspectedAt map[raft.ServerAddress]time.Time
 }
 
 // follower is what a leader knows of one from its answer to a joint heartbeat.
@@ -38,27 +38,27 @@ type follower struct {
 	term, commit uint64
 	// round changes with every second joint heartbeat, which is often enough for Raft's own lease.
 	round int64
-	// hurried says that a reader waits: the next heartbeat is sent by itself.
-	hurried bool
+	// forced says that a reader waits: the next heartbeat is sent by itself.
+	forced bool
 }
 
 func newLiveness(r *replica) *liveness {
-	l := &liveness{r: r, missed: make(chan string, 1), missing: map[raft.ServerAddress]time.Time{}}
+	l := &liveness{r: r, suspectedLeader: make(chan string, 1), suspectedAt: map[raft.ServerAddress]time.Time{}}
 	l.changed.L = &l.mu
 	return l
 }
 
 // run takes part in the joint heartbeats until the context ends.
 func (l *liveness) run(ctx context.Context, heartbeats *Heartbeats) {
-	l.r.raft.Load().RegisterObserver(raft.NewObserver(nil, false, l.noteState))
-	l.change(func() { l.followers = map[raft.ServerAddress]*follower{} })
-	defer l.change(func() { l.followers = nil })
+	l.r.raft.Load().RegisterObserver(raft.NewObserver(nil, false, l.observeState))
+	l.updateFollowers(func() { l.followers = map[raft.ServerAddress]*follower{} })
+	defer l.updateFollowers(func() { l.followers = nil })
 	defer heartbeats.join(l)()
 	for {
 		select {
-		case leader := <-l.missed:
+		case leader := <-l.suspectedLeader:
 			if heartbeats.c.MayLead() {
-				l.r.takeOver(ctx, leader, l.stillMisses)
+				l.r.takeOver(ctx, leader, l.stillSuspects)
 			}
 		case <-ctx.Done():
 			return
@@ -66,17 +66,17 @@ func (l *liveness) run(ctx context.Context, heartbeats *Heartbeats) {
 	}
 }
 
-// change changes the followers, and wakes the heartbeats that wait for them.
-func (l *liveness) change(how func()) {
+// updateFollowers changes the followers, and wakes the heartbeats that wait for them.
+func (l *liveness) updateFollowers(how func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	how()
 	l.changed.Broadcast()
 }
 
-// look makes this replica's claims for the next joint heartbeats, and returns when it is to be asked again at the
-// latest.
-func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) time.Duration {
+// collectClaims makes this replica's claims for the next joint heartbeats, and returns when it is to be asked again at
+// the latest.
+func (l *liveness) collectClaims(now time.Time, awake time.Duration, add func(claim)) time.Duration {
 	r, self := l.r, l.r.transport.LocalAddr()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,7 +103,7 @@ func (l *liveness) look(now time.Time, awake time.Duration, add func(claim)) tim
 	servers := r.servers()
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter && s.Address != self && s.Address != l.leader {
-			add(claim{l, s, l.term, claimMisses})
+			add(claim{l, s, l.term, claimSuspects})
 		}
 	}
 	// Raft times out as soon as it may again, so the survivors let it one after the other.
@@ -131,9 +131,9 @@ func (l *liveness) claimLead(led []raft.Server, term uint64, add func(claim)) {
 	}
 }
 
-// followed notes that a server has accepted a joint heartbeat of this leader.
-func (l *liveness) followed(by raft.Server, term, commit uint64, sent time.Time) {
-	l.r.lease.note(by.ID, term, sent)
+// heartbeatAccepted notes that a server has accepted a joint heartbeat of this leader.
+func (l *liveness) heartbeatAccepted(by raft.Server, term, commit uint64, sent time.Time) {
+	l.r.lease.recordContact(by.ID, term, sent)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.followers == nil {
@@ -141,7 +141,7 @@ func (l *liveness) followed(by raft.Server, term, commit uint64, sent time.Time)
 	}
 	f := l.followers[by.Address]
 	if f == nil {
-		f = &follower{hurried: true} // a reader may have come since the joint heartbeat was sent
+		f = &follower{forced: true} // a reader may have come since the joint heartbeat was sent
 		l.followers[by.Address] = f
 	}
 	f.term, f.commit = term, commit
@@ -151,16 +151,16 @@ func (l *liveness) followed(by raft.Server, term, commit uint64, sent time.Time)
 	}
 }
 
-// notFollowed leaves a node to Raft's own heartbeats.
-func (l *liveness) notFollowed(by raft.ServerAddress) {
-	l.change(func() { delete(l.followers, by) })
+// heartbeatRejected leaves a node to Raft's own heartbeats.
+func (l *liveness) heartbeatRejected(by raft.ServerAddress) {
+	l.updateFollowers(func() { delete(l.followers, by) })
 }
 
-// hurry has the next heartbeat to each follower sent by itself.
-func (l *liveness) hurry() {
-	l.change(func() {
+// forceHeartbeats has the next heartbeat to each follower sent by itself.
+func (l *liveness) forceHeartbeats() {
+	l.updateFollowers(func() {
 		for _, f := range l.followers {
-			f.hurried = true
+			f.forced = true
 		}
 	})
 }
@@ -175,8 +175,8 @@ func (l *liveness) awaitHeartbeat(to raft.ServerAddress, term uint64) bool {
 		return false
 	}
 	for round := f.round; l.followers[to] == f && f.term == term; l.changed.Wait() {
-		if f.hurried {
-			f.hurried = false
+		if f.forced {
+			f.forced = false
 			return false
 		}
 		if f.round != round {
@@ -186,8 +186,8 @@ func (l *liveness) awaitHeartbeat(to raft.ServerAddress, term uint64) bool {
 	return false
 }
 
-// needless says that an append has no entries, and that the follower has committed all that it speaks of.
-func (l *liveness) needless(to raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
+// isRedundant says that an append has no entries, and that the follower has committed all that it speaks of.
+func (l *liveness) isRedundant(to raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
 	}
@@ -197,9 +197,9 @@ func (l *liveness) needless(to raft.ServerAddress, args *raft.AppendEntriesReque
 	return f != nil && f.term == args.Term && f.commit >= args.PrevLogEntry
 }
 
-// follows accepts a joint heartbeat if Raft knows its sender as the leader of its term: a joint heartbeat changes
-// neither. One whose disk hangs counts for no majority.
-func (l *liveness) follows(leader raft.ServerAddress, term uint64, now time.Time) bool {
+// acceptHeartbeat accepts a joint heartbeat if Raft knows its sender as the leader of its term: a joint heartbeat
+// changes neither. One whose disk hangs counts for no majority.
+func (l *liveness) acceptHeartbeat(leader raft.ServerAddress, term uint64, now time.Time) bool {
 	r, running := l.r, l.r.raft.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -208,7 +208,7 @@ func (l *liveness) follows(leader raft.ServerAddress, term uint64, now time.Time
 	}
 	l.setLeader(leader)
 	l.term, l.heardAt = term, now
-	return r.disk.writing(r.c.WriteTimeout) < r.c.LeaseTimeout
+	return r.disk.checkWriteAge(r.c.WriteTimeout) < r.c.LeaseTimeout
 }
 
 // silence is for how long neither a joint heartbeat nor a message of Raft has come that a leader's lease could rest on.
@@ -217,55 +217,55 @@ func (l *liveness) silence(now time.Time) time.Duration {
 	return min(now.Sub(l.heardAt), time.Since(l.r.raft.Load().LastContact()))
 }
 
-// missesToo is told that another node misses the leader of a term, and says whether this one does. When a majority
-// does, the leader's lease is over.
-func (l *liveness) missesToo(other raft.ServerAddress, term uint64, now time.Time, awake time.Duration) bool {
+// recordSuspicion is told that another node misses the leader of a term, and says whether this one does. When a
+// majority does, the leader's lease is over.
+func (l *liveness) recordSuspicion(other raft.ServerAddress, term uint64, now time.Time, awake time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.leader == "" || l.term != term || min(l.silence(now), awake) < l.r.c.LeaseTimeout {
 		return false
 	}
-	l.missing[other] = now
-	if l.majorityMisses(now) {
+	l.suspectedAt[other] = now
+	if l.majoritySuspects(now) {
 		select {
-		case l.missed <- string(l.leader):
+		case l.suspectedLeader <- string(l.leader):
 		default:
 		}
 	}
 	return true
 }
 
-// hears is told that another node does not miss the leader, or has not answered.
-func (l *liveness) hears(other raft.ServerAddress) {
+// clearSuspicion is told that another node does not miss the leader, or has not answered.
+func (l *liveness) clearSuspicion(other raft.ServerAddress) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.missing, other)
+	delete(l.suspectedAt, other)
 }
 
-// majorityMisses goes by what the others have said in their last joint heartbeats: one that has missed the leader may
+// majoritySuspects goes by what the others have said in their last joint heartbeats: one that has missed the leader may
 // hear it again. Called with mu held.
-func (l *liveness) majorityMisses(now time.Time) bool {
+func (l *liveness) majoritySuspects(now time.Time) bool {
 	all, agree := l.r.Voters(), 1
 	for _, voter := range all {
-		if now.Sub(l.missing[raft.ServerAddress(voter)]) < l.r.c.LeaseTimeout/(heartbeatsPerLease-1) {
+		if now.Sub(l.suspectedAt[raft.ServerAddress(voter)]) < l.r.c.LeaseTimeout/(heartbeatsPerLease-1) {
 			agree++
 		}
 	}
 	return agree > len(all)/2
 }
 
-// stillMisses says that a majority does, or that one of it has stood in vain, and that no leader or better candidate
+// stillSuspects says that a majority does, or that one of it has stood in vain, and that no leader or better candidate
 // has been heard since.
-func (l *liveness) stillMisses() bool {
+func (l *liveness) stillSuspects() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.r.d.Monotonic()
-	return l.silence(now) >= l.r.c.LeaseTimeout && (l.majorityMisses(now) || l.r.Leader() == "")
+	return l.silence(now) >= l.r.c.LeaseTimeout && (l.majoritySuspects(now) || l.r.Leader() == "")
 }
 
-// noteState gives Raft its time-outs back before it acts as a candidate. It is told of all that Raft observes, by
+// observeState gives Raft its time-outs back before it acts as a candidate. It is told of all that Raft observes, by
 // Raft's loop, and wants none of it.
-func (l *liveness) noteState(o *raft.Observation) bool {
+func (l *liveness) observeState(o *raft.Observation) bool {
 	if state, ok := o.Data.(raft.RaftState); ok && state != raft.Follower {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -36,7 +36,7 @@ func (c *logCache) GetLog(index uint64, entry *raft.Log) error {
 	} else if err := c.LogStore.GetLog(index, entry); err != nil {
 		return err
 	}
-	c.readAhead.note(entry)
+	c.readAhead.recordRead(entry)
 	return nil
 }
 
@@ -77,7 +77,7 @@ func (c *logCache) DeleteRange(first, last uint64) error {
 		return err
 	}
 	if last < end {
-		last = c.retention.lower(last)
+		last = c.retention.limitCut(last)
 	}
 	return c.cut(first, last)
 }

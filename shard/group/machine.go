@@ -31,10 +31,10 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 		return make([]any, len(entries))
 	}
 	last := entries[len(entries)-1].Index
-	err := r.disk.flushed(last, r.disk.quit)
-	if err == nil && last <= r.kept {
-		if r.d.Turns.take(r.c.ID, r.stopping) {
-			defer r.d.Turns.give()
+	err := r.disk.awaitFlushed(last, r.disk.quit)
+	if err == nil && last <= r.lastIndexAtStart {
+		if r.d.Turns.acquire(r.c.ID, r.stopping) {
+			defer r.d.Turns.release()
 		} else {
 			err = errStopping
 		}
@@ -46,7 +46,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	for _, entry := range entries {
 		switch entry.Type {
 		case raft.LogConfiguration:
-			r.configured(entry.Index, raft.DecodeConfiguration(entry.Data))
+			r.applyConfiguration(entry.Index, raft.DecodeConfiguration(entry.Data))
 		case raft.LogCommand:
 			if err := r.state.Apply(entry); err != nil {
 				broken := &ApplyError{entry.Index, err}
@@ -59,7 +59,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 		bytes += len(entry.Data)
 		r.applied.Store(entry.Index)
 	}
-	r.snapshots.grow(uint64(len(entries)), int64(bytes))
+	r.snapshots.countApplied(uint64(len(entries)), int64(bytes))
 	return make([]any, len(entries))
 }
 
@@ -113,7 +113,7 @@ func (f *fsm) restore(state io.Reader, opened *snapstore.Reader) error {
 		}
 		index, size = meta.Index, meta.Size
 		attached.bytes, attached.copied = opened.AttachedBytes()
-		f.r.configured(meta.ConfigurationIndex, meta.Configuration)
+		f.r.applyConfiguration(meta.ConfigurationIndex, meta.Configuration)
 	}
 	f.r.applied.Store(index)
 	f.r.snapshots.reset(size, attached)

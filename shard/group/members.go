@@ -33,7 +33,7 @@ var ErrReconfigured = errors.New("the configuration of the group has changed mea
 
 // Servers is the last configuration that this replica has applied. Raft v1.8.0 does not tell the index of its own.
 func (r *replica) Servers() Servers {
-	if s := r.applies.Load(); s != nil {
+	if s := r.appliedServers.Load(); s != nil {
 		return *s
 	}
 	return Servers{}
@@ -49,10 +49,10 @@ func serversOf(index uint64, servers []raft.Server) *Servers {
 	return s
 }
 
-// configured notes a configuration that is applied.
-func (r *replica) configured(index uint64, c raft.Configuration) {
-	r.applies.Store(serversOf(index, c.Servers))
-	r.lease.enter(0) // it counts anew: a voter that is left alone hears of nobody any more
+// applyConfiguration notes a configuration that is applied.
+func (r *replica) applyConfiguration(index uint64, c raft.Configuration) {
+	r.appliedServers.Store(serversOf(index, c.Servers))
+	r.lease.enterTerm(0) // it counts anew: a voter that is left alone hears of nobody any more
 }
 
 // Reconfigure changes one server if the latest configuration is still that of the index, so a change that comes late
@@ -63,7 +63,7 @@ func (r *replica) Reconfigure(ctx context.Context, index uint64, change Change, 
 		return err
 	}
 	latest := serversOf(index, r.servers())
-	if !reflect.DeepEqual(latest, r.applies.Load()) {
+	if !reflect.DeepEqual(latest, r.appliedServers.Load()) {
 		return ErrReconfigured
 	}
 	// The futures are left alone, as all of them. Raft's loop takes the change, or does not in this time.
@@ -84,7 +84,7 @@ func (r *replica) Reconfigure(ctx context.Context, index uint64, change Change, 
 	}
 	limit, cancel := context.WithTimeout(ctx, r.c.ApplyTimeout)
 	defer cancel()
-	_ = r.until(limit, r.leadership.epoch.Load(), func() bool { return r.Servers().Index != index })
+	_ = r.waitUntil(limit, r.leadership.epoch.Load(), func() bool { return r.Servers().Index != index })
 	s := r.Servers()
 	wantVoter, wantNonvoter := change == Promote, change == Add || change == Demote
 	if slices.Contains(s.Voters, node) != wantVoter || slices.Contains(s.Nonvoters, node) != wantNonvoter {

@@ -47,7 +47,7 @@ func TestReconfigure(t *testing.T) {
 
 // A replica that catches up has an old configuration in which it votes alone, and hears of no leader. It elected
 // itself, and would have replaced the others' logs.
-func TestTheOnlyVoterAbstainsBelowItsFloor(t *testing.T) {
+func TestTheOnlyVoterWithholdsItsVoteBelowItsMinimum(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, c *cluster) {
 		n := c.leader()
@@ -55,12 +55,12 @@ func TestTheOnlyVoterAbstainsBelowItsFloor(t *testing.T) {
 			n.cancel()
 			n.wg.Wait()
 			n.open()
-			floor, err := n.group.Files().LogPosition()
+			minimum, err := n.group.Files().LogPosition()
 			if err != nil {
 				t.Fatal(err)
 			}
-			floor.LastIndex += lacks
-			n.group.Files().WithholdOwnVote(n.id, floor)
+			minimum.LastIndex += lacks
+			n.group.Files().WithholdOwnVote(n.id, minimum)
 			n.run()
 			if time.Sleep(time.Minute); n.group.Holds() != (lacks == 0) {
 				t.Errorf("it lacks %d entries; it leads: %v", lacks, n.group.Holds())

@@ -41,7 +41,7 @@ func (p *persisting) Persist(sink raft.SnapshotSink) error {
 	if err != nil {
 		return err
 	}
-	return p.r.snapshots.wrote(n, attached, p.restored)
+	return p.r.snapshots.recordWritten(n, attached, p.restored)
 }
 
 // attach has the snapshot attach its files, if it has any.

@@ -44,9 +44,9 @@ func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.S
 		_ = inner.Close() // nothing was sent
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
-	o.Observe(func(f raft.AppendFuture) { t.answered(id, f.Request(), f.Response(), f.Start()) })
+	o.Observe(func(f raft.AppendFuture) { t.recordResponse(id, f.Request(), f.Response(), f.Start()) })
 	p := &pipeline{AppendPipeline: inner, t: t, id: id, to: target, turn: make(chan struct{}, 1), sent: t.r.lease.now()}
-	p.alarm = time.AfterFunc(raftlib.Never, p.sendDeferred)
+	p.deferralTimer = time.AfterFunc(raftlib.Never, p.sendDeferred)
 	return p, nil
 }
 
@@ -58,12 +58,12 @@ func (t *contactTransport) AppendEntriesPipeline(id raft.ServerID, target raft.S
 type pipeline struct {
 	raft.AppendPipeline
 	// These are set before sharing.
-	t     *contactTransport
-	id    raft.ServerID
-	to    raft.ServerAddress
-	alarm *time.Timer // calls sendDeferred
+	t             *contactTransport
+	id            raft.ServerID
+	to            raft.ServerAddress
+	deferralTimer *time.Timer // calls sendDeferred
 
-	// turn is full while Raft or the alarm sends, so that messages keep their order. It guards what follows, and is no
+	// turn is full while Raft or the timer sends, so that messages keep their order. It guards what follows, and is no
 	// mutex because sending waits while the transport's pipeline is full.
 	turn chan struct{}
 	// deferred has the entries that wait; nil if there are none.
@@ -82,7 +82,7 @@ func (p *pipeline) AppendEntries(
 		return nil, errSilent
 	}
 	c, ok := p.AppendPipeline.(connected)
-	if ok && p.t.r.liveness.needless(p.to, args) && c.Connected() {
+	if ok && p.t.r.liveness.isRedundant(p.to, args) && c.Connected() {
 		return raftlib.NoFuture(), nil
 	}
 	p.turn <- struct{}{}
@@ -98,7 +98,7 @@ func (p *pipeline) AppendEntries(
 	if mayWait && p.isSmall(args) {
 		own := *args // Raft goes on to read its request
 		p.deferred = &own
-		p.alarm.Reset(untilGrid(p.t.r.d.Monotonic(), p.t.r.c.DeferLimit))
+		p.deferralTimer.Reset(untilGrid(p.t.r.d.Monotonic(), p.t.r.c.DeferLimit))
 		return raftlib.NoFuture(), nil
 	}
 	return p.send(args, resp)
@@ -141,7 +141,7 @@ func (p *pipeline) prependDeferred(args *raft.AppendEntriesRequest) {
 	args.PrevLogEntry, args.PrevLogTerm = p.deferred.PrevLogEntry, p.deferred.PrevLogTerm
 	args.Entries = slices.Concat(p.deferred.Entries, args.Entries)
 	p.deferred = nil
-	p.alarm.Stop()
+	p.deferralTimer.Stop()
 }
 
 // sendDeferred sends the deferred entries by themselves.
@@ -165,6 +165,6 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntrie
 
 // Close implements raft.AppendPipeline. Deferred entries are lost like those in flight, and Raft sends them again.
 func (p *pipeline) Close() error {
-	p.alarm.Stop()
+	p.deferralTimer.Stop()
 	return p.AppendPipeline.Close()
 }

@@ -17,7 +17,7 @@ func (s LogPosition) Reaches(other LogPosition) bool {
 	return s.LastTerm > other.LastTerm || s.LastTerm == other.LastTerm && s.LastIndex >= other.LastIndex
 }
 
-// Join is a standing that both reach no further than, with the greater term.
+// Join is the position of the longer log, with the greater term.
 func (s LogPosition) Join(other LogPosition) LogPosition {
 	furthest := s
 	if !s.Reaches(other) {
@@ -113,11 +113,11 @@ func (s *Stores) WithholdVotesThrough(term uint64, self string) error {
 	return nil
 }
 
-// WithholdOwnVote keeps a replica from voting for itself while its log ends before a floor. Its transport cannot: as it
-// catches up it may pass a configuration in which it was the only voter, and asks nobody. The stores are those of
+// WithholdOwnVote keeps a replica from voting for itself while its log ends before a minimum. Its transport cannot: as
+// it catches up it may pass a configuration in which it was the only voter, and asks nobody. The stores are those of
 // Files, and Raft must not run.
 func (s *Stores) WithholdOwnVote(self string, minimum LogPosition) {
-	s.Stable.(*guardedLog).barred = func(candidate string) error {
+	s.Stable.(*guardedLog).checkVote = func(candidate string) error {
 		if candidate != self {
 			return nil
 		}

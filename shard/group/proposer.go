@@ -36,9 +36,9 @@ type submission[C, R any] struct {
 	// queue is where it waits, and since is when it began to.
 	queue *callQueue[C, R]
 	since time.Time
-	// next is the first command that waits. open counts those that are in an entry and have no result, sent those that
-	// are or may be in the log.
-	next, open, sent int
+	// next is the first command that waits. pending counts those that are in an entry and have no result, sent those
+	// that are or may be in the log.
+	next, pending, sent int
 	// stale says that a command came too late to change anything.
 	stale bool
 	// own says that the state itself has proposed it, deferrable that it may wait to be batched with other calls.
@@ -74,7 +74,7 @@ type deferral int
 const (
 	// noneDeferred: no call is being deferred.
 	noneDeferred deferral = iota
-	// deferring: the alarm is set for the next instant of the grid.
+	// deferring: the timer is set for the next instant of the grid.
 	deferring
 	// deferralOver: they go with the next entry, whether others do or not.
 	deferralOver
@@ -92,15 +92,15 @@ type proposer[C, R any] struct {
 	m Machine[C, R] // set before sharing
 	// wake holds at most one signal for the sender.
 	wake chan struct{}
-	// alarm ends the deferral.
-	alarm *time.Timer
+	// deferralTimer ends the deferral.
+	deferralTimer *time.Timer
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
 	role role
 	term uint64
-	// begin asks the sender for the first entry of the term.
-	begin bool
+	// firstEntryWanted asks the sender for the first entry of the term.
+	firstEntryWanted bool
 	// entryWanted says that an entry is to be made even if no command waits, see State.Behind.
 	entryWanted bool
 	sequence    uint64
@@ -125,8 +125,8 @@ type ProposerStats struct {
 }
 
 func newProposer[C, R any](r *replica, m Machine[C, R]) *proposer[C, R] {
-	p := &proposer[C, R]{r: r, m: m, wake: make(chan struct{}, 1), alarm: time.NewTimer(time.Hour)}
-	p.alarm.Stop()
+	p := &proposer[C, R]{r: r, m: m, wake: make(chan struct{}, 1), deferralTimer: time.NewTimer(time.Hour)}
+	p.deferralTimer.Stop()
 	return p
 }
 
@@ -296,14 +296,14 @@ func (p *proposer[C, R]) expire() {
 		}
 	}
 	for _, e := range p.inFlight {
-		for i := 0; e.formed && i < len(e.places); i++ { // they are the sender's before
-			old(e.places[i].call)
+		for i := 0; e.formed && i < len(e.refs); i++ { // they are the sender's before
+			old(e.refs[i].call)
 		}
 	}
 }
 
-// left notes that the next command of a call waits no more. Called with mu held.
-func (l *callQueue[C, R]) left(c *submission[C, R]) {
+// countDequeued notes that the next command of a call waits no more. Called with mu held.
+func (l *callQueue[C, R]) countDequeued(c *submission[C, R]) {
 	l.cmds--
 	l.bytes -= c.sizes[c.next]
 	if c.deferrable {
@@ -315,7 +315,7 @@ func (l *callQueue[C, R]) left(c *submission[C, R]) {
 // ErrUnknown. Called with mu held.
 func (p *proposer[C, R]) fail(c *submission[C, R], why error) {
 	for ; c.next < len(c.cmds); c.next++ {
-		c.queue.left(c)
+		c.queue.countDequeued(c)
 	}
 	if c.sent > 0 {
 		why = ErrUnknown

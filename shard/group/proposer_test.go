@@ -71,13 +71,14 @@ func TestRefusedEntry(t *testing.T) {
 		p := leader.group.proposer
 		answer := make(chan error, 1)
 		lost := &submission[string, int]{
-			cmds: []string{"lost"}, results: make([]int, 1), since: time.Now(), open: 1, next: 1, sent: 1,
+			cmds: []string{"lost"}, results: make([]int, 1), since: time.Now(), pending: 1, next: 1, sent: 1,
 			done: func(_ []int, err error) { answer <- err },
 		}
 		p.mu.Lock()
 		p.sequence++
 		p.inFlight = append(p.inFlight, &Entry[string, int]{
-			Sequence: p.sequence, formed: true, sentAt: time.Now(), places: []place[string, int]{{lost, 0}}, Commands: lost.cmds,
+			Sequence: p.sequence, formed: true, sentAt: time.Now(),
+			refs: []commandRef[string, int]{{lost, 0}}, Commands: lost.cmds,
 		})
 		p.mu.Unlock()
 		c.propose("b")

@@ -21,8 +21,8 @@ type rankedFollower struct {
 	flushed uint64
 }
 
-// note takes down how far a follower has flushed the log.
-func (k *ranking) note(id raft.ServerID, reached progress) {
+// recordProgress takes down how far a follower has flushed the log.
+func (k *ranking) recordProgress(id raft.ServerID, reached progress) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if reached.term < k.term {
@@ -31,7 +31,7 @@ func (k *ranking) note(id raft.ServerID, reached progress) {
 	if reached.term > k.term {
 		k.term, k.followers = reached.term, nil
 	}
-	at := k.placeOf(id)
+	at := k.rankOf(id)
 	if at < 0 {
 		at = len(k.followers)
 		k.followers = append(k.followers, rankedFollower{id: id})
@@ -46,7 +46,7 @@ func (k *ranking) note(id raft.ServerID, reached progress) {
 func (k *ranking) forget(id raft.ServerID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if at := k.placeOf(id); at >= 0 {
+	if at := k.rankOf(id); at >= 0 {
 		k.followers = slices.Delete(k.followers, at, at+1)
 	}
 }
@@ -55,8 +55,8 @@ func (k *ranking) forget(id raft.ServerID) {
 func (k *ranking) isSpare(id, leader raft.ServerID, term uint64, servers []raft.Server) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	place := k.placeOf(id)
-	if term != k.term || place < 0 {
+	rank := k.rankOf(id)
+	if term != k.term || rank < 0 {
 		return false
 	}
 	voters, before := 0, 0
@@ -65,14 +65,14 @@ func (k *ranking) isSpare(id, leader raft.ServerID, term uint64, servers []raft.
 			continue
 		}
 		voters++
-		if other := k.placeOf(server.ID); server.ID == leader || other >= 0 && other < place {
+		if other := k.rankOf(server.ID); server.ID == leader || other >= 0 && other < rank {
 			before++
 		}
 	}
 	return before > voters/2
 }
 
-// placeOf is -1 for a follower that has not answered. Called with mu held.
-func (k *ranking) placeOf(id raft.ServerID) int {
+// rankOf is -1 for a follower that has not answered. Called with mu held.
+func (k *ranking) rankOf(id raft.ServerID) int {
 	return slices.IndexFunc(k.followers, func(f rankedFollower) bool { return f.id == id })
 }

@@ -44,7 +44,7 @@ func TestWhichFollowersAreSpare(t *testing.T) {
 		}
 		var k ranking
 		for _, a := range c.answers {
-			k.note(a.from, progress{term: a.term, index: a.index})
+			k.recordProgress(a.from, progress{term: a.term, index: a.index})
 		}
 		k.forget(c.forgotten)
 		var got []raft.ServerID

@@ -36,8 +36,8 @@ type entrySize struct {
 	bytes int64
 }
 
-// concerns says whether an entry is committed and not applied, and whether there is a bound at all.
-func (a *readAhead) concerns(index uint64) bool {
+// isBounded says whether an entry is committed and not applied, and whether there is a bound at all.
+func (a *readAhead) isBounded(index uint64) bool {
 	if a.r.c.ReadAheadBytes == 0 || index <= a.r.applied.Load() {
 		return false
 	}
@@ -48,7 +48,7 @@ func (a *readAhead) concerns(index uint64) bool {
 // wait returns when an entry may be read.
 func (a *readAhead) wait(index uint64) {
 	for waited := time.Duration(0); waited < readAheadWait; waited += readAheadPoll {
-		if !a.concerns(index) || !a.fullBefore(index) {
+		if !a.isBounded(index) || !a.fullBefore(index) {
 			return
 		}
 		select {
@@ -73,9 +73,9 @@ func (a *readAhead) fullBefore(index uint64) bool {
 	return before >= a.r.c.MaxAppendEntries && sumOfSizes(a.unapplied[:before]) >= a.r.c.ReadAheadBytes
 }
 
-// note counts an entry that was read.
-func (a *readAhead) note(entry *raft.Log) {
-	if entry.Type != raft.LogCommand || !a.concerns(entry.Index) {
+// recordRead counts an entry that was read.
+func (a *readAhead) recordRead(entry *raft.Log) {
+	if entry.Type != raft.LogCommand || !a.isBounded(entry.Index) {
 		return
 	}
 	a.mu.Lock()

@@ -26,7 +26,7 @@ func (r *replica) confirm(ctx context.Context, e *epoch, from time.Time) error {
 	limit := time.NewTimer(2 * r.c.ElectionTimeout)
 	defer limit.Stop()
 	for {
-		since, changed := r.lease.since(e.term)
+		since, changed := r.lease.lastQuorumContact(e.term)
 		if !since.Before(from) {
 			return nil
 		}
@@ -55,7 +55,7 @@ func (r *replica) confirmReads(quit <-chan struct{}) {
 		}
 		if e := r.leadership.epoch.Load(); e != nil {
 			from := r.d.Monotonic()
-			r.liveness.hurry()
+			r.liveness.forceHeartbeats()
 			r.verifying.start(r.raft.Load())
 			_ = r.confirm(context.Background(), e, from)
 		}

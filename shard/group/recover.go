@@ -10,14 +10,14 @@ import (
 
 // ViewStores calls see with the stores of a replica that is not open: those that are given, else the files in its
 // directory.
-func ViewStores(fsys disk.FS, dir string, given *Stores, see func(*Stores) error) error {
+func ViewStores(fsys disk.FS, dir string, given *Stores, view func(*Stores) error) error {
 	c := DefaultConfig()
 	c.Dir = dir
 	stores, err := openStores(fsys, c, given)
 	if err != nil {
 		return err
 	}
-	return errors.Join(see(stores), stores.close())
+	return errors.Join(view(stores), stores.close())
 }
 
 // ForceSoleVoter makes a replica the only voter of its group, in a term that is above all which the group has had. What

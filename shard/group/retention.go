@@ -22,8 +22,8 @@ const (
 	attachedPerEntry = 4 << 10
 	minRetained      = 1 << 16
 	maxRetained      = 1 << 22
-	// askedLasts is how long a follower goes by its leader's word. It outlasts an election.
-	askedLasts = time.Minute
+	// leaderMinimumTTL is how long a follower goes by its leader's word. It outlasts an election.
+	leaderMinimumTTL = time.Minute
 )
 
 // retention decides how much of the log's head stays for followers that lag.
@@ -33,11 +33,11 @@ type retention struct {
 	mu sync.Mutex
 	// What follows is guarded by mu. followers is what this replica has learnt as a leader.
 	followers map[raft.ServerID]progress
-	// asked is the entry from which on a leader has asked to keep the log, at askedAt.
-	asked   uint64
-	askedAt time.Time
-	// holding says that the log may be longer than it would be without a follower that lags.
-	holding bool
+	// leaderMinimum is the entry from which on a leader has asked to keep the log, at leaderMinimumAt.
+	leaderMinimum   uint64
+	leaderMinimumAt time.Time
+	// retaining says that the log may be longer than it would be without a follower that lags.
+	retaining bool
 	// measured spares adding up the same entries again and again while a follower is away.
 	measured logSpan
 }
@@ -53,11 +53,11 @@ type logSpan struct {
 }
 
 func newRetention(r *replica) *retention {
-	return &retention{r: r, followers: map[raft.ServerID]progress{}, holding: true}
+	return &retention{r: r, followers: map[raft.ServerID]progress{}, retaining: true}
 }
 
-// note records how far a follower has come.
-func (k *retention) note(id raft.ServerID, p progress) {
+// recordProgress records how far a follower has come.
+func (k *retention) recordProgress(id raft.ServerID, p progress) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p.term >= k.followers[id].term {
@@ -65,31 +65,31 @@ func (k *retention) note(id raft.ServerID, p progress) {
 	}
 }
 
-// ask records from which entry on the leader keeps its log.
-func (k *retention) ask(index uint64, now time.Time) {
+// recordLeaderMinimum records from which entry on the leader keeps its log.
+func (k *retention) recordLeaderMinimum(index uint64, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.asked, k.askedAt = index, now
+	k.leaderMinimum, k.leaderMinimumAt = index, now
 }
 
-func (k *retention) isHolding() bool {
+func (k *retention) isRetaining() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.holding
+	return k.retaining
 }
 
 // oldestNeeded is the first entry that a follower needs of this log; false if there is none, or nothing is retained.
 func (k *retention) oldestNeeded() (uint64, bool) {
-	needs := k.needs()
+	needs := k.neededIndexes()
 	if len(needs) == 0 {
 		return 0, false
 	}
 	return needs[0], true
 }
 
-// needs lists, in order, the entries from which on followers need the log. One that needs more than there is gets a
-// snapshot anyway, and is left out.
-func (k *retention) needs() (needs []uint64) {
+// neededIndexes lists, in order, the entries from which on followers need the log. One that needs more than there is
+// gets a snapshot anyway, and is left out.
+func (k *retention) neededIndexes() (needs []uint64) {
 	r, running := k.r, k.r.raft.Load()
 	if running == nil || r.snapshots.attachedBytes() == 0 {
 		return nil
@@ -103,8 +103,8 @@ func (k *retention) needs() (needs []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !leads {
-		if now.Sub(k.askedAt) < askedLasts && k.asked >= first {
-			return []uint64{k.asked}
+		if now.Sub(k.leaderMinimumAt) < leaderMinimumTTL && k.leaderMinimum >= first {
+			return []uint64{k.leaderMinimum}
 		}
 		return nil
 	}
@@ -112,7 +112,7 @@ func (k *retention) needs() (needs []uint64) {
 		switch p := k.followers[server.ID]; {
 		case server.ID == raft.ServerID(r.c.Node):
 		case p.term != term: // it has not answered this leader yet
-			needs = append(needs, max(p.index, k.asked, first))
+			needs = append(needs, max(p.index, k.leaderMinimum, first))
 		case p.index >= first:
 			needs = append(needs, p.index)
 		}
@@ -121,24 +121,24 @@ func (k *retention) needs() (needs []uint64) {
 	return needs
 }
 
-// lower returns up to which entry the log may be cut, if it would be cut up to an entry with all followers in sync. A
-// follower for which too much would have to stay is given up: a part of what it lacks is of no use to it.
-func (k *retention) lower(cut uint64) uint64 {
+// limitCut returns up to which entry the log may be cut, if it would be cut up to an entry with all followers in sync.
+// A follower for which too much would have to stay is given up: a part of what it lacks is of no use to it.
+func (k *retention) limitCut(cut uint64) uint64 {
 	lowered := cut
-	for _, need := range k.needs() {
-		if need <= cut && k.affords(need, cut) {
+	for _, need := range k.neededIndexes() {
+		if need <= cut && k.withinBudget(need, cut) {
 			lowered = need - 1
 			break
 		}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.holding = lowered < cut
+	k.retaining = lowered < cut
 	return lowered
 }
 
-// affords says whether the entries from an index to another may be retained.
-func (k *retention) affords(from, to uint64) bool {
+// withinBudget says whether the entries from an index to another may be retained.
+func (k *retention) withinBudget(from, to uint64) bool {
 	attached := k.r.snapshots.attachedBytes()
 	if to-from >= uint64(min(max(attached/attachedPerEntry, minRetained), maxRetained)) {
 		return false

@@ -138,7 +138,7 @@ func TestRetainedEntriesAreBoundedByTheirIndex(t *testing.T) {
 		r := &replica{stores: &Stores{Log: weightless{}}}
 		r.snapshots = &snapshots{attached: attachment{bytes: attached}}
 		k := newRetention(r)
-		if !k.affords(1, most) || k.affords(1, most+1) {
+		if !k.withinBudget(1, most) || k.withinBudget(1, most+1) {
 			t.Errorf("with %d bytes attached the bound is not %d entries", attached, most)
 		}
 	}

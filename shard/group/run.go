@@ -29,9 +29,9 @@ func (r *replica) Run(parent context.Context) error {
 	var helpers sync.WaitGroup
 	quit := make(chan struct{})
 	err := ErrUnavailable
-	if r.d.Turns.take(r.c.ID, ctx.Done()) {
+	if r.d.Turns.acquire(r.c.ID, ctx.Done()) {
 		err = r.start()
-		r.d.Turns.give()
+		r.d.Turns.release()
 	}
 	if err == nil {
 		helpers.Go(func() { r.proposals.send(quit) })
@@ -61,21 +61,21 @@ func (r *replica) start() (err error) {
 		// Raft panics if it cannot write its term or read its log.
 		p := recover()
 		if cause := raftlib.MissingEntry(p); cause != nil {
-			err = r.unreadable(cause, fsm.refused)
+			err = r.startError(cause, fsm.refused)
 		} else if p != nil {
 			err = fmt.Errorf("start Raft: panic: %v", p)
 		}
 	}()
-	r.kept, err = r.disk.LastIndex()
+	r.lastIndexAtStart, err = r.disk.LastIndex()
 	if err != nil {
 		return err
 	}
 	r.logStart()
 	started, err := raft.NewRaft(r.raftConfig(), fsm, r.cache, r.disk, r.stores.Snapshots, r.transport)
 	if err != nil {
-		return r.unreadable(err, fsm.refused)
+		return r.startError(err, fsm.refused)
 	}
-	started.RegisterObserver(raft.NewObserver(nil, false, r.noteCandidate))
+	started.RegisterObserver(raft.NewObserver(nil, false, r.observeCandidate))
 	r.disk.running.Store(true)
 	r.raft.Store(started)
 	close(r.started)
@@ -87,14 +87,14 @@ func (r *replica) logStart() {
 	// A value that was never stored is 0. Any other error fails the start of Raft.
 	term, _ := r.disk.GetUint64([]byte(raftlib.KeyCurrentTerm))
 	voteTerm, _ := r.disk.GetUint64([]byte(raftlib.KeyVoteTerm))
-	r.log.Debug("replica starts", "term", term, "vote_term", voteTerm, "last_index", r.kept)
+	r.log.Debug("replica starts", "term", term, "vote_term", voteTerm, "last_index", r.lastIndexAtStart)
 }
 
 // stop stops all: first what takes work, then what the leader does, then Raft, then what serves it, and the log. It
 // waits for that up to StopTimeout; the rest then ends by itself, unless it hangs for good.
 func (r *replica) stop(helpers *sync.WaitGroup, quit chan struct{}) error {
 	r.beginStop()
-	r.proposals.become(stopped, 0, ErrUnavailable)
+	r.proposals.setRole(stopped, 0, ErrUnavailable)
 	r.leadership.follow()
 	var shutdown raft.Future
 	if running := r.raft.Load(); running != nil {
@@ -146,6 +146,6 @@ func (r *replica) Close() error {
 		return nil
 	}
 	r.beginStop()
-	r.proposals.become(stopped, 0, ErrUnavailable)
+	r.proposals.setRole(stopped, 0, ErrUnavailable)
 	return errors.Join(r.transport.Close(), r.stores.close())
 }

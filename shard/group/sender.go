@@ -15,12 +15,12 @@ var errLost = errors.Join(ErrUnavailable, errors.New("the entry was refused"))
 // ends when quit is closed and Raft is shut down.
 func (p *proposer[C, R]) send(quit <-chan struct{}) {
 	for {
-		e := p.take()
+		e := p.nextEntry()
 		if e == nil {
 			select {
 			case <-p.wake:
 				continue
-			case <-p.alarm.C:
+			case <-p.deferralTimer.C:
 				p.flushDeferred()
 				continue
 			case <-quit:
@@ -28,29 +28,31 @@ func (p *proposer[C, R]) send(quit <-chan struct{}) {
 			}
 		}
 		data, extensions := p.m.Form(e)
-		if !p.formed(e, data != nil) {
+		if !p.markFormed(e, data != nil) {
 			p.m.Lost(e.Commands)
 			continue
 		}
 		// Without a time-out: Raft's loop takes it, or Raft is shut down. The future is left alone, since it may never
-		// resolve; an entry that is refused is found out in applied, by the change of leadership, or by the watchdog.
+		// resolve; an entry that is refused is found out in Applied, by the change of leadership, or by the watchdog.
 		p.r.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: extensions}, 0)
 	}
 }
 
 // ready says whether there is an entry to be made, and room for it in the window. Called with mu held.
 func (p *proposer[C, R]) ready() bool {
-	if p.begin && (p.role == opening || p.role == pausing) {
+	if p.firstEntryWanted && (p.role == opening || p.role == pausing) {
 		return true
 	}
 	l := &p.queues[settling]
 	urgent := l.cmds > l.deferrable || p.queues[adding].cmds > 0 || p.entryWanted
 	deferredEnough := l.deferrable >= maxDeferred || l.deferrable > 0 && p.deferral == deferralOver
-	return (urgent || deferredEnough) && p.open()
+	return (urgent || deferredEnough) && p.hasCapacity()
 }
 
-// open says that entries may be made, and that the window has room. Called with mu held.
-func (p *proposer[C, R]) open() bool { return p.role == leading && len(p.inFlight) < p.r.c.InFlight }
+// hasCapacity says that entries may be made, and that the window has room. Called with mu held.
+func (p *proposer[C, R]) hasCapacity() bool {
+	return p.role == leading && len(p.inFlight) < p.r.c.InFlight
+}
 
 // wakeSender wakes the sender if it has something to do: at once or, if all that waits is deferrable, at the next
 // multiple of Config.DeferLimit. All groups of a node, and of nodes whose clocks agree, wake at the same instants, so
@@ -59,9 +61,9 @@ func (p *proposer[C, R]) wakeSender() {
 	switch {
 	case p.ready():
 		signal(p.wake)
-	case p.deferral == noneDeferred && p.queues[settling].deferrable > 0 && p.open():
+	case p.deferral == noneDeferred && p.queues[settling].deferrable > 0 && p.hasCapacity():
 		p.deferral = deferring
-		p.alarm.Reset(untilGrid(p.r.d.Monotonic(), p.r.c.DeferLimit))
+		p.deferralTimer.Reset(untilGrid(p.r.d.Monotonic(), p.r.c.DeferLimit))
 	}
 }
 
@@ -78,8 +80,8 @@ func (p *proposer[C, R]) flushDeferred() bool {
 	return false
 }
 
-// take begins the next entry with what waits; nil if there is nothing to send or the window is full.
-func (p *proposer[C, R]) take() *Entry[C, R] {
+// nextEntry begins the next entry with what waits; nil if there is nothing to send or the window is full.
+func (p *proposer[C, R]) nextEntry() *Entry[C, R] {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.ready() {
@@ -97,7 +99,7 @@ func (p *proposer[C, R]) take() *Entry[C, R] {
 	p.entryWanted = false
 	p.inFlight = append(p.inFlight, e)
 	if e.First {
-		p.begin = false
+		p.firstEntryWanted = false
 		return e
 	}
 	// While both queues have commands, each gets half of the entry and what the other leaves of its half. They go first
@@ -121,7 +123,7 @@ func (p *proposer[C, R]) take() *Entry[C, R] {
 // fill moves commands into an entry until it has so many, or carries and reads so many bytes. One that is larger
 // travels alone.
 func (l *callQueue[C, R]) fill(e *Entry[C, R], cmds, bytes int) {
-	for len(l.calls) > 0 && len(e.places) < cmds {
+	for len(l.calls) > 0 && len(e.refs) < cmds {
 		c := l.calls[0]
 		if c.next == len(c.cmds) {
 			l.calls[0] = nil
@@ -132,30 +134,30 @@ func (l *callQueue[C, R]) fill(e *Entry[C, R], cmds, bytes int) {
 		if c.reads != nil {
 			reads = c.reads[c.next]
 		}
-		if e.Bytes+e.reads+size+reads > bytes && len(e.places) > 0 {
+		if e.Bytes+e.reads+size+reads > bytes && len(e.refs) > 0 {
 			return
 		}
-		l.left(c)
+		l.countDequeued(c)
 		e.Bytes += size
 		e.reads += reads
-		e.places = append(e.places, place[C, R]{c, c.next})
+		e.refs = append(e.refs, commandRef[C, R]{c, c.next})
 		e.Commands = append(e.Commands, c.cmds[c.next])
-		c.open++
+		c.pending++
 		c.sent++ // from here on nobody else may touch the command, so the call ends as unknown
 		c.next++
 	}
 }
 
-// formed notes that the bytes of an entry have been made, or are not wanted, and says whether it is to be sent.
-func (p *proposer[C, R]) formed(e *Entry[C, R], wanted bool) bool {
+// markFormed notes that the bytes of an entry have been made, or are not wanted, and says whether it is to be sent.
+func (p *proposer[C, R]) markFormed(e *Entry[C, R], wanted bool) bool {
 	p.mu.Lock()
 	defer p.unlock()
 	e.formed = true
 	for _, r := range e.refused {
 		p.counts.Rejected++
 		r.call.sent--
-		r.call.results[r.at] = r.result
-		p.answered(r.call)
+		r.call.results[r.index] = r.result
+		p.countResult(r.call)
 	}
 	if !wanted || e.ended { // nothing is left, or leadership has changed meanwhile
 		p.failEntry(e, p.r.NotLeader())
@@ -166,11 +168,11 @@ func (p *proposer[C, R]) formed(e *Entry[C, R], wanted bool) bool {
 	return true
 }
 
-// answered notes that one command of a call has its result. Called with mu held.
-func (p *proposer[C, R]) answered(c *submission[C, R]) {
-	c.open--
+// countResult notes that one command of a call has its result. Called with mu held.
+func (p *proposer[C, R]) countResult(c *submission[C, R]) {
+	c.pending--
 	switch {
-	case c.open > 0 || c.next < len(c.cmds):
+	case c.pending > 0 || c.next < len(c.cmds):
 	case c.stale:
 		p.fail(c, ErrUnavailable)
 	default:
@@ -201,7 +203,7 @@ func (g *Group[C, R]) Applied(entry *raft.Log, o Outcome[R]) {
 		return
 	}
 	if o.First && o.Epoch == entry.Term {
-		g.leadership.began(o.Epoch)
+		g.leadership.firstEntryApplied(o.Epoch)
 	}
 	if lost := g.proposer.complete(o); len(lost) > 0 {
 		g.proposer.m.Lost(lost)
@@ -223,14 +225,14 @@ func (p *proposer[C, R]) complete(o Outcome[R]) (lost []C) {
 		return lost
 	}
 	e := p.inFlight[0]
-	for i, place := range e.places {
+	for i, place := range e.refs {
 		c := place.call
-		c.results[place.at] = o.Results[i]
+		c.results[place.index] = o.Results[i]
 		if o.Stale {
 			c.stale = true
 			c.sent--
 		}
-		p.answered(c)
+		p.countResult(c)
 	}
 	p.removeInFlight(e)
 	return lost
@@ -240,28 +242,28 @@ func (p *proposer[C, R]) complete(o Outcome[R]) (lost []C) {
 func (p *proposer[C, R]) failEntry(e *Entry[C, R], why error) {
 	p.removeInFlight(e)
 	if !e.formed {
-		return // its commands are the sender's, and formed fails its waiters
+		return // its commands are the sender's, and markFormed fails its waiters
 	}
-	for _, place := range e.places {
-		place.call.open--
+	for _, place := range e.refs {
+		place.call.pending--
 		if why != ErrUnknown {
 			place.call.sent--
 		}
 	}
-	for _, place := range e.places {
+	for _, place := range e.refs {
 		p.fail(place.call, why)
 	}
 }
 
-// become changes the role. Unless it goes on to lead in the same term, all waiters are failed.
-func (p *proposer[C, R]) become(next role, term uint64, why error) {
+// setRole changes the role. Unless it goes on to lead in the same term, all waiters are failed.
+func (p *proposer[C, R]) setRole(next role, term uint64, why error) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.role == stopped {
 		return
 	}
 	same := p.term == term && next != following && next != stopped
-	p.role, p.term, p.begin = next, term, next == opening
+	p.role, p.term, p.firstEntryWanted = next, term, next == opening
 	if !same {
 		p.failAll(why)
 	}
@@ -303,13 +305,13 @@ func (p *proposer[C, R]) requestFirstEntry() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.role == opening || p.role == pausing {
-		p.begin = true
+		p.firstEntryWanted = true
 		p.wakeSender()
 	}
 }
 
-// oldest is when the oldest entry in flight was sent; false if there is none.
-func (p *proposer[C, R]) oldest() (at time.Time, found bool) {
+// oldestInFlight is when the oldest entry in flight was sent; false if there is none.
+func (p *proposer[C, R]) oldestInFlight() (at time.Time, found bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.inFlight) == 0 {
@@ -344,13 +346,13 @@ func (p *proposer[C, R]) pause(term uint64) bool {
 // proposals is a proposer of whatever commands.
 type proposals interface {
 	send(quit <-chan struct{})
-	become(next role, term uint64, why error)
+	setRole(next role, term uint64, why error)
 	failWaiters()
 	requestFirstEntry()
 	requestEntry()
 	flushDeferred() bool
 	pause(term uint64) bool
 	expire()
-	oldest() (at time.Time, found bool)
+	oldestInFlight() (at time.Time, found bool)
 	stats() ProposerStats
 }

@@ -46,10 +46,10 @@ type snapshots struct {
 	// requested says that a snapshot is to be taken, however little the log has grown.
 	requested bool
 	attached  attachment
-	// receiving says that attached files are coming from the leader. leaveSlot gives back the slot of the last snapshot
+	// receiving says that attached files are coming from the leader. releaseSlot releases the slot of the last snapshot
 	// that was begun, if that has not happened yet.
-	receiving bool
-	leaveSlot func()
+	receiving   bool
+	releaseSlot func()
 }
 
 // SnapshotInfo is about the last snapshot that this replica took by itself since it was opened.
@@ -86,13 +86,13 @@ func (r *replica) RequestSnapshot() {
 	signal(n.due)
 }
 
-// grow counts what was applied.
-func (n *snapshots) grow(entries uint64, bytes int64) {
+// countApplied counts what was applied.
+func (n *snapshots) countApplied(entries uint64, bytes int64) {
 	n.mu.Lock()
 	n.entries += entries
 	n.bytes += bytes
 	n.mu.Unlock()
-	isFull, part := n.howFull()
+	isFull, part := n.logFill()
 	if isFull {
 		signal(n.full)
 	}
@@ -101,23 +101,23 @@ func (n *snapshots) grow(entries uint64, bytes int64) {
 	}
 }
 
-// howFull says whether the log has reached its threshold since the last snapshot, or one is requested, and which part
+// logFill says whether the log has reached its threshold since the last snapshot, or one is requested, and which part
 // of the threshold the log's bytes have.
-func (n *snapshots) howFull() (isFull bool, part float64) {
+func (n *snapshots) logFill() (isFull bool, part float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.requested || n.grown() >= 1, n.part()
+	return n.requested || n.growthRatio() >= 1, n.bytesRatio()
 }
 
-// part is how much of their threshold the bytes of the log have reached. Called with mu held.
-func (n *snapshots) part() float64 {
+// bytesRatio is how much of their threshold the bytes of the log have reached. Called with mu held.
+func (n *snapshots) bytesRatio() float64 {
 	return float64(n.bytes) / float64(max(n.r.c.SnapshotBytes, n.size))
 }
 
-// grown is how many times the log has reached its threshold since the last snapshot. The threshold grows with the
+// growthRatio is how many times the log has reached its threshold since the last snapshot. The threshold grows with the
 // snapshot, once that is larger than SnapshotBytes: so what a snapshot costs for each entry does not grow with the
 // state. Called with mu held.
-func (n *snapshots) grown() float64 {
+func (n *snapshots) growthRatio() float64 {
 	c := &n.r.c
 	grown := max(float64(n.entries)/float64(c.SnapshotEntries), float64(n.bytes)/float64(c.SnapshotBytes))
 	return grown / max(1, float64(n.size)/float64(c.SnapshotBytes))
@@ -128,7 +128,7 @@ func (n *snapshots) grown() float64 {
 func (n *snapshots) haste() float64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return min(max(n.part()/2, 1), persistHaste)
+	return min(max(n.bytesRatio()/2, 1), persistHaste)
 }
 
 // reset: a snapshot with a state of so many bytes was restored.
@@ -144,8 +144,8 @@ func (n *snapshots) reset(size int64, attached attachment) {
 // that it has installed, and need that again.
 var errSuperseded = errors.New("a snapshot of the leader has been installed meanwhile")
 
-// wrote: a snapshot was written, which was begun after so many had been restored.
-func (n *snapshots) wrote(size int64, attached attachment, restored uint64) error {
+// recordWritten: a snapshot was written, which was begun after so many had been restored.
+func (n *snapshots) recordWritten(size int64, attached attachment, restored uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.restored != restored {
@@ -176,8 +176,8 @@ func (n *snapshots) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for n.await(ctx) {
-			if n.take(ctx) {
+		for n.awaitDue(ctx) {
+			if n.create(ctx) {
 				n.trimLog(ctx)
 				n.dropStale()
 				break
@@ -206,11 +206,11 @@ func (n *snapshots) sinceLast() (entries uint64, size int64) {
 	return n.entries, n.size
 }
 
-// await returns when it is time for a snapshot: false if that was asked for before the last one, or the context has
+// awaitDue returns when it is time for a snapshot: false if that was asked for before the last one, or the context has
 // ended.
-func (n *snapshots) await(ctx context.Context) bool {
+func (n *snapshots) awaitDue(ctx context.Context) bool {
 	for before := math.Inf(-1); ctx.Err() == nil; {
-		isFull, part := n.howFull()
+		isFull, part := n.logFill()
 		switch {
 		case isFull:
 			return true
@@ -230,21 +230,21 @@ func (n *snapshots) await(ctx context.Context) bool {
 	return false
 }
 
-// take takes one; false if it has to be tried again.
-func (n *snapshots) take(ctx context.Context) bool {
+// create takes a snapshot; false if it has to be tried again.
+func (n *snapshots) create(ctx context.Context) bool {
 	select {
 	case n.r.d.SnapshotSlots <- struct{}{}:
 	case <-ctx.Done():
 		return false
 	}
-	leaveSlot := sync.OnceFunc(func() { <-n.r.d.SnapshotSlots })
-	defer leaveSlot()
+	releaseSlot := sync.OnceFunc(func() { <-n.r.d.SnapshotSlots })
+	defer releaseSlot()
 	n.mu.Lock()
 	if n.receiving || n.r.leadership.transferring.Load() {
 		n.mu.Unlock()
 		return false
 	}
-	n.leaveSlot = leaveSlot
+	n.releaseSlot = releaseSlot
 	entries, bytes, requested := n.entries, n.bytes, n.requested
 	n.requested = false
 	n.mu.Unlock()
@@ -275,10 +275,10 @@ func (n *snapshots) take(ctx context.Context) bool {
 	return false
 }
 
-// unreadable is the error of a start that failed with cause: a *DamagedError if no snapshot can be read, or none from
+// startError is the error of a start that failed with cause: a *DamagedError if no snapshot can be read, or none from
 // which the log goes on. Raft tells the reasons to its log alone. What the system says of a file that is there may
 // pass, and is no damage.
-func (r *replica) unreadable(cause error, refused []error) error {
+func (r *replica) startError(cause error, refused []error) error {
 	list, err := r.stores.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("start Raft: list snapshots: %w", err)
@@ -299,7 +299,7 @@ func (r *replica) unreadable(cause error, refused []error) error {
 	}
 	damaged := missing || len(list) > 0 && len(why) == len(list)
 	for _, err := range why {
-		if mayPass(err) {
+		if isTransient(err) {
 			damaged = false
 		}
 		cause = fmt.Errorf("%w; %w", cause, err)
@@ -314,9 +314,9 @@ func (r *replica) unreadable(cause error, refused []error) error {
 	}
 }
 
-// mayPass says that an error is the system's, such as a full disk or too many open files, and tells nothing of what the
-// files hold.
-func mayPass(err error) bool {
+// isTransient says that an error is the system's, such as a full disk or too many open files, and tells nothing of what
+// the files hold.
+func isTransient(err error) bool {
 	var damaged *DamagedError
 	if errors.As(err, &damaged) || errors.Is(err, fs.ErrNotExist) {
 		return false

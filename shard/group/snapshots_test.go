@@ -58,7 +58,7 @@ func TestSnapshotIsNotTakenTwice(t *testing.T) {
 			d:      Deps{SnapshotSlots: make(chan struct{})},
 			stores: &Stores{Snapshots: raft.NewInmemSnapshotStore()},
 		})
-		n.grow(100, 0)
+		n.countApplied(100, 0)
 		n.entries = 99
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -86,7 +86,7 @@ func TestSnapshotHaste(t *testing.T) {
 		bytes   int64
 		want    float64
 	}{{10, 100, 1}, {90, 900, 1}, {5000, 900, 1}, {0, 1100, 1.5}, {0, 2000, 2.5}, {0, 9000, persistHaste}} {
-		n.grow(c.entries, c.bytes)
+		n.countApplied(c.entries, c.bytes)
 		if got := n.haste(); got != c.want {
 			t.Errorf("at %d entries and %d bytes: %v, want %v", n.entries, n.bytes, got, c.want)
 		}
@@ -99,12 +99,12 @@ func TestSnapshotHaste(t *testing.T) {
 		bytes   int64
 		due     int
 	}{{290, 0, 0}, {5, 2990, 0}, {5, 0, 1}, {0, 20, 1}} {
-		if n.grow(c.entries, c.bytes); len(n.full) != c.due {
+		if n.countApplied(c.entries, c.bytes); len(n.full) != c.due {
 			t.Errorf("%d due after %d entries and %d bytes, want %d", len(n.full), n.entries, n.bytes, c.due)
 		}
 	}
-	n.grow(300, 3000)
-	if n.grow(300, 3000); n.haste() < 1.5 || n.haste() > 1.51 {
+	n.countApplied(300, 3000)
+	if n.countApplied(300, 3000); n.haste() < 1.5 || n.haste() > 1.51 {
 		t.Errorf("haste %v", n.haste())
 	}
 }
@@ -114,10 +114,10 @@ func TestSnapshotInTheCalm(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newSnapshots(&replica{c: Config{SnapshotEntries: 1000, SnapshotBytes: 1200}})
-		if n.grow(1, 99); len(n.due) > 0 || n.await(t.Context()) {
+		if n.countApplied(1, 99); len(n.due) > 0 || n.awaitDue(t.Context()) {
 			t.Error("due with less than a part")
 		}
-		if n.grow(1, 1); len(n.due) == 0 {
+		if n.countApplied(1, 1); len(n.due) == 0 {
 			t.Error("not due with a part")
 		}
 		signal(n.full) // left over
@@ -125,18 +125,18 @@ func TestSnapshotInTheCalm(t *testing.T) {
 		go func() {
 			for time.Since(begin) < until {
 				time.Sleep(calmTime / 2)
-				n.grow(1, 20)
+				n.countApplied(1, 20)
 			}
 		}()
-		if !n.await(t.Context()) || time.Since(begin) < until || time.Since(begin) > until+2*calmTime {
+		if !n.awaitDue(t.Context()) || time.Since(begin) < until || time.Since(begin) > until+2*calmTime {
 			t.Errorf("it came after %v, the log grew for %v", time.Since(begin), until)
 		}
 		go func() {
 			time.Sleep(calmTime / 2)
-			n.grow(1, 1200)
+			n.countApplied(1, 1200)
 		}()
 		again := time.Now()
-		if !n.await(t.Context()) || time.Since(again) != calmTime/2 {
+		if !n.awaitDue(t.Context()) || time.Since(again) != calmTime/2 {
 			t.Errorf("the whole threshold was seen after %v", time.Since(again))
 		}
 	})
@@ -193,7 +193,7 @@ func TestSnapshotThatCannotBeReadNow(t *testing.T) {
 	t.Parallel()
 	for cause, want := range map[error]bool{syscall.EMFILE: false, syscall.EIO: false, fs.ErrNotExist: true} {
 		store := &closedSnapshots{err: &fs.PathError{Op: "open", Path: "state.bin", Err: cause}}
-		err := (&replica{stores: &Stores{Snapshots: store}}).unreadable(errors.New("none was loaded"), nil)
+		err := (&replica{stores: &Stores{Snapshots: store}}).startError(errors.New("none was loaded"), nil)
 		var damaged *DamagedError
 		if got := errors.As(err, &damaged); got != want || !errors.Is(err, cause) || !strings.Contains(err.Error(), "2-10") {
 			t.Errorf("%v: damaged %t: %v", cause, got, err)

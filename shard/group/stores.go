@@ -103,11 +103,11 @@ func OpenBolt(path string) (store *BoltStore, err error) {
 			if store != nil {
 				_ = store.Close() // else its lock would keep the file from being opened again
 			}
-			store, err = nil, damage(path, inWords(p))
+			store, err = nil, classifyOpenError(path, describePanic(p))
 		}
 	}()
 	if err := walkBolt(path); err != nil {
-		return nil, damage(path, err)
+		return nil, classifyOpenError(path, err)
 	}
 	bolt, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
@@ -118,18 +118,18 @@ func OpenBolt(path string) (store *BoltStore, err error) {
 		},
 	})
 	if err != nil {
-		return nil, damage(path, err)
+		return nil, classifyOpenError(path, err)
 	}
 	store = &BoltStore{bolt}
 	if err := store.check(); err != nil {
-		return nil, errors.Join(damage(path, err), store.Close())
+		return nil, errors.Join(classifyOpenError(path, err), store.Close())
 	}
 	return store, nil
 }
 
-// damage is the error of a file that cannot be used: a *DamagedError, unless it is open elsewhere, or the system does
-// not let it be read or written. That may pass.
-func damage(path string, cause error) error {
+// classifyOpenError is the error of a file that cannot be used: a *DamagedError, unless it is open elsewhere, or the
+// system does not let it be read or written. That may pass.
+func classifyOpenError(path string, cause error) error {
 	if errors.Is(cause, bolterrors.ErrTimeout) {
 		return fmt.Errorf("open %s: it is open already, here or in another process: %w", path, cause)
 	}
@@ -154,8 +154,8 @@ func readThrough(path string) error {
 	return errors.Join(err, file.Close())
 }
 
-// inWords says what a panic of bbolt means.
-func inWords(p any) error {
+// describePanic says what a panic of bbolt means.
+func describePanic(p any) error {
 	if _, ok := p.(runtime.Error); ok {
 		return errors.New("pages are missing, or do not hold what was written")
 	}

@@ -73,9 +73,9 @@ func cutLast(path string) error {
 func TestErrorOfTheSystemIsNoDamage(t *testing.T) {
 	t.Parallel()
 	for name, err := range map[string]error{
-		"a flush": damage("raft.db", syscall.EIO), // as bbolt returns it
-		"a read":  damage("raft.db", &os.PathError{Op: "read", Path: "raft.db", Err: syscall.EIO}),
-		"a fault": damage(t.TempDir(), inWords("fault")), // what the system does not let us read: a directory
+		"a flush": classifyOpenError("raft.db", syscall.EIO), // as bbolt returns it
+		"a read":  classifyOpenError("raft.db", &os.PathError{Op: "read", Path: "raft.db", Err: syscall.EIO}),
+		"a fault": classifyOpenError(t.TempDir(), describePanic("fault")), // what the system does not let us read: a directory
 	} {
 		var damaged *DamagedError
 		if err == nil || errors.As(err, &damaged) {

@@ -22,9 +22,9 @@ type Campaigner interface {
 	Campaign(ctx context.Context) error
 }
 
-// noteCandidate notes when a candidate asks for a vote without waiting for a time-out, and this replica refuses it,
+// observeCandidate notes when a candidate asks for a vote without waiting for a time-out, and this replica refuses it,
 // since its log is shorter. It is told of all that Raft observes, and wants none of it.
-func (r *replica) noteCandidate(o *raft.Observation) bool {
+func (r *replica) observeCandidate(o *raft.Observation) bool {
 	vote, ok := o.Data.(raft.RequestVoteRequest)
 	if ok && vote.LeadershipTransfer && compareLog(o.Raft, vote.LastLogTerm, vote.LastLogIndex) > 0 {
 		now := r.d.Monotonic()
@@ -64,7 +64,7 @@ func (r *replica) takeOver(ctx context.Context, node string, needed func() bool)
 	if leader := r.Leader(); leader != node {
 		// One that was told before may have asked for a vote already, in vain: then no leader is known any more, and
 		// this replica is next, even if it was told too late for a first turn.
-		if leader != "" || !r.refusedOne() {
+		if leader != "" || !r.consumeRefusal() {
 			return
 		}
 		turn--
@@ -126,8 +126,8 @@ func (r *replica) Campaign(ctx context.Context) {
 	}
 }
 
-// refusedOne says whether a candidate has asked in vain less than a turn ago; each counts once.
-func (r *replica) refusedOne() bool {
+// consumeRefusal says whether a candidate has asked in vain less than a turn ago; each counts once.
+func (r *replica) consumeRefusal() bool {
 	at := r.refusedAt.Swap(nil)
 	return at != nil && r.d.Monotonic().Sub(*at) < TakeOverTurn
 }
@@ -136,7 +136,7 @@ func (r *replica) refusedOne() bool {
 func (r *replica) awaitTurn(ctx context.Context) bool {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for began := r.d.Monotonic(); !r.refusedOne() && r.d.Monotonic().Sub(began) < TakeOverTurn; {
+	for began := r.d.Monotonic(); !r.consumeRefusal() && r.d.Monotonic().Sub(began) < TakeOverTurn; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

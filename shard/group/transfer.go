@@ -40,7 +40,7 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 	}
 	limit, cancel := context.WithTimeout(ctx, r.TransferLimit())
 	defer cancel()
-	_ = r.until(limit, e, r.proposals.flushDeferred)
+	_ = r.waitUntil(limit, e, r.proposals.flushDeferred)
 	if !r.proposals.pause(e.term) {
 		l.transferring.Store(false)
 		return r.NotLeader()
@@ -51,11 +51,11 @@ func (r *replica) Transfer(ctx context.Context, to string) error {
 		return r.reportSuccessor(e, to)
 	}
 	// Raft may refuse entries for a while yet. An entry that is applied shows that it is over.
-	l.begun.Store(0)
+	l.appliedTerm.Store(0)
 	l.resuming.Store(true)
 	r.proposals.requestFirstEntry()
 	signal(l.wake)
-	if e.over() {
+	if e.hasEnded() {
 		l.endTransfer()
 	}
 	return fmt.Errorf("%w: %w", ErrTransfer, err)
@@ -84,16 +84,20 @@ func (r *replica) mayLead(node string) bool {
 
 // transferTo empties the window, then asks Raft and waits until the term is over and the next leader is known.
 func (r *replica) transferTo(ctx context.Context, e *epoch, to string) error {
-	if err := r.until(ctx, e, func() bool { _, flies := r.proposals.oldest(); return !flies }); err != nil {
+	drained := func() bool {
+		_, inFlight := r.proposals.oldestInFlight()
+		return !inFlight
+	}
+	if err := r.waitUntil(ctx, e, drained); err != nil {
 		return err
 	}
 	// The state tells others only now, when no entry can change it any more.
-	if tell := r.state.Pause(e.term, to); tell != nil {
+	if notify := r.state.Pause(e.term, to); notify != nil {
 		limit, cancel := context.WithTimeout(ctx, r.c.ElectionTimeout/2)
-		tell(limit)
+		notify(limit)
 		cancel()
 	}
-	refused := &r.leadership.refused
+	refused := &r.leadership.transferErr
 	refused.Store(nil)
 	// The future is left alone: if Raft is shut down it may never resolve.
 	if to == "" {
@@ -101,21 +105,21 @@ func (r *replica) transferTo(ctx context.Context, e *epoch, to string) error {
 	} else {
 		r.raft.Load().LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to))
 	}
-	if err := r.until(ctx, e, func() bool { return refused.Load() != nil }); err != nil {
+	if err := r.waitUntil(ctx, e, func() bool { return refused.Load() != nil }); err != nil {
 		return err
 	}
-	if err := refused.Load(); err != nil && !e.over() {
+	if err := refused.Load(); err != nil && !e.hasEnded() {
 		return *err
 	}
-	_ = r.until(ctx, nil, func() bool { return r.Leader() != "" })
+	_ = r.waitUntil(ctx, nil, func() bool { return r.Leader() != "" })
 	return nil
 }
 
-// until waits until something is so, or the term is over.
-func (r *replica) until(ctx context.Context, e *epoch, so func() bool) error {
+// waitUntil waits until the condition holds, or the epoch has ended.
+func (r *replica) waitUntil(ctx context.Context, e *epoch, condition func() bool) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for !so() && !e.over() {
+	for !condition() && !e.hasEnded() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -11,23 +11,23 @@ import (
 	"github.com/carillon-timers/carillon/shard/raftlib"
 )
 
-// breaking is a transport that tells of broken connections at once.
-type breaking interface {
+// breakNotifier is a transport that tells of broken connections at once.
+type breakNotifier interface {
 	OnBroken(f func(node raft.ServerAddress))
 }
 
-// termTelling is a transport that tells the terms of requests as they arrive, before they wait for Raft's loop.
-type termTelling interface {
+// termNotifier is a transport that tells the terms of requests as they arrive, before they wait for Raft's loop.
+type termNotifier interface {
 	OnTerm(f func(term uint64))
 }
 
-// transferChecking is a transport that asks before it passes the request of a leadership transfer on to Raft.
-type transferChecking interface {
+// transferChecker is a transport that asks before it passes the request of a leadership transfer on to Raft.
+type transferChecker interface {
 	OnTransfer(check func(from raft.ServerAddress) error)
 }
 
-// candidatePresenting is a transport that asks under which ID it passes a candidate's request on to Raft.
-type candidatePresenting interface {
+// candidatePresenter is a transport that asks under which ID it passes a candidate's request on to Raft.
+type candidatePresenter interface {
 	OnCandidate(f func(id raft.ServerID, lastTerm, lastIndex uint64) raft.ServerID)
 }
 
@@ -76,7 +76,7 @@ func (t *contactTransport) AppendEntries(
 	sent := t.r.lease.now()
 	err := t.Transport.AppendEntries(id, target, args, resp)
 	if err == nil {
-		t.answered(id, args, resp, sent)
+		t.recordResponse(id, args, resp, sent)
 	}
 	return err
 }
@@ -85,24 +85,24 @@ func (t *contactTransport) AppendEntries(
 // that is flushed here. Raft v1.8.0 does not (docs/internals/raft-library.md). Heartbeats, which Raft sends again and
 // again from the same memory, are not written to.
 func (t *contactTransport) boundCommit(args *raft.AppendEntriesRequest) {
-	if bound := min(args.PrevLogEntry+uint64(len(args.Entries)), t.r.disk.bound()); args.LeaderCommitIndex > bound {
+	if bound := min(args.PrevLogEntry+uint64(len(args.Entries)), t.r.disk.flushedIndex()); args.LeaderCommitIndex > bound {
 		args.LeaderCommitIndex = bound
 	}
 }
 
-func (t *contactTransport) answered(
+func (t *contactTransport) recordResponse(
 	id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time,
 ) {
 	switch {
 	case resp.Term > args.Term:
-		t.r.lease.noteTerm(resp.Term)
+		t.r.lease.observeTerm(resp.Term)
 		signal(t.r.reads) // Raft v1.8.0 does not look at the term in the answer to a heartbeat, but for a round of reads
 	case resp.Success:
-		t.r.lease.note(id, args.Term, sent)
+		t.r.lease.recordContact(id, args.Term, sent)
 		if !raftlib.IsHeartbeat(args) {
 			reached := progress{term: args.Term, index: args.PrevLogEntry + uint64(len(args.Entries))}
-			t.r.retention.note(id, reached)
-			t.r.ranking.note(id, reached)
+			t.r.retention.recordProgress(id, reached)
+			t.r.ranking.recordProgress(id, reached)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (t *contactTransport) TimeoutNow(
 ) error {
 	err := t.Transport.TimeoutNow(id, target, args, resp)
 	if err != nil {
-		t.r.leadership.refused.Store(&err)
+		t.r.leadership.transferErr.Store(&err)
 	}
 	return err
 }

@@ -17,15 +17,15 @@ type Turns struct {
 }
 
 type turn struct {
-	id    uint32
-	begun chan struct{} // closed when it begins
+	id      uint32
+	granted chan struct{} // closed when it begins
 }
 
 // NewTurns makes turns of which so many are taken at once.
 func NewTurns(atOnce int) *Turns { return &Turns{free: atOnce} }
 
-// take waits for a turn; false if stop was closed before. A turn must not wait for other replicas.
-func (t *Turns) take(id uint32, stop <-chan struct{}) bool {
+// acquire waits for a turn; false if stop was closed before. A turn must not wait for other replicas.
+func (t *Turns) acquire(id uint32, stop <-chan struct{}) bool {
 	if t == nil {
 		return true
 	}
@@ -33,10 +33,10 @@ func (t *Turns) take(id uint32, stop <-chan struct{}) bool {
 	own := &turn{id, make(chan struct{})}
 	at, _ := slices.BinarySearchFunc(t.waiting, id, func(w *turn, id uint32) int { return cmp.Compare(w.id, id) })
 	t.waiting = slices.Insert(t.waiting, at, own)
-	t.next()
+	t.admitWaiting()
 	t.mu.Unlock()
 	select {
-	case <-own.begun:
+	case <-own.granted:
 		return true
 	case <-stop:
 	}
@@ -47,25 +47,25 @@ func (t *Turns) take(id uint32, stop <-chan struct{}) bool {
 		return false
 	}
 	t.free++ // it had just begun
-	t.next()
+	t.admitWaiting()
 	return false
 }
 
-// give ends a turn.
-func (t *Turns) give() {
+// release ends a turn.
+func (t *Turns) release() {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.free++
-	t.next()
+	t.admitWaiting()
 }
 
-// next lets those begin for whom there is room. Called with mu held.
-func (t *Turns) next() {
+// admitWaiting lets those begin for whom there is room. Called with mu held.
+func (t *Turns) admitWaiting() {
 	for t.free > 0 && len(t.waiting) > 0 {
-		close(t.waiting[0].begun)
+		close(t.waiting[0].granted)
 		t.waiting = t.waiting[1:]
 		t.free--
 	}

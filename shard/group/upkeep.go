@@ -32,7 +32,7 @@ func (n *snapshots) attachedBytes() int64 {
 
 // upkeep cuts the log that was retained for a follower which has caught up since, and lets go of stale files.
 func (n *snapshots) upkeep(ctx context.Context) {
-	if n.attachedBytes() > 0 && n.r.retention.isHolding() {
+	if n.attachedBytes() > 0 && n.r.retention.isRetaining() {
 		n.trimLog(ctx)
 	}
 	n.dropStale()

@@ -53,7 +53,7 @@ func TestStopAfterManyReads(t *testing.T) {
 			signal(n.group.reads)
 			time.Sleep(time.Millisecond)
 			for _, follower := range c.nodes { // as the answer to a node's heartbeat does
-				n.group.lease.note(raft.ServerID(follower.id), n.group.Epoch(), time.Now())
+				n.group.lease.recordContact(raft.ServerID(follower.id), n.group.Epoch(), time.Now())
 			}
 			synctest.Wait()
 		}
