@@ -25,8 +25,8 @@ type checkpoints struct {
 	hashes []uint64
 }
 
-// pass is called before an entry is applied.
-func (c *checkpoints) pass(next uint64, state *raftfsm.FSM) {
+// beforeApply is called before an entry is applied.
+func (c *checkpoints) beforeApply(next uint64, state *raftfsm.FSM) {
 	last := c.last
 	c.last = next
 	if next/CheckpointEvery == last/CheckpointEvery {

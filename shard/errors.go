@@ -72,8 +72,8 @@ type NotSupportedError struct{ Field string }
 
 func (e *NotSupportedError) Error() string { return e.Field + " is not supported by this version" }
 
-// plain are the errors of the results that say no more than their code.
-var plain = map[raftfsm.Code]error{
+// errorsByCode has the errors of the results that say no more than their code.
+var errorsByCode = map[raftfsm.Code]error{
 	raftfsm.NotFound:      ErrNotFound,
 	raftfsm.AlreadyExists: ErrAlreadyExists,
 	raftfsm.IsPaused:      ErrPaused,
@@ -100,7 +100,7 @@ func ErrOf(r raftfsm.Result) error {
 		field, limit, _ := strings.Cut(r.Detail, ": ")
 		return &InvalidError{Field: field, Value: "(as given)", Limit: limit}
 	}
-	if err, known := plain[r.Code]; known {
+	if err, ok := errorsByCode[r.Code]; ok {
 		return err
 	}
 	return fmt.Errorf("%w: result code %d is from a newer version", ErrUnknown, r.Code)

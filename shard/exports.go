@@ -47,7 +47,7 @@ func (s *Shard) exportPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.Li
 	if q.View == "" {
 		export = s.exports.begin(s.fsm, q, s.d.Monotonic())
 	} else {
-		export = s.exports.take(q.View)
+		export = s.exports.resume(q.View)
 	}
 	if export == nil {
 		return s.listPage(ctx, q)
@@ -64,13 +64,13 @@ func (s *Shard) exportPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.Li
 	}
 	err = s.checkRead()
 	if err == nil && q.View == "" { // what a split takes away later is in the views
-		err = s.known(q.Shards)
+		err = s.checkShardCount(q.Shards)
 	}
 	if err != nil || !page.More {
 		s.exports.end(export)
 		return page, err
 	}
-	page.View = s.exports.keep(export)
+	page.View = s.exports.suspend(export)
 	return page, nil
 }
 
@@ -81,7 +81,7 @@ func (e *exports) begin(fsm *raftfsm.FSM, q raftfsm.ListQuery, now time.Time) *o
 	}
 	export := fsm.OpenExport(q.Namespace, q.Prefix)
 	if export == nil {
-		e.leave()
+		e.release()
 		return nil
 	}
 	return &openExport{Export: export, opened: now}
@@ -90,7 +90,7 @@ func (e *exports) begin(fsm *raftfsm.FSM, q raftfsm.ListQuery, now time.Time) *o
 // end closes an export that does not wait.
 func (e *exports) end(export *openExport) {
 	export.Close()
-	e.leave()
+	e.release()
 }
 
 func (e *exports) admit() bool {
@@ -103,15 +103,15 @@ func (e *exports) admit() bool {
 	return true
 }
 
-func (e *exports) leave() {
+func (e *exports) release() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open--
 }
 
-// keep lets an export wait for its next page, and returns the name under which it does. Each page gets a new name, so
-// the repeat of a call whose answer was lost does not skip that page.
-func (e *exports) keep(export *openExport) (name string) {
+// suspend lets an export wait for its next page, and returns the name under which it does. Each page gets a new name,
+// so the repeat of a call whose answer was lost does not skip that page.
+func (e *exports) suspend(export *openExport) (name string) {
 	name = rand.Text()
 	e.mu.Lock()
 	closed := e.closed
@@ -126,8 +126,8 @@ func (e *exports) keep(export *openExport) (name string) {
 	return name
 }
 
-// take returns the export that waits under a name; nil if there is none.
-func (e *exports) take(name string) *openExport {
+// resume returns the export that waits under a name; nil if there is none.
+func (e *exports) resume(name string) *openExport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	export := e.waiting[name]
@@ -140,7 +140,7 @@ func (e *exports) take(name string) *openExport {
 
 // drop ends the export that waits under a name, if there is one.
 func (e *exports) drop(name string) {
-	if export := e.take(name); export != nil {
+	if export := e.resume(name); export != nil {
 		e.end(export)
 	}
 }

@@ -23,12 +23,12 @@ type Resources interface {
 	HasMemoryForCopy() bool
 }
 
-// ample are the Resources of a shard that is given none.
-type ample struct{}
+// unlimitedResources are the Resources of a shard that is given none.
+type unlimitedResources struct{}
 
-func (ample) CheckCapacity(raftfsm.Growth) error { return nil }
-func (ample) Refused(int)                        {}
-func (ample) HasMemoryForCopy() bool             { return true }
+func (unlimitedResources) CheckCapacity(raftfsm.Growth) error { return nil }
+func (unlimitedResources) Refused(int)                        {}
+func (unlimitedResources) HasMemoryForCopy() bool             { return true }
 
 // shortErrorBytes is how much of an error or a note is kept while there is no capacity for byproducts.
 const shortErrorBytes = 32

@@ -34,7 +34,7 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 	}
 	total := 0
 	only = true
-	nearlyFull := m.s.kept.Load()+int64(len(cmds)) > int64(m.s.c.MaxPending)
+	nearlyFull := m.s.unfinished.Load()+int64(len(cmds)) > int64(m.s.c.MaxPending)
 	for i, cmd := range cmds {
 		if cmd != nil {
 			sizes[i] = cmd.SizeVT() + commandOverhead
@@ -86,22 +86,22 @@ func addedBy(cmd *raftfsm.Command) int {
 
 // CheckCapacity implements group.Machine.
 func (m machine) CheckCapacity(adds int) error {
-	if m.s.kept.Load()+int64(adds) > int64(m.s.c.MaxPending) {
+	if m.s.unfinished.Load()+int64(adds) > int64(m.s.c.MaxPending) {
 		limit := fmt.Sprintf("--max-pending of %d pending, paused and dead timers on shard %d", m.s.c.MaxPending, m.s.c.ID)
 		return &OverloadedError{Limit: limit, RetryAfter: time.Second}
 	}
 	return nil
 }
 
-// settleOwn takes commands from the executor, see executor.Options.Settle. It never waits; what cannot be taken comes
-// again.
-func (s *Shard) settleOwn(cmds []*raftfsm.Command, done func(executor.Outcome)) bool {
+// proposeForExecutor takes commands from the executor, see executor.Options.Settle. It never waits; what cannot be
+// taken comes again.
+func (s *Shard) proposeForExecutor(cmds []*raftfsm.Command, done func(executor.Outcome)) bool {
 	var ended func([]raftfsm.Result, error)
 	if done != nil {
 		ended = func(results []raftfsm.Result, err error) {
 			done(executor.Outcome{Results: results, Unknown: errors.Is(err, ErrUnknown)})
 		}
-	} else if s.kept.Load() >= int64(s.c.MaxPending) {
+	} else if s.unfinished.Load() >= int64(s.c.MaxPending) {
 		// Repeats that make timers of their due times wait, as everything else that would add timers.
 		cmds = slices.DeleteFunc(cmds, func(c *raftfsm.Command) bool { return c.GetAdvance() != nil && c.GetAdvance().Next == nil })
 	}
@@ -166,7 +166,7 @@ func (m machine) Lost(cmds []*raftfsm.Command) { m.s.fsm.ReleaseLocks(cmds) }
 // Apply implements group.State.
 func (m machine) Apply(entry *raft.Log) error {
 	s := m.s
-	s.checkpoints.pass(entry.Index, s.fsm)
+	s.checkpoints.beforeApply(entry.Index, s.fsm)
 	s.applying.Lock()
 	a, err := s.applyAndAdopt(entry)
 	s.applying.Unlock()
@@ -180,14 +180,14 @@ func (m machine) Apply(entry *raft.Log) error {
 		s.d.Delivered()
 	}
 	a.Release()
-	s.count() // after the answers, since it may wait for Form
+	s.countUnfinished() // after the answers, since it may wait for Form
 	return nil
 }
 
-// count notes how many timers are not finished.
-func (s *Shard) count() raftfsm.Stats {
+// countUnfinished notes how many timers are not finished.
+func (s *Shard) countUnfinished() raftfsm.Stats {
 	stats := s.fsm.Stats()
-	s.kept.Store(int64(stats.Pending + stats.Paused + stats.Dead))
+	s.unfinished.Store(int64(stats.Pending + stats.Paused + stats.Dead))
 	return stats
 }
 
@@ -203,7 +203,7 @@ func (m machine) Restore(from io.Reader) (index uint64, err error) {
 		m.s.member.Restored()
 	}
 	m.s.forgetParent()
-	index = m.s.count().AppliedIndex
+	index = m.s.countUnfinished().AppliedIndex
 	m.s.checkpoints.restart(index)
 	return index, nil
 }

@@ -80,14 +80,14 @@ func (s *Shard) outstanding() executor.InFlight {
 
 // Pause implements group.State: nothing more is dispatched, and the other replicas are told what is in flight.
 func (m machine) Pause(epoch uint64, to string) (tell func(context.Context)) {
-	out := m.s.exec.Freeze()
-	if out.Empty() || m.s.d.SendInFlight == nil {
+	inFlight := m.s.exec.Freeze()
+	if inFlight.Empty() || m.s.d.SendInFlight == nil {
 		return nil
 	}
 	return func(ctx context.Context) {
-		if err := m.s.d.SendInFlight(ctx, to, Outstanding{Epoch: epoch, InFlight: out}); err != nil {
+		if err := m.s.d.SendInFlight(ctx, to, Outstanding{Epoch: epoch, InFlight: inFlight}); err != nil {
 			m.s.log.Info("failed to transfer deliveries in flight; the next leader delivers them again",
-				"to", to, "count", len(out.Deliveries), "error", err)
+				"to", to, "count", len(inFlight.Deliveries), "error", err)
 		}
 	}
 }

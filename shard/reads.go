@@ -10,8 +10,8 @@ import (
 	"github.com/carillon-timers/carillon/shard/pace"
 )
 
-// read waits until the table may be read. What the shard owns is asked afterwards: it only shrinks.
-func (s *Shard) read(ctx context.Context) error {
+// awaitReadable waits until the table may be read. What the shard owns is asked afterwards: it only shrinks.
+func (s *Shard) awaitReadable(ctx context.Context) error {
 	if err := s.Read(ctx); err != nil {
 		return err
 	}
@@ -21,8 +21,8 @@ func (s *Shard) read(ctx context.Context) error {
 	return nil
 }
 
-// known refuses a reader of all shards who knows of too few.
-func (s *Shard) known(shards int) error {
+// checkShardCount refuses a reader of all shards that knows of too few.
+func (s *Shard) checkShardCount(shards int) error {
 	if o := s.fsm.Ownership(); int(o.Shards) > shards {
 		return &MovedError{int(o.Shards)}
 	}
@@ -32,7 +32,7 @@ func (s *Shard) known(shards int) error {
 // Get is a linearizable read of one timer, ErrNotFound if it is not known. It ends with ctx. Only the leader answers
 // (*NotLeaderError).
 func (s *Shard) Get(ctx context.Context, namespace, id string) (raftfsm.Status, error) {
-	if err := s.read(ctx); err != nil {
+	if err := s.awaitReadable(ctx); err != nil {
 		return raftfsm.Status{}, err
 	}
 	status, found := s.fsm.Get(namespace, id)
@@ -63,7 +63,7 @@ func newReadPacer(ctx context.Context) *pace.Pacer {
 // List is a linearizable read: a page of timers that are not finished, their number, or a page of dead letters. It ends
 // with ctx. Only the leader answers (*NotLeaderError).
 func (s *Shard) List(ctx context.Context, q raftfsm.ListQuery) (raftfsm.ListPage, error) {
-	if err := s.read(ctx); err != nil {
+	if err := s.awaitReadable(ctx); err != nil {
 		return raftfsm.ListPage{}, err
 	}
 	if q.Export && q.After == "" {
@@ -81,13 +81,13 @@ func (s *Shard) listPage(ctx context.Context, q raftfsm.ListQuery) (raftfsm.List
 	if err := s.checkRead(); err != nil {
 		return raftfsm.ListPage{}, err
 	}
-	return page, s.known(q.Shards)
+	return page, s.checkShardCount(q.Shards)
 }
 
 // Forecast is a linearizable read: what falls due when, by queue. It ends with ctx. Only the leader answers
 // (*NotLeaderError).
 func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error) {
-	if err := s.read(ctx); err != nil {
+	if err := s.awaitReadable(ctx); err != nil {
 		return nil, err
 	}
 	pacer := newReadPacer(ctx)
@@ -101,7 +101,7 @@ func (s *Shard) Forecast(ctx context.Context, q raftfsm.ForecastQuery) ([]*raftf
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrUnavailable, err)
 	}
-	return rows, s.known(q.Shards)
+	return rows, s.checkShardCount(q.Shards)
 }
 
 // ExtendLease moves the ends of leases to so many milliseconds from now; 0 means the timer's own lease. It returns the

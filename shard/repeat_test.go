@@ -53,7 +53,7 @@ func newLedger() *ledger {
 func (c *cluster) acked() *ledger {
 	l := newLedger()
 	c.sink.answer(func(d executor.Delivery) {
-		l.give(d)
+		l.record(d)
 		c.propose(completeOf(d))
 	})
 	return l
@@ -72,7 +72,7 @@ func tickOf(d executor.Delivery) (string, int64) {
 	return id, tick
 }
 
-func (l *ledger) give(d executor.Delivery) {
+func (l *ledger) record(d executor.Delivery) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id, tick := tickOf(d)
@@ -169,7 +169,7 @@ func (c *cluster) settleAll(t *testing.T) {
 // forgetful acks deliveries; of one in two the ack, or the answer to it, gets lost.
 func (c *cluster) forgetful(l *ledger) func(executor.Delivery) {
 	return func(d executor.Delivery) {
-		l.give(d)
+		l.record(d)
 		if c.sink.lose() {
 			return
 		}
@@ -207,7 +207,7 @@ func TestRepeatsLoseNoDueTime(t *testing.T) {
 		c.unruly(t, rand.New(rand.NewPCG(5, 6)), 125*time.Second)
 		time.Sleep(40 * time.Second)
 		c.sink.answer(func(d executor.Delivery) {
-			l.give(d)
+			l.record(d)
 			if c.propose(completeOf(d))[0].Code == raftfsm.OK {
 				l.ack(d)
 			}
@@ -305,7 +305,7 @@ func TestOverlaps(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, c *cluster) {
 				l, begun := newLedger(), time.Now()
 				c.sink.answer(func(d executor.Delivery) {
-					l.give(d)
+					l.record(d)
 					time.Sleep(25 * time.Second)
 					if r := c.propose(completeOf(d))[0]; r.Code != raftfsm.OK && time.Since(begun) < 106*time.Second {
 						t.Errorf("ack: %+v", r)
@@ -339,7 +339,7 @@ func TestPeriodShorterThanACommit(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, c *cluster) {
 		l := newLedger()
 		c.sink.answer(func(d executor.Delivery) {
-			l.give(d)
+			l.record(d)
 			if c.propose(completeOf(d))[0].Code == raftfsm.OK {
 				l.ack(d)
 			}

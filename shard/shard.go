@@ -71,8 +71,8 @@ type Shard struct {
 	applying    longLock
 	checkpoints checkpoints
 	exports     exports
-	// kept is how many timers are not finished. Written by the goroutine that applies.
-	kept atomic.Int64
+	// unfinished is how many timers are not finished. Written by the goroutine that applies.
+	unfinished atomic.Int64
 	// unwritten counts the commands that needed no entry.
 	unwritten atomic.Uint64
 	// expected is what is in flight when this replica leads next, as the one before has said; nil if it has not.
@@ -94,7 +94,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		d.Level = func() uint32 { return raftfsm.NewestLevel }
 	}
 	if d.Resources == nil {
-		d.Resources = ample{}
+		d.Resources = unlimitedResources{}
 	}
 	d.Logger = d.Logger.With("shard", c.ID)
 	s := &Shard{c: c, d: d, log: d.Logger, exports: exports{waiting: map[string]*openExport{}}, applying: newLongLock()}
@@ -110,7 +110,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		Meter:     d.Meter,
 		TestClock: d.TestClock,
 		LeaseHeld: s.Holds,
-		Settle:    s.settleOwn,
+		Settle:    s.proposeForExecutor,
 	})
 	repeats := newRepeats(s.log, d.Zones, d.Calendar)
 	s.fsm = raftfsm.New(raftfsm.Options{

@@ -39,7 +39,7 @@ type Cache struct {
 	// What follows is guarded by mu.
 	blocks     *pebble.Cache // nil before the first store and after Close
 	tables     *pebble.FileCache
-	wanted     int64 // by all stores together
+	demand     int64 // by all stores together
 	filters    int64 // the size of the stores' own filters, by which the blocks get less
 	growth     int64 // of the capacity, above minCacheBytes
 	undoGrowth func()
@@ -121,11 +121,11 @@ func (c *Cache) acquire() (*pebble.Cache, *pebble.FileCache, error) {
 	return c.blocks, c.tables, nil
 }
 
-// want changes the number of bytes that the stores would like to have cached.
-func (c *Cache) want(change int64) {
+// addDemand changes the number of bytes that the stores would like to have cached.
+func (c *Cache) addDemand(change int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wanted += change
+	c.demand += change
 	c.resize()
 }
 
@@ -153,7 +153,7 @@ func (c *Cache) releaseFilter(bytes int64) {
 // The cache grows by a negative reservation. The other way, a large cache of which most is reserved, fails on machines
 // with many cores: Pebble splits it into up to 64 parts, each then too small for the filter of one table.
 func (c *Cache) resize() {
-	growth := max(0, min(c.wanted, c.maxBytes-minCacheBytes-c.filters)) / cacheStep * cacheStep
+	growth := max(0, min(c.demand, c.maxBytes-minCacheBytes-c.filters)) / cacheStep * cacheStep
 	if c.blocks == nil || growth == c.growth {
 		return
 	}

@@ -32,7 +32,7 @@ func TestCacheFollowsWhatTheStoresWant(t *testing.T) {
 			t.Errorf("got a capacity of %d with 25 MiB of IDs, want %d", got, want)
 		}
 
-		cache.want(limit)
+		cache.addDemand(limit)
 		view := large.View()
 		scanAll(t, view, 'i')
 		view.Close()
@@ -40,7 +40,7 @@ func TestCacheFollowsWhatTheStoresWant(t *testing.T) {
 			t.Errorf("got %+v, want a full cache of %d bytes", got, limit)
 		}
 
-		cache.want(-limit)
+		cache.addDemand(-limit)
 		large.Close()
 		synctest.Wait()
 		if got := cache.Stats(); got.Capacity != minCacheBytes || got.Bytes != 0 {

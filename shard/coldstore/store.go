@@ -95,7 +95,7 @@ func (s *store) resizeCache() {
 		wanted /= filteredParts
 	}
 	before := s.cacheWanted.Swap(wanted)
-	s.owner.cache.want(wanted - before)
+	s.owner.cache.addDemand(wanted - before)
 }
 
 // DiskBytes implements cold.Store. It includes the tables that only an old view still needs.
@@ -156,6 +156,6 @@ func (s *store) destroy() {
 	if err := s.db.Close(); err != nil {
 		s.owner.logger.Warn("failed to close a cold store", "err", err)
 	}
-	s.owner.cache.want(-s.cacheWanted.Load())
+	s.owner.cache.addDemand(-s.cacheWanted.Load())
 	s.owner.remove(s.name)
 }

@@ -13,8 +13,8 @@ import (
 // A scan says little about the files. It takes blocks from the cache, where the scan before has left them, and it never
 // reads a filter. Yet snapshots share the files, and a start or another replica has nothing else.
 
-// errEnough ends the reading of a table when the caller of Verify wants no more.
-var errEnough = errors.New("verification was ended")
+// errVerifyStopped ends the reading of a table when the caller of Verify wants no more.
+var errVerifyStopped = errors.New("verification was ended")
 
 // Verify implements cold.View. It reads the tables that the store has now: those that only old views need are in no
 // future checkpoint.
@@ -26,7 +26,7 @@ func (v *view) Verify(pace func(bytes int) bool) error {
 	}
 	for name, size := range tables {
 		err := s.verifyTable(name, size, pace)
-		if errors.Is(err, errEnough) {
+		if errors.Is(err, errVerifyStopped) {
 			break
 		}
 		if err != nil {
@@ -83,7 +83,7 @@ type pacedFile struct {
 
 func (f pacedFile) ReadAt(buffer []byte, offset int64) (int, error) {
 	if !f.pace(len(buffer)) {
-		return 0, errEnough
+		return 0, errVerifyStopped
 	}
 	return f.File.ReadAt(buffer, offset)
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// baton is the right to take turns. It is held by one worker, or it lies on the table while the worker that had it does
+// baton is the right to take turns. It is held by one worker, or it is free while the worker that had it does
 // the slow part of its turn. Then an alarm is set for the next deadline, and one worker more, the standby, waits for
 // that: who comes first takes the baton. So a slow part that is quick, which is the rule, wakes no other thread (that
 // costs 25 us at the median, and the wake-up itself), and one that is not holds up nothing.
 type baton struct {
-	// bed is where the holder sleeps, alarm is the standby's. Set by Run before its workers start.
-	bed   bed
-	alarm alarm
-	// lies is 1 while the baton lies on the table.
-	lies atomic.Uint32
-	// until is when the alarm rings, in nanoseconds since the loop was made.
+	// parker is where the holder sleeps, alarm is the standby's. Set by Run before its workers start.
+	parker parker
+	alarm  alarm
+	// free is 1 while no worker holds the baton.
+	free atomic.Uint32
+	// until is when the alarm fires, in nanoseconds since the loop was made.
 	until atomic.Int64
 	// kicked is 1 if there is something to do that no turn has looked for yet.
 	kicked atomic.Uint32
@@ -30,15 +30,17 @@ type baton struct {
 }
 
 const (
-	// grace is how long the baton lies before the standby takes it although no deadline has come, because something was
-	// pushed or a turn left something to do.
+	// grace is how long the baton is free before the standby takes it although no deadline has come, because something
+	// was pushed or a turn left something to do.
 	grace = 100 * time.Microsecond
-	// helpAfter is how long the baton lies before the standby helps with the slow part, if that is more than one call.
+	// helpAfter is how long the baton is free before the standby helps with the slow part, if that is more than one
+	// call.
 	helpAfter = time.Millisecond
 )
 
-// layDown leaves the baton to who comes first, after a turn that found nothing to do for wait and has left some calls.
-func (l *Loop) layDown(wait time.Duration, calls int) {
+// releaseBaton leaves the baton to who comes first, after a turn that found nothing to do for wait and has left some
+// calls.
+func (l *Loop) releaseBaton(wait time.Duration, calls int) {
 	switch {
 	case wait == 0:
 		wait = grace
@@ -49,43 +51,44 @@ func (l *Loop) layDown(wait time.Duration, calls int) {
 	until := l.clock.since() + wait
 	b.until.Store(int64(until))
 	b.alarm.set(wait)
-	b.lies.Store(1)
+	b.free.Store(1)
 	switch {
 	case l.clock.since() >= until:
-		// It may have rung before the baton lay, while this worker had no processor: the standby found nothing to take.
+		// It may have fired before the baton was free, while this worker had no processor: the standby found nothing to
+		// take.
 		b.alarm.set(grace)
 	case b.kicked.Load() == 1:
-		l.hurry()
+		l.advanceAlarm()
 	}
 }
 
-// pickUp says whether the worker that laid the baton down has it again.
-func (l *Loop) pickUp() bool {
-	if !l.baton.lies.CompareAndSwap(1, 0) {
+// reacquireBaton says whether the worker that released the baton has it again.
+func (l *Loop) reacquireBaton() bool {
+	if !l.baton.free.CompareAndSwap(1, 0) {
 		return false
 	}
 	l.baton.alarm.stop()
 	return true
 }
 
-// hurry sets the alarm to ring within the grace.
-func (l *Loop) hurry() {
+// advanceAlarm sets the alarm to fire within the grace.
+func (l *Loop) advanceAlarm() {
 	left := time.Duration(l.baton.until.Load()) - l.clock.since()
 	if left > grace {
 		l.baton.alarm.set(grace)
 	}
 }
 
-// wake makes somebody take a turn soon: the holder if it sleeps; if the baton lies on the table, who takes it next.
+// wake makes somebody take a turn soon: the holder if it sleeps; if the baton is free, who takes it next.
 func (l *Loop) wake() {
 	b := &l.baton
 	first := b.kicked.Swap(1) == 0
 	switch {
 	case !l.running.Load():
-	case b.lies.Load() == 0:
-		b.bed.wake()
+	case b.free.Load() == 0:
+		b.parker.wake()
 	case first:
-		l.hurry()
+		l.advanceAlarm()
 	}
 }
 
@@ -103,7 +106,7 @@ func (l *Loop) work(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			taken = b.lies.CompareAndSwap(1, 0)
+			taken = b.free.CompareAndSwap(1, 0)
 		}
 		b.passes.Add(1)
 		b.vacancy <- struct{}{}
@@ -122,13 +125,13 @@ func (l *Loop) hold(ctx context.Context) {
 		wait := l.turn(&w)
 		switch calls := l.slow.add(&w); {
 		case calls > 0:
-			l.layDown(wait, calls)
+			l.releaseBaton(wait, calls)
 			l.slow.do(l.log)
-			if !l.pickUp() {
+			if !l.reacquireBaton() {
 				return
 			}
 		case wait > 0:
-			l.rest(wait)
+			l.park(wait)
 		}
 	}
 }
@@ -137,11 +140,11 @@ func (l *Loop) hold(ctx context.Context) {
 func (l *Loop) run(ctx context.Context, workers int) {
 	b := &l.baton
 	b.vacancy <- struct{}{}
-	b.lies.Store(1)
+	b.free.Store(1)
 	b.alarm.set(0)
 	l.running.Store(true)
 	defer context.AfterFunc(ctx, func() {
-		b.bed.wake()
+		b.parker.wake()
 		b.alarm.set(0)
 	})()
 	var all sync.WaitGroup
@@ -206,13 +209,13 @@ func (l *Loop) pushed(soonest int64) {
 	}
 }
 
-// rest lets the holder sleep for wait, unless something was pushed since its turn began that must be looked at before.
-func (l *Loop) rest(wait time.Duration) {
+// park lets the holder sleep for wait, unless something was pushed since its turn began that must be looked at before.
+func (l *Loop) park(wait time.Duration) {
 	until := floorMillis(l.clock.now().UnixNano() + int64(wait))
 	l.looksAt.Store(until)
 	if l.soonest.Load() >= until {
 		l.stats.sleeps.Add(1)
-		l.baton.bed.sleep(wait)
+		l.baton.parker.sleep(wait)
 	}
 	l.looksAt.Store(never)
 }

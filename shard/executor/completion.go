@@ -50,12 +50,12 @@ func (c *Completion) OnDone(f func()) {
 
 // Collect returns the timers to be sent now. They are fewer than Count if some were not completed, or may not be
 // delivered any more; the rest of the credit is the caller's again. It may call the Deliverer.
-func (c *Completion) Collect() []Delivery { return c.unsent.screen(c.take()) }
+func (c *Completion) Collect() []Delivery { return c.unsent.screen(c.drain()) }
 
 // Abandon leaves the timers to the next consumer, because the caller's has gone. It may call the Deliverer.
-func (c *Completion) Abandon() { c.unsent.Add(c.take()) }
+func (c *Completion) Abandon() { c.unsent.Add(c.drain()) }
 
-func (c *Completion) take() []Delivery {
+func (c *Completion) drain() []Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deliveries := c.deliveries

@@ -46,7 +46,7 @@ type Exec struct {
 	// frozen says that nothing is dispatched because what is in flight was listed. inherited are slots that a leader
 	// before has dispatched.
 	frozen    bool
-	inherited map[uint32]before
+	inherited map[uint32]inheritedSlot
 	// suspended counts the calls of Suspend that have not resumed.
 	suspended int
 	// tookOver is when the timers became this Exec's to fire, on the loop's monotonic clock.
@@ -63,17 +63,17 @@ type Exec struct {
 	calls map[Queue]bool
 	// rearm are slots that are in flight or locked and are to leave the wheel earlier than it would bring them out.
 	rearm []uint32
-	// asking counts the slots for which a command was proposed because of a verdict.
-	asking int
+	// proposedSlots counts the slots for which a command was proposed because of a verdict.
+	proposedSlots int
 	// proposing counts the Takes whose commands have no outcome yet. proposed is closed when none is left; nil if
 	// nobody waits.
 	proposing int
 	proposed  chan struct{}
 	// limited are the lists for which Take has said Limited, and of which the Deliverer has not been told since.
 	limited map[Queue]bool
-	// news are the queues of which the Deliverer is to be told.
-	news  []Queue
-	taken taken
+	// toNotify has the queues of which the Deliverer is to be told.
+	toNotify []Queue
+	buffers  takeBuffers
 	// permits are what deliveries count for in their queues' limits; permitOf finds that of one that is dispatched.
 	permits  map[raftfsm.Ref]permit
 	permitOf map[Answer]raftfsm.Ref
@@ -111,14 +111,14 @@ type wheelState struct {
 // overdueMillis is how far back a new wheel begins, so that what is overdue comes out of it in order.
 const overdueMillis = 24 * 3_600_000
 
-func (h *wheelState) newWheel(now int64) {
-	h.wheel = wheel.New(wheel.Tick(now - overdueMillis))
-	h.began = h.wheel.Now()
+func (ws *wheelState) newWheel(now int64) {
+	ws.wheel = wheel.New(wheel.Tick(now - overdueMillis))
+	ws.began = ws.wheel.Now()
 }
 
 // caughtUp says that the wheel has all timers that the table had at drainedAt. Until then it must not advance: a timer
 // that comes out of it could overtake one whose op is not applied yet.
-func (h *wheelState) caughtUp() bool { return h.drained && h.opsAt == len(h.ops) }
+func (ws *wheelState) caughtUp() bool { return ws.drained && ws.opsAt == len(ws.ops) }
 
 type execCounters struct {
 	fired, redelivered, lapsed, dropped, refused, missed, expired atomic.Uint64
@@ -212,7 +212,7 @@ func (e *Exec) beginTerm() {
 	} else {
 		e.releaseAll(used)
 	}
-	e.rearm, e.frozen, e.asking = nil, false, 0
+	e.rearm, e.frozen, e.proposedSlots = nil, false, 0
 	e.dropAllLists()
 	if e.slots.len() > 0 {
 		e.former = append(e.former, e.slots)
@@ -326,7 +326,7 @@ func (e *Exec) first(l *readyList, of *entries) (readyEntry, bool) {
 		}
 		of.pop()
 		if of != &l.entries {
-			l.aside--
+			l.blocked--
 		}
 		l.stale--
 		e.stats.dropped.Add(1)
@@ -354,7 +354,7 @@ func (e *Exec) live(entry readyEntry) bool {
 func (e *Exec) forget(slot uint32, s *slotState) {
 	l := s.list
 	ready := s.state == stateReady
-	e.unask(s)
+	e.clearProposed(s)
 	e.leavePermit(slot, s)
 	e.slots.clear(slot)
 	if !ready {
@@ -382,6 +382,6 @@ func (e *Exec) dropAllLists() {
 		e.dropList(l)
 	}
 	for q := range e.limited {
-		e.news = append(e.news, q)
+		e.toNotify = append(e.toNotify, q)
 	}
 }

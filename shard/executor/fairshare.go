@@ -1,9 +1,9 @@
 package executor
 
 const (
-	// passShare is of how many deliveries one goes to a lower priority; passMost is how many of them go past it.
-	passShare = 16
-	passMost  = passShare - 1
+	// passShare is of how many deliveries one goes to a lower priority; maxPassing is how many of them go past it.
+	passShare  = 16
+	maxPassing = passShare - 1
 )
 
 // fairShare is the one rule by which ready lists compete, whether for a consumer's credit and a queue's permits (Turns)
@@ -53,7 +53,7 @@ func (f *fairShare) choose(n int, contender func(i int) (priority uint8, ok bool
 	switch {
 	case lower < 0:
 		return choice{index: top, kind: uncontested}
-	case f.passed < passMost:
+	case f.passed < maxPassing:
 		return choice{index: top, kind: passing}
 	}
 	return choice{index: lower, kind: catchingUp}
@@ -62,7 +62,7 @@ func (f *fairShare) choose(n int, contender func(i int) (priority uint8, ok bool
 // allows is how many of the wanted deliveries the chosen contender may have.
 func (f *fairShare) allows(c choice, wanted int) int {
 	if c.kind == catchingUp {
-		return min(wanted, f.passed/passMost)
+		return min(wanted, f.passed/maxPassing)
 	}
 	return wanted
 }
@@ -73,6 +73,6 @@ func (f *fairShare) count(c choice, deliveries int) {
 	case passing:
 		f.passed += deliveries
 	case catchingUp:
-		f.passed = max(0, f.passed-deliveries*passMost)
+		f.passed = max(0, f.passed-deliveries*maxPassing)
 	}
 }

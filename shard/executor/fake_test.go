@@ -452,7 +452,7 @@ func (b *bench) check() error {
 			}
 			continue
 		}
-		if s != nil && s.asked {
+		if s != nil && s.proposed {
 			asking++
 		}
 		if !e.wheelState.wheel.Armed(uint32(slot)) {
@@ -465,8 +465,8 @@ func (b *bench) check() error {
 			listed++
 		}
 	}
-	if asking != e.asking {
-		return fmt.Errorf("%d slots are asked for, %d by count", asking, e.asking)
+	if asking != e.proposedSlots {
+		return fmt.Errorf("%d slots are asked for, %d by count", asking, e.proposedSlots)
 	}
 	if entries-stale != listed || listed != e.slots.count[stateReady] {
 		return fmt.Errorf("lists hold %d entries, %d stale; %d slots are ready, %d by count",

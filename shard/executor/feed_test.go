@@ -18,10 +18,10 @@ func TestNoHurryIsLost(t *testing.T) {
 			const producers = 3
 			l := NewLoop(LoopOptions{Logger: quiet})
 			var err error
-			if l.baton.bed.alarm, err = l.o.Sleeper(); err != nil {
+			if l.baton.parker.alarm, err = l.o.Sleeper(); err != nil {
 				t.Fatal(err)
 			}
-			defer l.baton.bed.alarm.close()
+			defer l.baton.parker.alarm.close()
 			l.running.Store(true)
 			var published, seen [producers]atomic.Int64
 			var all sync.WaitGroup
@@ -41,14 +41,14 @@ func TestNoHurryIsLost(t *testing.T) {
 					l.pushed(0)
 				})
 			}
-			defer watch(t, "a push that hurries was lost", l.baton.bed.wake)()
+			defer watch(t, "a push that hurries was lost", l.baton.parker.wake)()
 			for left.Load() > 0 {
 				l.baton.kicked.Store(0) // as a turn begins
 				l.soonest.Store(never)
 				for p := range producers {
 					seen[p].Store(published[p].Load())
 				}
-				l.rest(time.Hour)
+				l.park(time.Hour)
 			}
 			all.Wait()
 		})

@@ -156,8 +156,8 @@ func (e *Exec) Adopt(f InFlight) {
 	e.wake()
 }
 
-// before is of a slot that was dispatched under an epoch before: its timer then, and that epoch.
-type before struct {
+// inheritedSlot is a slot that was dispatched under an earlier epoch: its timer then, and that epoch.
+type inheritedSlot struct {
 	ref   raftfsm.Ref
 	epoch uint64
 }
@@ -173,7 +173,7 @@ func (e *Exec) takeOver(f InFlight) {
 	if f.Empty() {
 		return
 	}
-	e.inherited = make(map[uint32]before, len(f.Deliveries))
+	e.inherited = make(map[uint32]inheritedSlot, len(f.Deliveries))
 	for i, ref := range e.o.Table.Locate(f.Tokens(), nil) {
 		if ref.Revision != 0 {
 			e.takeOverDelivery(ref, f.Deliveries[i], now)
@@ -198,7 +198,7 @@ func (e *Exec) takeOverDelivery(ref raftfsm.Ref, delivery InFlightDelivery, now 
 	s.record = record
 	s.moveEnd(now.millis + min(delivery.Left, raftfsm.MaxLeaseMillis))
 	e.slots.put(ref.Slot, s)
-	e.inherited[ref.Slot] = before{ref: ref, epoch: delivery.Token.Epoch}
+	e.inherited[ref.Slot] = inheritedSlot{ref: ref, epoch: delivery.Token.Epoch}
 	if e.takeOverPermit(ref, permit{queue: queueOf(record), key: e.o.Table.Key(ref.Slot)}, answerTo(record)) {
 		p := e.permits[ref]
 		p.throttle.started(p.key, e.loop.clock.instant(min(now.since, now.sinceAt(delivery.Token.DispatchedAt))))
@@ -213,6 +213,6 @@ func (e *Exec) takeOverPermit(ref raftfsm.Ref, p permit, answer Answer) bool {
 	}
 	p.throttle.inherit(p.key)
 	e.grant(ref, p)
-	e.expect(ref, answer)
+	e.indexPermit(ref, answer)
 	return true
 }

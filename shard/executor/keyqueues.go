@@ -15,8 +15,8 @@ import (
 const (
 	// keyQueueSlice is how many entries are put into key queues and route queues at once.
 	keyQueueSlice = 4096
-	// lookAgain is the longest that anything waits for a limit without asking: that may have been changed.
-	lookAgain = time.Second
+	// recheckInterval is the longest that anything waits for a limit without asking: that may have been changed.
+	recheckInterval = time.Second
 )
 
 // keyQueue has the entries of one ready list that wait for one key.
@@ -48,8 +48,8 @@ func (e *Exec) throttleOf(q Queue) *Throttle {
 
 // admit decides about an entry that has left its list; if it does not pass it is put back, or into its key queue. The
 // throttle may have gone.
-func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now reading) passage {
-	a := applicant{
+func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now reading) admission {
+	a := permitRequest{
 		list:     execList{exec: e, queue: l.queue},
 		key:      e.o.Table.Key(entry.slot),
 		tookOver: e.loop.clock.instant(e.tookOver),
@@ -61,7 +61,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		first, a.hasMore = e.first(l, &waiting.entries)
 		if a.hasMore && first.Less(entry) {
 			waiting.push(entry)
-			l.aside++
+			l.blocked++
 			return keyBlocks
 		}
 	}
@@ -80,7 +80,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		}
 		waiting.throttle = throttle
 		waiting.push(entry)
-		l.aside++
+		l.blocked++
 		l.wakeAt(waiting, now.since+wait)
 	default:
 		if throttle != nil {
@@ -121,7 +121,7 @@ func (e *Exec) wakeKeyQueue(l *readyList, waiting *keyQueue, now reading) {
 		return
 	}
 	waiting.pop()
-	l.aside--
+	l.blocked--
 	l.push(first)
-	l.wakeAt(waiting, now.since+lookAgain) // should the entry go stale
+	l.wakeAt(waiting, now.since+recheckInterval) // should the entry go stale
 }

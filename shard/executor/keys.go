@@ -15,7 +15,7 @@ import (
 
 // turnTimeout is how long a key stays unused for a list that does not come for its turn, as that of a shard without its
 // lease.
-const turnTimeout = lookAgain
+const turnTimeout = recheckInterval
 
 // keyUse is what is known of a key.
 type keyUse struct {
@@ -77,9 +77,9 @@ func (k *keyUse) choose(now time.Time) choice {
 	})
 }
 
-// takeTurn says whether it is the applicant's turn at a key that is below its limits. If not, the list whose turn it is
+// takeTurn says whether it is the request's turn at a key that is below its limits. If not, the list whose turn it is
 // gets woken.
-func (k *keyUse) takeTurn(a applicant, now time.Time) bool {
+func (k *keyUse) takeTurn(a permitRequest, now time.Time) bool {
 	if len(k.waiters) == 0 {
 		return true
 	}

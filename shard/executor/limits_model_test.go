@@ -200,7 +200,7 @@ func TestClaimsNeverExceedTheLimit(t *testing.T) {
 			case what == 0:
 				time.Sleep(time.Duration(rng.Int64N(int64(ClaimLasts * 3 / 2))))
 			case what < 35:
-				if verdict, _ := n.admit(applicant{list: execList{exec: e}}, time.Now()); verdict == passes {
+				if verdict, _ := n.admit(permitRequest{list: execList{exec: e}}, time.Now()); verdict == admitted {
 					n.given++
 				}
 			case what < 50 && n.inFlight > 0:

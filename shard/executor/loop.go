@@ -11,7 +11,7 @@ import (
 )
 
 // Loop is one timer loop: it owns the wheels of many shards, and a pool of workers that share a baton. The one that
-// holds the baton waits for the next deadline, takes what is due, lays the baton down and does the slow part of its
+// holds the baton waits for the next deadline, takes what is due, releases the baton and does the slow part of its
 // turn: it tells Deliverers. One that blocks keeps its worker, not the baton; when all workers are kept nothing fires.
 type Loop struct {
 	o     LoopOptions // set before sharing
@@ -64,7 +64,7 @@ func NewLoop(o LoopOptions) *Loop {
 // Run runs the workers until the context is done and they have come back from their callbacks. It is called once. The
 // error says that the system does not lend what it takes to sleep.
 func (l *Loop) Run(ctx context.Context) error {
-	for _, a := range []*alarm{&l.baton.bed.alarm, &l.baton.alarm} {
+	for _, a := range []*alarm{&l.baton.parker.alarm, &l.baton.alarm} {
 		var err error
 		*a, err = l.o.Sleeper()
 		if err != nil {

@@ -32,9 +32,9 @@ type Counts struct {
 }
 
 // Add adds more.
-func (c *Counts) Add(more Counts) {
-	c.Fired, c.Failed, c.Dead = c.Fired+more.Fired, c.Failed+more.Failed, c.Dead+more.Dead
-	c.Late.Merge(more.Late)
+func (c *Counts) Add(other Counts) {
+	c.Fired, c.Failed, c.Dead = c.Fired+other.Fired, c.Failed+other.Failed, c.Dead+other.Dead
+	c.Late.Merge(other.Late)
 }
 
 // of is called with mu held.
@@ -52,16 +52,16 @@ func (m *Meter) of(q Queue) *metered {
 	return m.queues[q]
 }
 
-func (m *Meter) fired(q Queue, out []Delivery, micros int64) {
-	if m == nil || len(out) == 0 {
+func (m *Meter) fired(q Queue, deliveries []Delivery, micros int64) {
+	if m == nil || len(deliveries) == 0 {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.of(q)
-	c.Fired += uint64(len(out))
-	for i := range out {
-		if r := out[i].Record; r.Attempt == 0 {
+	c.Fired += uint64(len(deliveries))
+	for i := range deliveries {
+		if r := deliveries[i].Record; r.Attempt == 0 {
 			c.late.Observe(micros - max(r.NextDue, r.Created)*1000)
 		}
 	}

@@ -141,7 +141,7 @@ func (m *model) step() string {
 // asked says whether the executor waits for a command that it has proposed for the slot, and the queue's capacity it takes.
 func (m *model) asked(slot uint32) bool {
 	s := m.exec.slots.get(slot)
-	return s != nil && s.asked && s.at > m.millis()
+	return s != nil && s.proposed && s.at > m.millis()
 }
 
 // eligible are the timers that are due, neither held nor out nor parked, and not waited for.

@@ -56,6 +56,6 @@ func (e *Exec) countInFlight(stream Queue, throttle *Throttle) {
 		throttle.inherit(p.key)
 		throttle.started(p.key, e.loop.clock.instant(min(now.since, now.sinceAt(s.dispatchedAt()))))
 		e.grant(ref, p)
-		e.expect(ref, answerTo(s.record))
+		e.indexPermit(ref, answerTo(s.record))
 	}
 }

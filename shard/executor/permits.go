@@ -58,7 +58,7 @@ func (e *Exec) Answered(a Answer) {
 }
 
 func (e *Exec) grant(ref raftfsm.Ref, p permit) {
-	p.awaited = p.throttle.tight(p.key)
+	p.awaited = p.throttle.nearLimit(p.key)
 	if p.awaited {
 		e.awaited.Add(1)
 	}
@@ -66,8 +66,8 @@ func (e *Exec) grant(ref raftfsm.Ref, p permit) {
 	e.permitted.Add(1)
 }
 
-// expect lets the answer to a delivery find its permit, if it has one.
-func (e *Exec) expect(ref raftfsm.Ref, a Answer) {
+// indexPermit lets the answer to a delivery find its permit, if it has one.
+func (e *Exec) indexPermit(ref raftfsm.Ref, a Answer) {
 	if p, ok := e.permits[ref]; ok {
 		p.answer = a
 		e.permits[ref], e.permitOf[a] = p, ref

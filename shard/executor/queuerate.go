@@ -32,8 +32,8 @@ type queueRate struct {
 	windows []rateWindow
 	// backlog is the longest ready list that has waited since the last reservation; started counts the deliveries since.
 	backlog, started int
-	// ticket is this node's place in the line, 0 if it wants no window. highest is the highest ticket that it has seen, and
-	// informed says that the other nodes have told it theirs.
+	// ticket is this node's place in the queue, 0 if it wants no window. highest is the highest ticket that it has
+	// seen, and informed says that the other nodes have told it theirs.
 	ticket, highest uint64
 	informed        bool
 	// waiting are those to wake when there is a new window; refused is when a delivery last had to wait.
@@ -70,9 +70,9 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// rateWait is how long an applicant must wait for the rate of the queue at least; 0 if it may start now. It has a window
+// rateWait is how long a request must wait for the rate of the queue at least; 0 if it may start now. It has a window
 // reserved if the ones that it has are too short for its list.
-func (t *Throttle) rateWait(a applicant, now time.Time) time.Duration {
+func (t *Throttle) rateWait(a permitRequest, now time.Time) time.Duration {
 	r := &t.rate
 	if t.limits.Gap == 0 {
 		return 0
@@ -80,7 +80,7 @@ func (t *Throttle) rateWait(a applicant, now time.Time) time.Duration {
 	if t.limits.Gap < loggedGap { // the log does not say when the leader before has delivered
 		r.last = latest(r.last, a.tookOver)
 	}
-	w, wait := r.current(now), lookAgain
+	w, wait := r.current(now), recheckInterval
 	if w != nil {
 		wait = t.nextSlot(w).Sub(now)
 	}
@@ -94,9 +94,9 @@ func (t *Throttle) rateWait(a applicant, now time.Time) time.Duration {
 	if r.ticket == 0 && (w == nil || endsSoon) {
 		r.highest++
 		r.ticket = r.highest
-		t.wants()
+		t.requestClaim()
 	}
-	return min(wait, lookAgain)
+	return min(wait, recheckInterval)
 }
 
 // useSlot counts a delivery that rateWait has let pass.
@@ -122,8 +122,8 @@ func (t *Throttle) refundSlot() {
 	}
 }
 
-// takenUntil is when another node may start a delivery, for all that this node has started or reserved.
-func (t *Throttle) takenUntil(now time.Time) time.Time {
+// reservedUntil is when another node may start a delivery, for all that this node has started or reserved.
+func (t *Throttle) reservedUntil(now time.Time) time.Time {
 	r := &t.rate
 	until := r.last.Add(t.limits.Gap)
 	if r.current(now) != nil {
@@ -150,7 +150,7 @@ func (t *Throttle) AnswerRate(claim, answer *logv1.Claim) {
 	r.highest = max(r.highest, claim.RateTicket)
 	answer.RateTicket = r.ticket
 	answer.LastTicket = r.highest
-	answer.RateTakenNs = int64(t.takenUntil(now).Sub(now))
+	answer.RateTakenNs = int64(t.reservedUntil(now).Sub(now))
 }
 
 // ClaimedRate ends a claim of the node self with the answers of the others, by node. It reserves a window if it is the
@@ -162,7 +162,7 @@ func (t *Throttle) ClaimedRate(self string, claim *logv1.Claim, answers map[stri
 	if r.ticket == 0 || r.ticket != claim.RateTicket {
 		return false
 	}
-	start, first := t.takenUntil(now), true
+	start, first := t.reservedUntil(now), true
 	for node, answer := range answers {
 		r.highest = max(r.highest, answer.LastTicket)
 		start = latest(start, now.Add(time.Duration(answer.RateTakenNs)))

@@ -51,8 +51,8 @@ func (n *rateNode) tryDelivery(e *Exec) bool {
 	if n.backlog == 0 {
 		return false
 	}
-	verdict, _ := n.admit(applicant{list: execList{exec: e}, backlog: n.backlog}, time.Now())
-	if verdict != passes {
+	verdict, _ := n.admit(permitRequest{list: execList{exec: e}, backlog: n.backlog}, time.Now())
+	if verdict != admitted {
 		return false
 	}
 	n.release(0, used)
@@ -110,7 +110,7 @@ func TestAnUnusedSlotIsFreeAgain(t *testing.T) {
 			first.stepClaim(nodes)
 		}
 		if rng.IntN(2) == 0 { // it passes, but is not delivered; else no consumer comes for it
-			if verdict, _ := first.admit(applicant{list: execList{exec: e}}, time.Now()); verdict != passes {
+			if verdict, _ := first.admit(permitRequest{list: execList{exec: e}}, time.Now()); verdict != admitted {
 				t.Fatal("the first node has no window")
 			}
 			first.release(0, unused)

@@ -37,7 +37,7 @@ func (e *Exec) earlierStart(slot uint32, gap time.Duration, now reading) time.Ti
 func (e *Exec) logUse(r *raftfsm.Record, gaps rateGaps, now reading) {
 	log := func(key string, gap time.Duration) {
 		if cmd := e.o.Table.KeyUse(r, key, now.millis, gap.Milliseconds()+1); cmd != nil {
-			e.taken.asked = append(e.taken.asked, asked{cmd: cmd})
+			e.buffers.commands = append(e.buffers.commands, verdictCommand{cmd: cmd})
 		}
 	}
 	if key := r.Extra.GetKey(); key != "" && gaps.key >= loggedGap {

@@ -37,19 +37,19 @@ type readyList struct {
 	// routeQueues have the entries whose routes a Gate has refused; ties finds them by hash tag and key (routequeues.go).
 	routeQueues []*routeQueue
 	ties        map[raftfsm.Key]*tie
-	// aside counts the entries in both kinds of queues.
-	aside int
+	// blocked counts the entries in both kinds of queues.
+	blocked int
 	// stale counts entries whose slot has moved on; they are dropped when they come up, or all at once when they are
 	// many.
 	stale int
-	// touched is the turn in which the Deliverer was last to be told.
-	touched uint64
+	// markedTurn is the turn in which the Deliverer was last to be told.
+	markedTurn uint64
 }
 
 // staleKept is how many stale entries are put up with in any case.
 const staleKept = 64
 
-func (l *readyList) len() int { return l.entries.len() + l.aside }
+func (l *readyList) len() int { return l.entries.len() + l.blocked }
 
 // dropStale rebuilds the list without the entries for which live says no, if they are more than half of it. Its cost is
 // that of one step for each entry that became stale since the last time.
@@ -58,14 +58,14 @@ func (l *readyList) dropStale(live func(readyEntry) bool) {
 		return
 	}
 	l.keep(live)
-	l.stale, l.aside = 0, 0
-	for _, line := range l.keyQueues.Items() {
-		line.keep(live)
-		l.aside += line.len()
+	l.stale, l.blocked = 0, 0
+	for _, queue := range l.keyQueues.Items() {
+		queue.keep(live)
+		l.blocked += queue.len()
 	}
-	for _, line := range l.routeQueues {
-		line.keep(live)
-		l.aside += line.len()
+	for _, queue := range l.routeQueues {
+		queue.keep(live)
+		l.blocked += queue.len()
 	}
 }
 

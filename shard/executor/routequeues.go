@@ -64,7 +64,7 @@ func (e *Exec) reopenRouteQueues(l *readyList) {
 		q.closed = false
 	}
 	const tiesPerTimer = 2
-	if len(l.ties) > 2*tiesPerTimer*l.aside+endedTiesKept {
+	if len(l.ties) > 2*tiesPerTimer*l.blocked+endedTiesKept {
 		maps.DeleteFunc(l.ties, func(_ raftfsm.Key, t *tie) bool { return e.firstOf(t) == nil })
 	}
 }
@@ -90,7 +90,7 @@ func (l *readyList) popFrom(from *routeQueue) {
 		return
 	}
 	from.pop()
-	l.aside--
+	l.blocked--
 }
 
 // enter asks the gate for the entry that next returned, and says whether it has a place on its route. If not, it has been
@@ -112,9 +112,9 @@ func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate
 	case from != nil && (from == own || !isOpen(gate, from.route)):
 		// An entry that has followed its tie here moves on only if that lets others go.
 		from.closed = true
-		e.taken.refused = append(e.taken.refused, from.route)
+		e.buffers.refused = append(e.buffers.refused, from.route)
 		if from != own && !own.hasBefore(entry) {
-			e.taken.refused = append(e.taken.refused, route)
+			e.buffers.refused = append(e.buffers.refused, route)
 		}
 		return route, false
 	case own != nil:
@@ -124,7 +124,7 @@ func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate
 		l.routeQueues = append(l.routeQueues, to)
 	}
 	l.popFrom(from)
-	l.aside++
+	l.blocked++
 	to.push(entry)
 	l.tie(webhook.Tag, member{entry: entry, queue: to})
 	l.tie(webhook.Key, member{entry: entry, queue: to})

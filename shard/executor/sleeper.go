@@ -39,9 +39,9 @@ func (a timerAlarm) stop()               { a.t.Stop() }
 func (a timerAlarm) wait()               { <-a.t.C }
 func (a timerAlarm) close() error        { a.t.Stop(); return nil }
 
-// bed is where the baton holder sleeps. A wake is never lost: one that comes while nobody sleeps makes the next sleep
-// return at once.
-type bed struct {
+// parker is where the baton holder sleeps. A wake is never lost: one that comes while nobody sleeps makes the next
+// sleep return at once.
+type parker struct {
 	alarm alarm
 	// woken is 1 from a wake until the sleep that it ends.
 	woken atomic.Uint32
@@ -54,7 +54,7 @@ type bed struct {
 // goroutine at a time calls it. The order is what keeps a wake from being lost: set the alarm, say so, look for a wake
 // that came before, wait. A wake after that sees asleep and sets the alarm to ring at once, and nothing sets it back
 // before the wait is over.
-func (b *bed) sleep(d time.Duration) {
+func (b *parker) sleep(d time.Duration) {
 	if b.woken.Swap(0) == 1 {
 		return
 	}
@@ -69,7 +69,7 @@ func (b *bed) sleep(d time.Duration) {
 }
 
 // wake may be called by any goroutine. It does not wait, and makes a system call only if somebody sleeps.
-func (b *bed) wake() {
+func (b *parker) wake() {
 	b.woken.Store(1)
 	if b.asleep.Load() == 1 && b.asleep.CompareAndSwap(1, 0) {
 		b.alarm.set(0)

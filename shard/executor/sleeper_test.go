@@ -20,8 +20,8 @@ func watch(t *testing.T, problem string, goOn func()) (stop func() bool) {
 	}).Stop
 }
 
-func sleepers(t *testing.T) map[string]*bed {
-	beds := map[string]*bed{}
+func sleepers(t *testing.T) map[string]*parker {
+	beds := map[string]*parker{}
 	for name, s := range map[string]Sleeper{"native": defaultSleeper, "timer": NewTimerSleeper()} {
 		a, err := s()
 		if err != nil {
@@ -32,7 +32,7 @@ func sleepers(t *testing.T) map[string]*bed {
 				t.Error(err)
 			}
 		})
-		beds[name] = &bed{alarm: a}
+		beds[name] = &parker{alarm: a}
 	}
 	return beds
 }
@@ -50,7 +50,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 	}
 }
 
-func pingPong(t *testing.T, s *bed, rounds int64) {
+func pingPong(t *testing.T, s *parker, rounds int64) {
 	const producers = 3
 	var published, seen [producers]atomic.Int64
 	var all sync.WaitGroup

@@ -21,9 +21,9 @@ type slotState struct {
 	// dispatchAge is how long before at it was dispatched, in milliseconds (stateInFlight).
 	dispatchAge uint32
 	state       stateKind
-	// lapsed: its lease is over, and its Retry was proposed (stateInFlight). asked: another command was, and until at
-	// it is left alone (stateLocked).
-	lapsed, asked bool
+	// lapsed: its lease is over, and its Retry was proposed (stateInFlight). proposed: another command was, and until
+	// at it is left alone (stateLocked).
+	lapsed, proposed bool
 }
 
 // newSlotState is the state of the timer of a Ref.
@@ -165,9 +165,9 @@ func (t *slotTable) each(state stateKind, f func(slot uint32, s *slotState)) {
 	}
 }
 
-// take moves about limit slots out of the table into buf, beginning at page from; it returns where to go on, and false
+// drain moves about limit slots out of the table into buf, beginning at page from; it returns where to go on, and false
 // when there are none left.
-func (t *slotTable) take(from, limit int, buf []uint32) (slots []uint32, next int, more bool) {
+func (t *slotTable) drain(from, limit int, buf []uint32) (slots []uint32, next int, hasMore bool) {
 	for ; from < len(t.pages) && len(buf) < limit; from++ {
 		page := t.pages[from]
 		if page == nil {

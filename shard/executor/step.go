@@ -10,97 +10,97 @@ import (
 	"github.com/carillon-timers/carillon/wheel"
 )
 
-// step is what the baton holder does with one shard in a turn. It leaves in hand.next and hand.busy when it wants the
-// next one.
+// step is what the baton holder does with one shard in a turn. It sets wheelState.next and wheelState.busy to say when
+// the shard wants its next turn.
 func (e *Exec) step(now reading, w *work) {
-	h := &e.wheelState
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ws := &e.wheelState
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
 	e.dirty.Store(false)
-	h.next, h.busy = never, false
-	if h.removed {
+	ws.next, ws.busy = never, false
+	if ws.removed {
 		return
 	}
-	term, leading, earlier := e.look(w)
-	h.busy = e.applyOps(now, w)
+	term, leading, earlier := e.drainSignals(w)
+	ws.busy = e.applyOps(now, w)
 	e.rearmEarlier(earlier)
-	if len(h.former) > 0 {
+	if len(ws.former) > 0 {
 		e.rearmFormer()
-		h.busy = true
+		ws.busy = true
 	}
 	switch {
 	case !leading:
 		e.retryAt.Store(0)
-	case h.caughtUp() && len(h.former) == 0:
+	case ws.caughtUp() && len(ws.former) == 0:
 		// A timer that is due since the batch was drained may come after one whose op is still in the feed.
-		now.millis = min(now.millis, h.drainedAt)
+		now.millis = min(now.millis, ws.drainedAt)
 		e.advance(now, term, w)
 	}
-	e.stats.armed.Store(int64(h.wheel.Len()))
-	e.stats.backlog.Store(int64(len(h.ops) - h.opsAt + e.feed.Len()))
+	e.stats.armed.Store(int64(ws.wheel.Len()))
+	e.stats.backlog.Store(int64(len(ws.ops) - ws.opsAt + e.feed.Len()))
 }
 
-// look takes over what other goroutines left for the baton holder, and notices a change of role.
-func (e *Exec) look(w *work) (term uint64, leading bool, earlier []uint32) {
-	h := &e.wheelState
+// drainSignals takes over what other goroutines left for the baton holder, and notices a change of role.
+func (e *Exec) drainSignals(w *work) (term uint64, leading bool, earlier []uint32) {
+	ws := &e.wheelState
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	earlier, e.rearm = e.rearm, nil
-	for _, q := range e.news {
+	for _, q := range e.toNotify {
 		w.ready = append(w.ready, task{exec: e, queue: q})
 	}
-	e.news = e.news[:0]
-	h.turns = e.keyTurns.Drain(h.turns)
-	for _, turn := range h.turns {
+	e.toNotify = e.toNotify[:0]
+	ws.turns = e.keyTurns.Drain(ws.turns)
+	for _, turn := range ws.turns {
 		if l := e.lists[turn.queue]; l != nil && l.byKey[turn.key] != nil {
 			l.wakeAt(l.byKey[turn.key], 0)
-			e.touch(l, w)
+			e.markReady(l, w)
 		}
 	}
-	h.former = append(h.former, e.former...)
+	ws.former = append(ws.former, e.former...)
 	e.former = nil
-	if h.term != e.term {
-		h.term, h.drained, h.began = e.term, false, h.wheel.Now()
+	if ws.term != e.term {
+		ws.term, ws.drained, ws.began = e.term, false, ws.wheel.Now()
 	}
 	return e.term, e.leading, earlier
 }
 
 // applyOps applies a slice of what was pushed to the wheel. It says whether there may be more.
 func (e *Exec) applyOps(now reading, w *work) bool {
-	h := &e.wheelState
-	if h.opsAt == len(h.ops) {
+	ws := &e.wheelState
+	if ws.opsAt == len(ws.ops) {
 		e.waiting.Store(0)
-		h.ops, h.opsAt = e.feed.Drain(h.ops), 0
-		h.drained, h.drainedAt = true, now.millis
-		if len(h.ops) == 0 {
+		ws.ops, ws.opsAt = e.feed.Drain(ws.ops), 0
+		ws.drained, ws.drainedAt = true, now.millis
+		if len(ws.ops) == 0 {
 			return false
 		}
 	}
-	n := min(len(h.ops)-h.opsAt, opsSlice)
-	h.slot = h.slot[:0]
-	for _, op := range h.ops[h.opsAt : h.opsAt+n] {
+	n := min(len(ws.ops)-ws.opsAt, opsSlice)
+	ws.slot = ws.slot[:0]
+	for _, op := range ws.ops[ws.opsAt : ws.opsAt+n] {
 		e.apply(op, now)
 	}
-	h.opsAt += n
+	ws.opsAt += n
 	w.ops += n
 	e.reconcile()
 	return true
 }
 
 func (e *Exec) apply(op raftfsm.Op, now reading) {
-	h := &e.wheelState
+	ws := &e.wheelState
 	switch op.Kind {
 	case raftfsm.Arm:
-		h.wheel.Arm(op.Slot, op.When)
-		h.slot = append(h.slot, op.Slot)
+		ws.wheel.Arm(op.Slot, op.When)
+		ws.slot = append(ws.slot, op.Slot)
 	case raftfsm.Disarm:
-		h.wheel.Disarm(op.Slot)
-		h.slot = append(h.slot, op.Slot)
+		ws.wheel.Disarm(op.Slot)
+		ws.slot = append(ws.slot, op.Slot)
 	case raftfsm.Reset:
-		h.newWheel(now.millis)
-		h.slot = h.slot[:0]
-		h.former, h.formerAt = nil, 0
-		h.drained = false
+		ws.newWheel(now.millis)
+		ws.slot = ws.slot[:0]
+		ws.former, ws.formerAt = nil, 0
+		ws.drained = false
 		e.reset()
 	}
 }
@@ -111,7 +111,7 @@ func (e *Exec) reset() {
 	defer e.mu.Unlock()
 	e.firing.Store(false)
 	e.limit = 0
-	e.slots, e.former, e.rearm, e.asking = new(slotTable), nil, nil, 0
+	e.slots, e.former, e.rearm, e.proposedSlots = new(slotTable), nil, nil, 0
 	e.dropAllLists()
 	e.releaseAll(used)
 }
@@ -120,20 +120,20 @@ func (e *Exec) reset() {
 // it was moved. It asks the table, because a slot may have been emptied, filled and even dispatched again before the
 // ops that say so came here.
 func (e *Exec) reconcile() {
-	h := &e.wheelState
+	ws := &e.wheelState
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	known := h.slot[:0]
-	for _, slot := range h.slot {
+	tracked := ws.slot[:0]
+	for _, slot := range ws.slot {
 		if e.slots.get(slot) != nil {
-			known = append(known, slot)
+			tracked = append(tracked, slot)
 		}
 	}
-	if len(known) == 0 {
+	if len(tracked) == 0 {
 		return
 	}
-	h.infos = e.o.Table.Describe(known, h.infos[:0])
-	e.forgetChanged(known, h.infos)
+	ws.infos = e.o.Table.Describe(tracked, ws.infos[:0])
+	e.forgetChanged(tracked, ws.infos)
 }
 
 // rearmEarlier moves slots to where they are to leave the wheel (the end of a lease), earlier than it would bring them
@@ -155,60 +155,60 @@ func (e *Exec) rearmEarlier(slots []uint32) {
 // rearmFormer makes a slice of the slots that were ready, locked or in flight in a former epoch due again. In which
 // order does not matter: a new leader dispatches nothing before all of them are in the ready lists, which sort.
 func (e *Exec) rearmFormer() {
-	h := &e.wheelState
-	var more bool
-	h.slot, h.formerAt, more = h.former[0].take(h.formerAt, rearmSlice, h.slot[:0])
-	h.infos = e.o.Table.Describe(h.slot, h.infos[:0])
-	for i := range h.infos {
-		info := &h.infos[i]
+	ws := &e.wheelState
+	var hasMore bool
+	ws.slot, ws.formerAt, hasMore = ws.former[0].drain(ws.formerAt, rearmSlice, ws.slot[:0])
+	ws.infos = e.o.Table.Describe(ws.slot, ws.infos[:0])
+	for i := range ws.infos {
+		info := &ws.infos[i]
 		// Of a slot that is free or that the wheel does not hold an op is on its way.
-		if info.OK && h.wheel.Armed(h.slot[i]) {
-			h.wheel.Arm(h.slot[i], wheel.Tick(info.NextDue))
+		if info.OK && ws.wheel.Armed(ws.slot[i]) {
+			ws.wheel.Arm(ws.slot[i], wheel.Tick(info.NextDue))
 		}
 	}
-	if !more {
-		h.former[0] = nil
-		h.former, h.formerAt = h.former[1:], 0
+	if !hasMore {
+		ws.former[0] = nil
+		ws.former, ws.formerAt = ws.former[1:], 0
 	}
 }
 
 // advance brings a slice of what is due out of the wheel, if the leader holds its lease.
 func (e *Exec) advance(now reading, term uint64, w *work) {
-	h := &e.wheelState
+	ws := &e.wheelState
 	if !e.o.LeaseHeld() {
 		e.retryAt.Store(int64(now.since + leaseRetry))
 		return
 	}
-	if h.wheel.Now() > wheel.Tick(now.millis) {
+	if ws.wheel.Now() > wheel.Tick(now.millis) {
 		e.rewind(now)
-		h.busy = true
+		ws.busy = true
 		return
 	}
-	n, more := h.wheel.Advance(wheel.Tick(now.millis), h.due[:])
+	n, hasMore := ws.wheel.Advance(wheel.Tick(now.millis), ws.due[:])
 	if n > 0 {
-		e.emit(h.due[:n], now, term, w)
+		e.emit(ws.due[:n], now, term, w)
 		w.fired += n
 	}
-	if more {
-		h.busy = true
-		if at := h.wheel.Now(); at > h.began {
-			e.open(int64(at), term)
+	if hasMore {
+		ws.busy = true
+		if at := ws.wheel.Now(); at > ws.began {
+			e.raiseLimit(int64(at), term)
 		}
 		return
 	}
-	if next, ok := h.wheel.Next(); ok {
-		h.next = max(int64(next), now.millis+1)
+	if next, ok := ws.wheel.Next(); ok {
+		ws.next = max(int64(next), now.millis+1)
 	}
 	at := e.retryAt.Load()
 	retry := at > 0 && int64(now.since) >= at && e.retryAt.CompareAndSwap(at, 0)
-	if e.open(never, term) || retry {
-		e.touchAll(term, w)
+	if e.raiseLimit(never, term) || retry {
+		e.markAllReady(term, w)
 	}
 }
 
-// open lets Take dispatch what is due before limit. The wheel brings out nothing earlier any more, but what is accepted
-// late. It says whether that is everything, for the first time.
-func (e *Exec) open(limit int64, term uint64) bool {
+// raiseLimit lets Take dispatch what is due before limit. The wheel brings out nothing earlier any more, but what is
+// accepted late. It says whether that is everything, for the first time.
+func (e *Exec) raiseLimit(limit int64, term uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.term != term || e.limit == never {
@@ -219,15 +219,15 @@ func (e *Exec) open(limit int64, term uint64) bool {
 	return limit == never
 }
 
-// touchAll has the Deliverer told of all queues that have something ready.
-func (e *Exec) touchAll(term uint64, w *work) {
+// markAllReady has the Deliverer told of all queues that have something ready.
+func (e *Exec) markAllReady(term uint64, w *work) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.term != term {
 		return
 	}
 	for _, l := range e.lists {
-		e.touch(l, w)
+		e.markReady(l, w)
 	}
 	for q := range e.limited {
 		if e.lists[q] == nil {
@@ -238,26 +238,26 @@ func (e *Exec) touchAll(term uint64, w *work) {
 
 // emit decides what becomes of slots that have come out of the wheel, and puts each of them into it again.
 func (e *Exec) emit(due []wheel.Due, now reading, term uint64, w *work) {
-	h := &e.wheelState
+	ws := &e.wheelState
 	micros := e.loop.clock.read().nanos / 1000
-	h.slot = h.slot[:0]
+	ws.slot = ws.slot[:0]
 	for _, d := range due {
-		h.slot = append(h.slot, d.ID)
+		ws.slot = append(ws.slot, d.ID)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.term != term {
 		for _, d := range due {
-			h.wheel.Arm(d.ID, d.When)
+			ws.wheel.Arm(d.ID, d.When)
 		}
 		return
 	}
-	h.infos = e.o.Table.Describe(h.slot, h.infos[:0])
-	e.forgetChanged(h.slot, h.infos)
-	for i := range h.infos {
-		if info := &h.infos[i]; info.OK { // else its Disarm is on its way
-			slot := h.slot[i]
-			h.wheel.Arm(slot, wheel.Tick(e.place(slot, info, now.millis, micros, w)))
+	ws.infos = e.o.Table.Describe(ws.slot, ws.infos[:0])
+	e.forgetChanged(ws.slot, ws.infos)
+	for i := range ws.infos {
+		if info := &ws.infos[i]; info.OK { // else its Disarm is on its way
+			slot := ws.slot[i]
+			ws.wheel.Arm(slot, wheel.Tick(e.place(slot, info, now.millis, micros, w)))
 		}
 	}
 }
@@ -284,13 +284,13 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 	}
 	s := e.slots.get(slot)
 	switch {
-	case s != nil && s.asked && s.at > now:
+	case s != nil && s.proposed && s.at > now:
 		return s.at
 	case s != nil && s.state == stateInFlight:
 		return e.lease(slot, s, info, now, w)
 	case s != nil && s.state == stateReady:
 		// It waits for a consumer. Ask less and less often.
-		e.touch(s.list, w)
+		e.markReady(s.list, w)
 		s.at = expiring(info, now, later(now, max(info.Lease, min(now-info.NextDue, readyRearmMax))))
 		return s.at
 	case info.Dispatched:
@@ -305,7 +305,7 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 		return at
 	}
 	if s != nil {
-		e.unask(s) // The command that it waited for was lost.
+		e.clearProposed(s) // The command that it waited for was lost.
 	}
 	l := e.list(dueQueue(info))
 	at := expiring(info, now, later(now, info.Lease))
@@ -314,7 +314,7 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 	ready := newSlotState(info.Ref, stateReady, at)
 	ready.list = l
 	e.slots.put(slot, ready)
-	e.touch(l, w)
+	e.markReady(l, w)
 	return at
 }
 
@@ -379,12 +379,12 @@ func later(now, millis int64) int64 {
 	return now + max(1, millis)
 }
 
-// touch has the Deliverer told of a queue, once in a turn.
-func (e *Exec) touch(l *readyList, w *work) {
-	if l.touched == w.turn {
+// markReady has the Deliverer told of a queue, once in a turn.
+func (e *Exec) markReady(l *readyList, w *work) {
+	if l.markedTurn == w.turn {
 		return
 	}
-	l.touched = w.turn
+	l.markedTurn = w.turn
 	w.ready = append(w.ready, task{exec: e, queue: l.queue})
 }
 
@@ -402,14 +402,14 @@ func (e *Exec) retryWait(now reading) (time.Duration, bool) {
 // stays good, and its lease begins anew then. All slots are armed at once: 10^6 take some tenths of a second, which a
 // clock that is set back costs once.
 func (e *Exec) rewind(now reading) {
-	h := &e.wheelState
-	slots := slices.Collect(h.wheel.All())
-	h.newWheel(now.millis)
+	ws := &e.wheelState
+	slots := slices.Collect(ws.wheel.All())
+	ws.newWheel(now.millis)
 	for slots := range slices.Chunk(slots, rearmSlice) {
-		h.infos = e.o.Table.Describe(slots, h.infos[:0])
-		for i := range h.infos {
-			if info := &h.infos[i]; info.OK { // else its Disarm is on its way
-				h.wheel.Arm(slots[i], wheel.Tick(expiring(info, now.millis, info.NextDue)))
+		ws.infos = e.o.Table.Describe(slots, ws.infos[:0])
+		for i := range ws.infos {
+			if info := &ws.infos[i]; info.OK { // else its Disarm is on its way
+				ws.wheel.Arm(slots[i], wheel.Tick(expiring(info, now.millis, info.NextDue)))
 			}
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// taken is what Take uses again from call to call.
-type taken struct {
+// takeBuffers is what Take uses again from call to call.
+type takeBuffers struct {
 	entries   []readyEntry
 	refs      []raftfsm.Ref
 	decisions []raftfsm.Decision
-	asked     []asked
+	commands  []verdictCommand
 	refused   []Route
 }
 
@@ -57,9 +57,9 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	if r.stop == stoppedAtLimit {
 		e.limited[q] = true
 	}
-	asked, refused := e.taken.asked, e.taken.refused
-	e.taken.asked, e.taken.refused = nil, nil
-	if len(asked) > 0 {
+	commands, refused := e.buffers.commands, e.buffers.refused
+	e.buffers.commands, e.buffers.refused = nil, nil
+	if len(commands) > 0 {
 		e.proposing++
 	}
 	e.mu.Unlock()
@@ -72,8 +72,8 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 		e.wake()
 	}
 	taken := Taken{Deliveries: r.deliveries, Limited: r.stop == stoppedAtLimit, Refused: refused}
-	if len(asked) > 0 {
-		taken.Completion = e.propose(q, asked)
+	if len(commands) > 0 {
+		taken.Completion = e.propose(q, commands)
 	}
 	return taken
 }
@@ -108,32 +108,32 @@ func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResul
 	if max > 0 {
 		r.deliveries = make([]Delivery, 0, min(max, l.len()))
 	}
-	t, throttle := &e.taken, e.throttleOf(q)
+	t, throttle := &e.buffers, e.throttleOf(q)
 	e.countEarly(q.Stream(), throttle)
 	gaps := throttle.gaps()
 	e.wakeKeyQueues(l, now)
 	e.reopenRouteQueues(l)
-	for r.count < max && r.stop == notStopped && len(t.asked) < dispatchSlice {
+	for r.count < max && r.stop == notStopped && len(t.commands) < dispatchSlice {
 		r.stop = e.pick(l, min(max-r.count, dispatchSlice), gate, throttle, now)
 		if len(t.refs) == 0 {
 			break
 		}
 		t.decisions = e.o.Table.Dispatch(e.epoch, now.millis, t.refs, t.decisions[:0])
 		for i := range t.decisions {
-			switch h := t.decisions[i]; h.Verdict {
+			switch decision := t.decisions[i]; decision.Verdict {
 			case raftfsm.Refused:
 				e.refuse(t.refs[i], t.entries[i])
 				e.release(t.refs[i], unused)
 			case raftfsm.Deliver:
-				e.logUse(h.Record, gaps, now)
-				r.deliveries = append(r.deliveries, e.dispatch(t.entries[i], h.Record, now))
+				e.logUse(decision.Record, gaps, now)
+				r.deliveries = append(r.deliveries, e.dispatch(t.entries[i], decision.Record, now))
 				r.count++
 			case raftfsm.Ahead:
-				e.logUse(h.Record, gaps, now)
-				e.ask(h, t.entries[i], now)
+				e.logUse(decision.Record, gaps, now)
+				e.addCommand(decision, t.entries[i], now)
 				r.count++
 			default:
-				e.ask(h, t.entries[i], now)
+				e.addCommand(decision, t.entries[i], now)
 				e.release(t.refs[i], unused)
 			}
 		}
@@ -149,16 +149,16 @@ func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResul
 
 // pick pops up to n entries that are not stale, and that the gate and the throttle let pass, into taken.
 func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now reading) takeStop {
-	t := &e.taken
+	t := &e.buffers
 	t.entries, t.refs = t.entries[:0], t.refs[:0]
-	for aside := 0; len(t.refs) < n; {
+	for blocked := 0; len(t.refs) < n; {
 		head, from, ok := e.next(l)
 		switch {
 		case !ok || head.due >= e.limit:
 			return notStopped
 		case head.due > floorMillis(now.nanos):
 			return stoppedEarly
-		case aside == keyQueueSlice:
+		case blocked == keyQueueSlice:
 			e.retryIn(now, 0)
 			return notStopped
 		}
@@ -167,21 +167,21 @@ func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now read
 			var entered bool
 			route, entered = e.enter(l, head, from, gate)
 			if !entered {
-				aside++
+				blocked++
 				continue
 			}
 		}
 		l.popFrom(from)
 		if throttle != nil || l.keyQueues.Len() > 0 {
 			verdict := e.admit(l, head, throttle, now)
-			if verdict != passes && gate != nil {
+			if verdict != admitted && gate != nil {
 				gate.Leave(route)
 			}
 			switch verdict {
 			case queueBlocks:
 				return stoppedAtLimit
 			case keyBlocks:
-				aside++
+				blocked++
 				continue
 			}
 		}
@@ -208,7 +208,7 @@ func (e *Exec) dispatch(entry readyEntry, record *raftfsm.Record, now reading) D
 	}
 	s.state, s.list, s.record, s.at, s.dispatchAge = stateInFlight, nil, record, leaseEnd, uint32(record.Retry.Lease)
 	e.slots.put(entry.slot, s)
-	e.expect(entry.ref(), answerTo(record))
+	e.indexPermit(entry.ref(), answerTo(record))
 	e.observe(entry, record, now)
 	d := Delivery{Record: record, Token: e.token(record), DispatchedAt: now.millis, LeaseEnd: leaseEnd}
 	d.Token.DispatchedAt = now.millis

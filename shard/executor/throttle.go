@@ -37,18 +37,18 @@ const (
 // records what the node asks for, then learns what the other nodes hold or ask for, and takes no more than is left. If
 // two nodes claim at once, at least one sees the other, so the shares never add up to more than the limit.
 type Throttle struct {
-	now func() time.Time // set before sharing, as wants
-	// wants is called when a claim is due; it must not wait.
-	wants func()
+	now func() time.Time // set before sharing, as requestClaim
+	// requestClaim is called when a claim is due; it must not wait.
+	requestClaim func()
 	// counted lets CountInFlight run once; countedAll says that it has.
 	counted    sync.Once
 	countedAll atomic.Bool
 
 	mu     sync.Mutex // guards what follows
 	limits Limits
-	// inFlight counts the permits. There may be share of them, until shareEnds; asking is what is being claimed.
-	inFlight, share, asking int
-	shareEnds               time.Time
+	// inFlight counts the permits. There may be share of them, until shareEnds; claiming is the share asked for.
+	inFlight, share, claiming int
+	shareEnds                 time.Time
 	// leaving counts the permits that were handed over to another leader. They count here, too, until leavingEnds: a
 	// claim that asks the next leader before it has them must not miss them.
 	leaving     int
@@ -61,13 +61,13 @@ type Throttle struct {
 }
 
 // NewThrottle makes one without limits, on the monotonic clock of the loops.
-func NewThrottle(now func() time.Time, wants func()) *Throttle {
+func NewThrottle(now func() time.Time, requestClaim func()) *Throttle {
 	return &Throttle{
-		now:     now,
-		wants:   wants,
-		starved: map[*Exec]bool{},
-		keys:    map[raftfsm.Key]*keyUse{},
-		rate:    queueRate{waiting: map[*Exec]bool{}},
+		now:          now,
+		requestClaim: requestClaim,
+		starved:      map[*Exec]bool{},
+		keys:         map[raftfsm.Key]*keyUse{},
+		rate:         queueRate{waiting: map[*Exec]bool{}},
 	}
 }
 
@@ -76,7 +76,7 @@ func (t *Throttle) Set(l Limits) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l.Concurrency != t.limits.Concurrency {
-		t.share, t.asking = 0, 0
+		t.share, t.claiming = 0, 0
 	}
 	if l.Gap != t.limits.Gap {
 		t.rate.forgetWindows()
@@ -92,17 +92,17 @@ func (t *Throttle) wakeStarved() {
 	clear(t.starved)
 }
 
-// passage is what a throttle says to a delivery.
-type passage uint8
+// admission is what a throttle says to a delivery.
+type admission uint8
 
 const (
-	passes passage = iota
+	admitted admission = iota
 	keyBlocks
 	queueBlocks
 )
 
-// applicant is a timer that asks for a permit.
-type applicant struct {
+// permitRequest is a timer that asks for a permit.
+type permitRequest struct {
 	list execList
 	key  raftfsm.Key
 	// hasMore says that more timers of the key wait in the list's key queue.
@@ -116,15 +116,15 @@ type applicant struct {
 
 // admit gives a permit to a delivery that bears an instant, or says when to ask again at the latest. A nil Throttle
 // lets all pass.
-func (t *Throttle) admit(a applicant, now time.Time) (passage, time.Duration) {
+func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Duration) {
 	if t == nil {
-		return passes, 0
+		return admitted, 0
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if paused := t.paused(); paused > 0 {
 		t.starved[a.list.exec] = true
-		return queueBlocks, min(paused, lookAgain)
+		return queueBlocks, min(paused, recheckInterval)
 	}
 	k := t.keys[a.key]
 	if !a.earlierStart.IsZero() {
@@ -134,27 +134,27 @@ func (t *Throttle) admit(a applicant, now time.Time) (passage, time.Duration) {
 		}
 	}
 	switch {
-	case k != nil && t.next(k).After(now):
+	case k != nil && t.nextStart(k).After(now):
 		k.refused = now
 		k.join(a.list)
-		return keyBlocks, min(t.next(k).Sub(now), lookAgain)
+		return keyBlocks, min(t.nextStart(k).Sub(now), recheckInterval)
 	case t.keyFull(k):
 		k.join(a.list)
-		return keyBlocks, lookAgain
+		return keyBlocks, recheckInterval
 	case t.limits.Concurrency > 0 && (t.inFlight >= t.share || t.now().After(t.shareEnds)):
 		t.starved[a.list.exec] = true
-		t.wants()
-		return queueBlocks, lookAgain
+		t.requestClaim()
+		return queueBlocks, recheckInterval
 	}
 	if wait := t.rateWait(a, now); wait > 0 {
 		return queueBlocks, wait
 	}
 	if k != nil && !k.takeTurn(a, now) {
-		return keyBlocks, lookAgain
+		return keyBlocks, recheckInterval
 	}
 	t.useSlot(now)
-	t.take(a.key, now)
-	return passes, 0
+	t.acquire(a.key, now)
+	return admitted, 0
 }
 
 // leave notes that a ready list has no key queue for the key any more. The Throttle may be nil.
@@ -221,13 +221,13 @@ func (t *Throttle) keyFull(k *keyUse) bool {
 	return k != nil && t.limits.PerKeyConcurrency > 0 && k.inFlight >= t.limits.PerKeyConcurrency
 }
 
-// next is when the rate of a key allows one more: the nodes that wait for it have equal shares.
-func (t *Throttle) next(k *keyUse) time.Time {
+// nextStart is when the rate of a key allows one more: the nodes that wait for it have equal shares.
+func (t *Throttle) nextStart(k *keyUse) time.Time {
 	return k.last.Add(t.limits.PerKeyGap * time.Duration(1+len(k.others)))
 }
 
-// tight says that the key, or the queue, is near a limit of concurrency.
-func (t *Throttle) tight(key raftfsm.Key) bool {
+// nearLimit says that the key, or the queue, is near a limit of concurrency.
+func (t *Throttle) nearLimit(key raftfsm.Key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.keyFull(t.keys[key]) || t.limits.Concurrency > 0 && 2*t.inFlight > t.share
@@ -252,7 +252,7 @@ func (t *Throttle) started(key raftfsm.Key, at time.Time) {
 	}
 }
 
-func (t *Throttle) take(key raftfsm.Key, now time.Time) {
+func (t *Throttle) acquire(key raftfsm.Key, now time.Time) {
 	t.inFlight++
 	t.used = true
 	if key == 0 {
@@ -260,7 +260,7 @@ func (t *Throttle) take(key raftfsm.Key, now time.Time) {
 	}
 	k := t.useOf(key)
 	k.inFlight++
-	k.last = t.next(k)
+	k.last = t.nextStart(k)
 	if now.Sub(k.last).Abs() > gapMadeUp {
 		k.last = now
 	}
@@ -306,11 +306,11 @@ func (t *Throttle) Holds(key raftfsm.Key) string {
 		return HoldPause
 	case t.keyFull(k):
 		return HoldKeyConcurrency
-	case k != nil && t.next(k).Add(askSlack).After(t.now()) && t.limits.PerKeyGap > 0:
+	case k != nil && t.nextStart(k).Add(askSlack).After(t.now()) && t.limits.PerKeyGap > 0:
 		return HoldKeyRate
 	case len(t.starved) > 0 && t.limits.Concurrency > 0:
 		return HoldConcurrency
-	case t.limits.Gap > 0 && t.now().Sub(t.rate.refused) < lookAgain+askSlack:
+	case t.limits.Gap > 0 && t.now().Sub(t.rate.refused) < recheckInterval+askSlack:
 		return HoldRate
 	}
 	return ""
@@ -337,11 +337,11 @@ func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
 	}
 	switch {
 	case c.Starved:
-		t.asking = min(t.limits.Concurrency, max(1, t.limits.Concurrency/nodes, 2*t.inFlight))
+		t.claiming = min(t.limits.Concurrency, max(1, t.limits.Concurrency/nodes, 2*t.inFlight))
 	case t.used && sweep:
-		t.asking, t.used = t.share, false
+		t.claiming, t.used = t.share, false
 	}
-	c.Permits = int64(t.asking)
+	c.Permits = int64(t.claiming)
 	if c.Permits == 0 && len(c.Keys) == 0 && c.RateTicket == 0 {
 		return nil
 	}
@@ -351,10 +351,10 @@ func (t *Throttle) Claim(nodes int, sweep bool) *logv1.Claim {
 func (t *Throttle) sweep(now time.Time) (shared []uint64) {
 	for key, k := range t.keys {
 		maps.DeleteFunc(k.others, func(_ string, at time.Time) bool { return now.Sub(at) > ClaimLasts })
-		switch waits := now.Sub(k.refused) < lookAgain+askSlack; {
+		switch waits := now.Sub(k.refused) < recheckInterval+askSlack; {
 		case waits && !key.IsTag() && len(shared) < maxClaimKeys:
 			shared = append(shared, uint64(key))
-		case !waits && k.inFlight == 0 && len(k.waiters) == 0 && !t.next(k).After(now):
+		case !waits && k.inFlight == 0 && len(k.waiters) == 0 && !t.nextStart(k).After(now):
 			delete(t.keys, key)
 		}
 	}
@@ -383,7 +383,7 @@ func (t *Throttle) Yield(from string, c *logv1.Claim, nodes int) (holds int64) {
 	case c.Starved:
 		t.share = min(t.share, equal)
 	}
-	return int64(max(t.inFlight, t.share, t.asking) + t.stillLeaving())
+	return int64(max(t.inFlight, t.share, t.claiming) + t.stillLeaving())
 }
 
 // Claimed ends a claim that began at an instant with what the others hold together. It says whether another is needed
@@ -391,15 +391,15 @@ func (t *Throttle) Yield(from string, c *logv1.Claim, nodes int) (holds int64) {
 func (t *Throttle) Claimed(began time.Time, others int64) (starved bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.asking == 0 {
+	if t.claiming == 0 {
 		return false
 	}
 	if t.now().After(t.shareEnds) {
 		t.share = 0
 	}
 	left := t.limits.Concurrency - int(others) - t.stillLeaving()
-	t.share = max(t.share, min(t.asking, left))
-	t.asking, t.shareEnds = 0, began.Add(ClaimLasts)
+	t.share = max(t.share, min(t.claiming, left))
+	t.claiming, t.shareEnds = 0, began.Add(ClaimLasts)
 	if t.inFlight < t.share {
 		t.wakeStarved()
 	}

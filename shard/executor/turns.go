@@ -46,13 +46,13 @@ type turn struct {
 	refused []Route
 }
 
-// mayGive says whether it is worth asking the list through a gate, which may be nil.
-func (l *turn) mayGive(gate Gate) bool {
+// isEligible says whether it is worth asking the list through a gate, which may be nil.
+func (l *turn) isEligible(gate Gate) bool {
 	return gate == nil || len(l.refused) == 0 || slices.ContainsFunc(l.refused, gate.Open)
 }
 
-// take asks the list's source.
-func (l *turn) take(gate Gate, most int) Taken {
+// fetch asks the list's source.
+func (l *turn) fetch(gate Gate, most int) Taken {
 	if gate != nil {
 		if source, ok := l.source.(GatedSource); ok {
 			return source.TakeThrough(gate, l.queue, most)
@@ -100,7 +100,7 @@ func (t *Turns) WaitingAt(gate Gate) bool {
 		least--
 	}
 	return slices.ContainsFunc(t.ring, func(l *turn) bool {
-		return int(l.queue.Priority) >= least && !t.isLimited(l.queue) && l.mayGive(gate)
+		return int(l.queue.Priority) >= least && !t.isLimited(l.queue) && l.isEligible(gate)
 	})
 }
 
@@ -116,13 +116,13 @@ func (t *Turns) TakeThrough(gate Gate, mu *sync.Mutex, most int) (taken Taken) {
 	passedOver := false
 	next := t.share.choose(len(t.ring), func(i int) (uint8, bool) {
 		l := t.ring[i]
-		mayGive := l.mayGive(gate)
-		passedOver = passedOver || !mayGive
-		return l.queue.Priority, mayGive && !t.isLimited(l.queue)
+		eligible := l.isEligible(gate)
+		passedOver = passedOver || !eligible
+		return l.queue.Priority, eligible && !t.isLimited(l.queue)
 	})
 	most = t.share.allows(next, most)
 	l, events := t.ring[next.index], t.events
-	t.ask(mu, next.index, func() { taken = l.take(gate, most) })
+	t.ask(mu, next.index, func() { taken = l.fetch(gate, most) })
 
 	if next.kind == uncontested && !passedOver {
 		t.share = fairShare{}

@@ -5,17 +5,18 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// askAgain is how long a slot waits for the command that follows from a verdict, in milliseconds, until it is looked at
-// again. A second command for the same revision changes nothing.
-const askAgain = 1000
+// reproposeMillis is how long a slot waits for the command that follows from a verdict, in milliseconds, until it is
+// looked at again. A second command for the same revision changes nothing.
+const reproposeMillis = 1000
 
-// askingMax is for how many slots at once commands are proposed without a consumer (timers that expire, repeats whose
-// due times become timers). The others of a pile are put off, so that it flows at this rate a second at least, and does
-// not crowd the proposer.
-const askingMax = 16_384
+// maxProposedSlots is for how many slots at once commands are proposed without a consumer (timers that expire, repeats
+// whose due times become timers). The others of a pile are put off, so that it flows at this rate a second at least,
+// and does not crowd the proposer.
+const maxProposedSlots = 16_384
 
-// asked is a command that a Take has found to be necessary, because the table did not simply give the timer out.
-type asked struct {
+// verdictCommand is a command that a Take has found to be necessary, because the table did not simply give the timer
+// out.
+type verdictCommand struct {
 	cmd *raftfsm.Command
 	// entry and delivery are set if the command completes an at-most-once timer, which is dispatched once it is
 	// applied.
@@ -23,17 +24,17 @@ type asked struct {
 	delivery Delivery
 }
 
-// ask notes a command that follows from a verdict, and keeps its slot back. The caller holds mu.
-func (e *Exec) ask(h raftfsm.Decision, entry readyEntry, now reading) {
-	r := h.Record
+// addCommand notes a command that follows from a verdict, and keeps its slot back. The caller holds mu.
+func (e *Exec) addCommand(decision raftfsm.Decision, entry readyEntry, now reading) {
+	r := decision.Record
 	s := *e.slots.get(entry.slot)
-	at := now.millis + askAgain
+	at := now.millis + reproposeMillis
 	if s.at > at {
 		e.rearm = append(e.rearm, entry.slot)
 	}
-	s.state, s.list, s.asked, s.at = stateLocked, nil, true, at
-	a := asked{}
-	switch h.Verdict {
+	s.state, s.list, s.proposed, s.at = stateLocked, nil, true, at
+	a := verdictCommand{}
+	switch decision.Verdict {
 	case raftfsm.Missed:
 		e.stats.missed.Add(1)
 		a.cmd = advanceOf(r)
@@ -52,9 +53,9 @@ func (e *Exec) ask(h raftfsm.Decision, entry readyEntry, now reading) {
 		}}}
 		a.entry, a.delivery = entry, Delivery{Record: r, Token: e.token(r)}
 	}
-	e.asking++
+	e.proposedSlots++
 	e.slots.put(entry.slot, s)
-	e.taken.asked = append(e.taken.asked, a)
+	e.buffers.commands = append(e.buffers.commands, a)
 }
 
 func advanceOf(r *raftfsm.Record) *raftfsm.Command {
@@ -71,16 +72,16 @@ func expireOf(r *raftfsm.Record) *raftfsm.Command {
 
 // proposal is the commands of one Take.
 type proposal struct {
-	queue Queue
-	asked []asked
+	queue    Queue
+	commands []verdictCommand
 	// completion is that of its at-most-once timers; nil if it has none.
 	completion *Completion
 }
 
 // propose hands on what a Take has asked for, and returns the Completion of its at-most-once timers, if any. What is
 // not taken, or gets lost, is asked for again when the wheel brings the slot out. It is called under no lock.
-func (e *Exec) propose(q Queue, list []asked) *Completion {
-	p := &proposal{queue: q, asked: list}
+func (e *Exec) propose(q Queue, list []verdictCommand) *Completion {
+	p := &proposal{queue: q, commands: list}
 	cmds := make([]*raftfsm.Command, len(list))
 	for i, a := range list {
 		cmds[i] = a.cmd
@@ -123,7 +124,7 @@ func sizeOf(r *raftfsm.Record) int {
 func (e *Exec) finish(p *proposal, o Outcome) {
 	now := e.loop.clock.read()
 	var completed []Delivery
-	for i, a := range p.asked {
+	for i, a := range p.commands {
 		d := a.delivery
 		switch {
 		case d.Record == nil:
@@ -147,7 +148,7 @@ func (e *Exec) finish(p *proposal, o Outcome) {
 		e.proposed = nil
 	}
 	if o.Results != nil {
-		e.news = append(e.news, p.queue)
+		e.toNotify = append(e.toNotify, p.queue)
 	}
 	e.mu.Unlock()
 	if o.Results == nil {
@@ -156,10 +157,10 @@ func (e *Exec) finish(p *proposal, o Outcome) {
 	e.wake()
 }
 
-// unask notes that a slot waits for its command no more. The caller holds mu.
-func (e *Exec) unask(s *slotState) {
-	if s.asked {
-		e.asking--
+// clearProposed notes that a slot waits for its command no more. The caller holds mu.
+func (e *Exec) clearProposed(s *slotState) {
+	if s.proposed {
+		e.proposedSlots--
 	}
 }
 
@@ -171,14 +172,14 @@ func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work
 	if !expired && (!info.Spawns && !info.Corrects || info.NextDue > now) || info.Locked || info.Dispatched {
 		return 0, false
 	}
-	if s := e.slots.get(slot); s != nil && s.asked && s.at > now {
+	if s := e.slots.get(slot); s != nil && s.proposed && s.at > now {
 		return s.at, true
 	}
 	if s := e.slots.get(slot); s != nil {
 		e.forget(slot, s)
 	}
-	if e.asking >= askingMax {
-		at = now + askAgain + int64(e.slots.count[stateLocked]-e.asking)*1000/askingMax
+	if e.proposedSlots >= maxProposedSlots {
+		at = now + reproposeMillis + int64(e.slots.count[stateLocked]-e.proposedSlots)*1000/maxProposedSlots
 		e.slots.put(slot, newSlotState(info.Ref, stateLocked, at))
 		return at, true
 	}
@@ -196,10 +197,10 @@ func (e *Exec) unattended(slot uint32, info *raftfsm.DueInfo, now int64, w *work
 		}
 		w.settle(e, cmd)
 	}
-	at = now + askAgain
-	e.asking++
+	at = now + reproposeMillis
+	e.proposedSlots++
 	s := newSlotState(info.Ref, stateLocked, at)
-	s.asked = true
+	s.proposed = true
 	e.slots.put(slot, s)
 	return at, true
 }

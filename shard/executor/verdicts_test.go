@@ -81,7 +81,7 @@ func TestLostCommandsComeAgain(t *testing.T) {
 			b.exec.Take(q("q"), 1)
 			b.full = false
 			b.apply(func(settleCall) bool { return true })
-			b.pass((askAgain - 1) * time.Millisecond)
+			b.pass((reproposeMillis - 1) * time.Millisecond)
 			b.settle()
 			if got := b.exec.Take(q("q"), 1).Deliveries; len(got) != 0 || len(b.settled) != 0 {
 				t.Fatalf("%s: too early: took %v, proposed %v", name, ids(got), b.settled)
@@ -171,7 +171,7 @@ func TestPileOfExpired(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
 	b.lead(1)
-	const pile = 3 * askingMax
+	const pile = 3 * maxProposedSlots
 	for i := range pile {
 		b.schedule(fmt.Sprint(i), &logv1.Extra{ExpiryMs: b.millis() + 100})
 	}
@@ -179,7 +179,7 @@ func TestPileOfExpired(t *testing.T) {
 	b.pass(100 * time.Millisecond)
 	for second := range 5 {
 		b.settle()
-		if len(b.settled) > askingMax {
+		if len(b.settled) > maxProposedSlots {
 			t.Fatalf("%d commands are on their way", len(b.settled))
 		}
 		if got := b.exec.Take(q("q"), 1).Deliveries; len(got) > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
-// work is what a turn found that is to be done after the baton is laid down. Touched by the baton holder alone.
+// work is what a turn found that is to be done after the baton is released. Touched by the baton holder alone.
 type work struct {
 	// turn is the number of the turn, fired and ops what it has used of its budget.
 	turn       uint64
@@ -92,22 +92,22 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 		e.calls[q] = true
 		return
 	}
-	for again := e.hasFor(q); again; again = e.calls[q] && e.hasFor(q) {
+	for again := e.needsNotice(q); again; again = e.calls[q] && e.needsNotice(q) {
 		e.calls[q] = false
 		delete(e.limited, q)
 		e.mu.Unlock()
-		e.tell(q, log)
+		e.notify(q, log)
 		e.mu.Lock()
 	}
 	delete(e.calls, q)
 }
 
-// hasFor says whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The caller
-// holds mu.
-func (e *Exec) hasFor(q Queue) bool { return e.lists[q] != nil || e.limited[q] }
+// needsNotice says whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The
+// caller holds mu.
+func (e *Exec) needsNotice(q Queue) bool { return e.lists[q] != nil || e.limited[q] }
 
-// tell calls the Deliverer. If it panics nothing is lost: what is ready stays so, and it is told again in a while.
-func (e *Exec) tell(q Queue, log *slog.Logger) {
+// notify calls the Deliverer. If it panics nothing is lost: what is ready stays so, and it is told again in a while.
+func (e *Exec) notify(q Queue, log *slog.Logger) {
 	defer func() {
 		if p := recover(); p != nil {
 			e.panicked(log, "deliverer", p)

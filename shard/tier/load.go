@@ -17,7 +17,7 @@ const justInTime = time.Second
 //
 // While memory is nearly gone, a replica loads only what is about to fire, and only in the place of timers that have left
 // its table since. So queues with workers go on, until the timers of a queue without one have taken all the places.
-func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
+func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (hasMore bool) {
 	now, hasMemory, stalled := t.d.Now(), t.d.MayLoad(), false
 	until := now.Add(t.c.Horizon / 2).UnixMilli()
 	switch {
@@ -33,11 +33,11 @@ func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
 			stalled = stalled || stats.NextWake < now.Add(-justInTime).UnixMilli()
 			continue
 		}
-		m.use(ctx, func(context.Context) {
+		m.whilePresent(ctx, func(context.Context) {
 			// An error has stopped the replica, which logs it.
-			loaded, hasMore, _ := m.table.Load(until, progress{Pacer: pacer, log: m.log})
+			loaded, memberHasMore, _ := m.table.Load(until, progress{Pacer: pacer, log: m.log})
 			t.loaded.Add(uint64(loaded))
-			more = more || hasMore
+			hasMore = hasMore || memberHasMore
 			if loaded > 0 {
 				pacer.Rest()
 			}
@@ -47,7 +47,7 @@ func (t *Tier) loadOnce(ctx context.Context, pacer *pace.Pacer) (more bool) {
 	if t.c.Budget == Off {
 		t.noteReturn()
 	}
-	return more
+	return hasMore
 }
 
 // loaderIsBehind says that the loader has used up half of its lead, which is half the horizon, on any replica. That

@@ -17,7 +17,7 @@ const (
 )
 
 // scrubOnce scrubs the replica whose scrub has been due for longest.
-func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
+func (t *Tier) scrubOnce(ctx context.Context) (hasMore bool) {
 	now := t.d.Monotonic()
 	var next *Member
 	for _, m := range t.all() {
@@ -31,7 +31,7 @@ func (t *Tier) scrubOnce(ctx context.Context) (more bool) {
 	if next == nil {
 		return false
 	}
-	next.use(ctx, func(ctx context.Context) {
+	next.whilePresent(ctx, func(ctx context.Context) {
 		pacer := pace.New(ctx, pace.Config{Rule: pace.Every(scrubPiece, scrubRest)})
 		err := next.table.Scrub(pacer.RestAfter) // an error has stopped the replica, which logs it
 		if err == nil && ctx.Err() == nil {

@@ -61,7 +61,7 @@ type candidate struct {
 }
 
 // spillOnce spills the replica that needs it most, if any does.
-func (t *Tier) spillOnce(ctx context.Context) (more bool) {
+func (t *Tier) spillOnce(ctx context.Context) (hasMore bool) {
 	now := t.d.Monotonic()
 	budget := t.spillBudget()
 	var largest, mostTimers, calm, unused candidate
@@ -157,7 +157,7 @@ func (t *Tier) spill(ctx context.Context, c candidate, now time.Time) {
 		limits.Most = 0
 	}
 	m.spills.notBefore = now.Add(tick)
-	m.use(ctx, func(ctx context.Context) {
+	m.whilePresent(ctx, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, checkpointWait) // it ends only the wait for a checkpoint
 		defer cancel()
 		isBehind := func() bool { return t.d.Monotonic().Sub(now) > pacedFor || t.spillsAreBehind() }

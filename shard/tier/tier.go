@@ -61,7 +61,7 @@ type Deps struct {
 type Table interface {
 	ColdStats() raftfsm.ColdStats
 	Spill(context.Context, raftfsm.SpillLimits, raftfsm.Progress) (int, error)
-	Load(until int64, progress raftfsm.Progress) (loaded int, more bool, err error)
+	Load(until int64, progress raftfsm.Progress) (loaded int, hasMore bool, err error)
 	Scrub(pace func(bytes int) bool) error
 }
 
@@ -137,7 +137,7 @@ func (t *Tier) Run(ctx context.Context) {
 }
 
 // repeat calls work at an interval, and at once again while it says that there is more.
-func repeat(ctx context.Context, interval time.Duration, work func(context.Context) (more bool)) {
+func repeat(ctx context.Context, interval time.Duration, work func(context.Context) (hasMore bool)) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
@@ -146,8 +146,8 @@ func repeat(ctx context.Context, interval time.Duration, work func(context.Conte
 		case <-ctx.Done():
 			return
 		}
-		for more := true; more && ctx.Err() == nil; {
-			more = work(ctx)
+		for hasMore := true; hasMore && ctx.Err() == nil; {
+			hasMore = work(ctx)
 		}
 	}
 }
@@ -159,10 +159,10 @@ type Member struct {
 	table           Table
 	requestSnapshot func()
 	log             *slog.Logger
-	// present ends when the replica leaves; using counts the work on it that is under way.
+	// present ends when the replica leaves; inUse counts the work on it that is under way.
 	present context.Context
 	leave   context.CancelFunc
-	using   sync.WaitGroup
+	inUse   sync.WaitGroup
 
 	// restored says that the replica has a store from a snapshot, which no scrub has read.
 	restored atomic.Bool
@@ -219,21 +219,21 @@ func (m *Member) Leave() {
 	t.members = slices.DeleteFunc(slices.Clone(t.members), func(other *Member) bool { return other == m })
 	m.leave()
 	t.mu.Unlock()
-	m.using.Wait()
+	m.inUse.Wait()
 }
 
-// use does work on the replica, unless it has left. The work's context also ends when it leaves.
-func (m *Member) use(ctx context.Context, work func(context.Context)) {
+// whilePresent does work on the replica, unless it has left. The work's context also ends when it leaves.
+func (m *Member) whilePresent(ctx context.Context, work func(context.Context)) {
 	m.tier.mu.Lock()
 	present := m.present.Err() == nil
 	if present {
-		m.using.Add(1)
+		m.inUse.Add(1)
 	}
 	m.tier.mu.Unlock()
 	if !present {
 		return
 	}
-	defer m.using.Done()
+	defer m.inUse.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.present, cancel)()
