@@ -3,45 +3,17 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, readdirSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
-import { buffer, json } from "node:stream/consumers";
-import { after, test } from "node:test";
+import { json } from "node:stream/consumers";
+import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as carillon from "../carillon.mjs";
+import { SECRET, all, folder, scripted, server } from "./support.mjs";
 
 const { Client, Refuse, RetryAfter } = carillon;
 const require = createRequire(import.meta.url);
-const SECRET = `whsec_${"A".repeat(32)}`;
-const folder = mkdtempSync(`${tmpdir()}/carillon-`);
-writeFileSync(`${folder}/secrets`, `shop ${SECRET}\n`);
-const server = await carillon.startDevServer({ args: [`--webhook-secrets=${folder}/secrets`] });
-after(() => server.stop().then(() => rmSync(folder, { recursive: true })));
-
-/**
- * A server that gives these answers, the last again and again.
- * @param {[number, unknown][]} answers
- */
-async function scripted(...answers) {
-  /** @type {{headers: import("node:http").IncomingHttpHeaders, body: Buffer}[]} */
-  const requests = [];
-  const mock = createServer(async (request, response) => {
-    requests.push({ headers: request.headers, body: await buffer(request) });
-    const [status, body] = answers[Math.min(requests.length, answers.length) - 1];
-    response.writeHead(status, { Connection: "close" }).end(typeof body === "string" ? body : JSON.stringify(body));
-  });
-  await once(mock.listen(0, "127.0.0.1").unref(), "listening");
-  return { url: `http://127.0.0.1:${Object(mock.address()).port}`, requests };
-}
-
-/** @template T @param {AsyncIterable<T>} items */
-async function all(items) {
-  const found = [];
-  for await (const item of items) found.push(item);
-  return found;
-}
 
 test("import and require give the same classes, and each call of the contract has a method", () => {
   assert.deepEqual({ ...carillon }, require("../carillon.cjs"));
