@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextvars
 import functools
 import inspect
 import json
@@ -51,7 +52,8 @@ class Handlers:
     def start(self, deliveries: Sequence[Delivery], running: int) -> None:
         """running counts these deliveries and all others whose handlers have not ended."""
         if self._is_async:
-            self._app_loop().call_soon_threadsafe(self._start_tasks, deliveries)  # each wake-up is a system call
+            # One call for all, since each wake-up is a system call. Each task gets a copy of the empty context.
+            self._app_loop().call_soon_threadsafe(self._start_tasks, deliveries, context=contextvars.Context())
             return
         while self._threads < running:
             self._threads += 1
@@ -71,7 +73,7 @@ class Handlers:
 
     def _serve(self) -> None:
         while (delivery := self._inbox.get()) is not None:
-            self._run_in_thread(delivery)
+            contextvars.Context().run(self._run_in_thread, delivery)
 
     def _run_in_thread(self, delivery: Delivery) -> None:
         try:
