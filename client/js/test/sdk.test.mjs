@@ -1,4 +1,4 @@
-// These tests start their own servers from $CARILLON_BIN: make clients.
+// These tests start their own servers from $CARILLON_BIN: make clients. The files that it imports add theirs.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
@@ -11,6 +11,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as carillon from "../carillon.mjs";
 import { SECRET, all, folder, scripted, server } from "./support.mjs";
+import "./handlers.mjs";
 
 const { Client, Refuse, RetryAfter } = carillon;
 const require = createRequire(import.meta.url);

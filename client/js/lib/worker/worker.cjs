@@ -10,6 +10,7 @@
 // The two sides share nothing but the messages of messages.d.ts.
 "use strict";
 
+const { AsyncResource } = require("node:async_hooks");
 const { Buffer } = require("node:buffer");
 const { existsSync } = require("node:fs");
 const { join } = require("node:path");
@@ -131,7 +132,8 @@ class Worker {
         await nextTurn();
         turnAt = performance.now() + TURN_MS;
       }
-      this.#handle(delivery);
+      // In a scope of its own, what a handler enters into an AsyncLocalStorage does not reach the next handler.
+      new AsyncResource("CarillonDelivery").runInAsyncScope(() => this.#handle(delivery));
     }
   }
 
