@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
+from ._errortext import message_of
 from ._time import parse_instant
 from .errors import invalid
 
@@ -52,7 +53,7 @@ def parse_notice(payload: bytes | str) -> Notice:
             attempts=raw.get("attempts", 0),
             failures_in_a_row=raw.get("failures_in_a_row", 0),
             last_success=parse_instant(raw["last_success"]) if "last_success" in raw else None,
-            error=raw.get("error", ""),
+            error=message_of(raw.get("error", "")),
             reason=raw.get("reason", ""),
             replaces=raw.get("replaces", ""),
         )

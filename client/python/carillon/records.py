@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from . import models
 from ._codec import Json, decode, enum_word
+from ._errortext import frames_of, message_of
 from ._time import parse_instant
 
 CancelOutcome = Literal["cancelled", "firing", "fired"]
@@ -70,6 +71,11 @@ class Timer(_Content):
     raw: Json = field(repr=False)
 
     @property
+    def last_error_frames(self) -> list[str]:
+        """Where last_error was raised, the innermost frame first."""
+        return frames_of(self.raw.get("lastError", ""))
+
+    @property
     def retrying(self) -> bool:
         """An attempt has failed, and the next is awaited or under way."""
         return bool(self.raw.get("retrying"))
@@ -102,7 +108,7 @@ class Timer(_Content):
     @property
     def last_failure_error(self) -> str:
         """The error of last_failure. Unlike last_error, it outlasts its run."""
-        return self.details.last_failure_error
+        return message_of(self.details.last_failure_error)
 
     @property
     def details(self) -> models.TimerStatus:
@@ -125,6 +131,11 @@ class DeadLetter(_Content):
     attempts: int
     died: datetime
     raw: Json = field(repr=False)
+
+    @property
+    def last_error_frames(self) -> list[str]:
+        """Where last_error was raised, the innermost frame first."""
+        return frames_of(self.raw.get("lastError", ""))
 
     @property
     def details(self) -> models.DeadLetter:
@@ -200,7 +211,7 @@ def timer_of(raw: Json) -> Timer:
         due=parse_instant(due) if due else None,
         revision=int(raw.get("revision", 0)),
         failed_attempts=raw.get("attempt", 0),
-        last_error=raw.get("lastError", ""),
+        last_error=message_of(raw.get("lastError", "")),
         raw=raw,
     )
 
@@ -210,7 +221,7 @@ def dead_letter_of(raw: Json) -> DeadLetter:
         *_content_of(raw["timer"]),
         key=raw["key"],
         reason=enum_word("DeadReason", raw.get("reason")),
-        last_error=raw.get("lastError", ""),
+        last_error=message_of(raw.get("lastError", "")),
         attempts=raw.get("attempts", 0),
         died=parse_instant(raw["died"]),
         raw=raw,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import re
 from contextvars import ContextVar
 
 import pytest
 
-from carillon import Client, Delivery, Handler
+from carillon import Client, Delivery, Handler, Refuse
 
 tenant: ContextVar[str] = ContextVar("tenant", default="nobody")
 
@@ -30,3 +32,47 @@ def test_each_delivery_has_a_fresh_context(carillon_client: Client, handler: Han
     with c.worker("q", handler, concurrency=1):
         c.advance_clock(0)
     assert [run.note for id in "ab" for run in c.runs(id)] == ["nobody", "nobody"]
+
+
+def address_of(user: dict[str, str]) -> str:
+    return user["email"]
+
+
+def send_receipt(delivery: Delivery) -> str:
+    return address_of({}) if delivery.id == "nested" else delivery.labels["email"]
+
+
+def functions_in(frames: list[str]) -> list[str]:
+    return [frame.partition(" ")[0] for frame in frames]
+
+
+def test_an_error_has_its_last_frames_and_groups_by_its_first_line(carillon_client: Client) -> None:
+    c = carillon_client
+    for id in ("nested", "direct"):
+        c.schedule(id, after=0, queue="q", max_attempts=1)
+    with c.worker("q", send_receipt):
+        c.advance_clock(0)
+    [letter] = c.dead_letters(search="nested")
+    frames = r"\n  at address_of \(test_handlers.py:\d+\)\n  at send_receipt \(test_handlers.py:\d+\)"
+    assert re.fullmatch("KeyError: 'email'" + frames, letter.details.last_error)
+    assert letter.last_error == "KeyError: 'email'"
+    assert functions_in(letter.last_error_frames) == ["address_of", "send_receipt"]
+    assert [(group.name, group.count) for group in c.error_groups()] == [("KeyError: 'email'", 2)]
+
+
+def test_frames_outlast_a_long_message_and_a_deep_library(carillon_client: Client) -> None:
+    def fail(delivery: Delivery) -> None:
+        if delivery.id == "deep":
+            json.dumps([[[[[[object()]]]]]], indent=1)
+        raise (Refuse if delivery.id == "refused" else ValueError)("ü" * 2000)
+
+    c = carillon_client
+    for id in ("deep", "long", "refused"):
+        c.schedule(id, after=0, queue="q", max_attempts=1)
+    with c.worker("q", fail):
+        c.advance_clock(0)
+    assert {letter.id: functions_in(letter.last_error_frames) for letter in c.dead_letters()} == {
+        "deep": ["default", "_iterencode", "_iterencode_list", "fail"],
+        "long": ["fail"],
+        "refused": [],
+    }

@@ -9,4 +9,5 @@ event loop of its own, on which no handler runs:
   session.py   makes the calls of these three
 
 handlers.py runs the handlers, in threads or on the application's loop, and reports each end to the pump.
+outcomes.py turns that end into a note or a nack.
 """

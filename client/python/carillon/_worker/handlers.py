@@ -7,30 +7,25 @@ import concurrent.futures
 import contextvars
 import functools
 import inspect
-import json
 import os
 import queue
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from typing import Optional
 
-from .._call import log
 from .._codec import Json
-from .._json import WRITTEN_AS_TEXT, value_text
-from .._time import span_text
-from ..errors import InvalidArgumentError, Refuse, RetryAfter
 from ..records import Delivery
+from .outcomes import nack_of, note_of
 
 Handler = Callable[[Delivery], object]
 """Deals with one delivery. A return acks it; an exception has it tried again. What it returns is awaited, if it can be.
 
 If the timer keeps its runs, a result that is a text or plain data becomes the run's note.
 """
-Report = Callable[[Delivery, "Json | None", str], None]
+Report = Callable[[Delivery, Optional[Json], str], None]
 """Takes the end of a handler: its nack if it has failed, and otherwise its note."""
 
-_MAX_ERROR_BYTES = 1024
-_MAX_NOTE_BYTES = 200
 _GENERATOR = "a handler must not be a generator: its body would never run"
 
 
@@ -82,9 +77,9 @@ class Handlers:
                 self._app_loop().call_soon_threadsafe(self._start_task, delivery, lambda: result)
                 return
         except BaseException as error:  # also SystemExit, which would end the thread without a word
-            self._report(delivery, _nack(delivery, error), "")
+            self._report(delivery, nack_of(delivery, error), "")
         else:
-            self._report(delivery, None, _note(delivery, result))
+            self._report(delivery, None, note_of(delivery, result))
 
     def _start_tasks(self, deliveries: Sequence[Delivery]) -> None:
         for delivery in deliveries:
@@ -98,7 +93,7 @@ class Handlers:
     def _task_done(self, delivery: Delivery, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if task.cancelled():  # perhaps before its first step, so this cannot be done inside the task
-            self._report(delivery, _nack(delivery, asyncio.CancelledError("the handler was cancelled")), "")
+            self._report(delivery, nack_of(delivery, asyncio.CancelledError("the handler was cancelled")), "")
 
     async def _run_on_loop(self, delivery: Delivery, begin: Callable[[], object]) -> None:
         try:
@@ -110,11 +105,11 @@ class Handlers:
         except (asyncio.CancelledError, GeneratorExit):
             raise
         except BaseException as error:
-            self._report(delivery, _nack(delivery, error), "")
+            self._report(delivery, nack_of(delivery, error), "")
             if isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
                 raise  # Ctrl-C is meant for the application
         else:
-            self._report(delivery, None, _note(delivery, result))
+            self._report(delivery, None, note_of(delivery, result))
 
 
 def _function_of(handler: object) -> object:
@@ -135,50 +130,6 @@ def _is_pending(result: object) -> bool:
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError(_GENERATOR)
     return False
-
-
-def _cut(text: str, max_bytes: int) -> str:
-    return text[:max_bytes].encode(errors="replace")[:max_bytes].decode(errors="ignore")
-
-
-def _note(delivery: Delivery, result: object) -> str:
-    """A handler's result as a note. It never raises: the handler has succeeded, whatever it has returned."""
-    if result is None or not delivery.wants_note:
-        return ""
-    try:
-        return _cut(_result_text(result), _MAX_NOTE_BYTES)
-    except Exception:
-        return ""
-
-
-def _result_text(result: object) -> str:
-    """An instance of any other class gives no text: it is likely to be what the handler's last call happened to return."""
-    if isinstance(result, (str, *WRITTEN_AS_TEXT)):
-        return value_text(result)
-    if not isinstance(result, (dict, list, tuple, int, float)):
-        return ""
-    try:
-        return json.dumps(result, ensure_ascii=False, separators=(",", ":"), default=value_text)
-    except (TypeError, ValueError):  # a key that JSON cannot have, or a cycle
-        return repr(result)
-
-
-def _nack(delivery: Delivery, error: BaseException) -> Json:
-    if not isinstance(error, (Refuse, RetryAfter)):
-        log.error("carillon: attempt %d of %r has failed", delivery.attempt, delivery.id, exc_info=error)
-    try:
-        text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
-    except Exception:
-        text = type(error).__name__
-    nack = {"token": delivery.token, "error": _cut(text, _MAX_ERROR_BYTES)}
-    if isinstance(error, Refuse):
-        return {**nack, "dead": True}
-    if isinstance(error, RetryAfter):
-        try:
-            nack["delay"] = span_text("delay", error.delay)
-        except InvalidArgumentError as wrong:
-            log.error("carillon: the RetryAfter of %r is refused, so its back-off counts: %s", delivery.id, wrong)
-    return nack
 
 
 class SharedLoop:
