@@ -147,6 +147,8 @@ export interface Timer extends Content {
   revision: number;
   failedAttempts: number;
   lastError: string;
+  /** Where lastError was thrown, the innermost frame first. */
+  lastErrorFrames: string[];
   /** An attempt has failed, and the next is awaited or under way. */
   retrying: boolean;
   /** The timer is retrying, or no run has succeeded since one failed. */
@@ -191,6 +193,8 @@ export interface DeadLetter extends Content {
   key: string;
   reason: "attempts" | "refused";
   lastError: string;
+  /** Where lastError was thrown, the innermost frame first. */
+  lastErrorFrames: string[];
   attempts: number;
   died: Date;
   details: models.DeadLetter;

@@ -3,6 +3,7 @@
 
 const { Buffer } = require("node:buffer");
 const { invalid } = require("./errors.cjs");
+const { messageOf } = require("./errortext.cjs");
 
 /** @type {import("./api.js").parseNotice} */
 function parseNotice(payload) {
@@ -12,7 +13,8 @@ function parseNotice(payload) {
   }
   const { kind, id, text = "", namespace = "", queue = "", attempts = 0, error = "", reason = "", replaces = "" } = raw;
   return {
-    kind, text, namespace, id, queue, attempts, error, reason, replaces,
+    kind, text, namespace, id, queue, attempts, reason, replaces,
+    error: messageOf(String(error)),
     at: new Date(raw.at),
     due: raw.due && new Date(raw.due),
     failuresInARow: raw.failures_in_a_row ?? 0,

@@ -3,6 +3,7 @@
 
 const { Buffer } = require("node:buffer");
 const { decode, enumWord } = require("./codec.cjs");
+const { framesOf, messageOf } = require("./errortext.cjs");
 
 /** @typedef {import("./api.js").Json} Json */
 
@@ -28,14 +29,15 @@ function timerOf(raw) {
     due: due && new Date(due),
     revision: Number(raw.revision ?? 0),
     failedAttempts: raw.attempt ?? 0,
-    lastError: raw.lastError ?? "",
+    lastError: messageOf(details.lastError),
+    lastErrorFrames: framesOf(details.lastError),
     retrying: details.retrying,
     failing: details.failing,
     missed: details.missed,
     failuresInARow: details.failuresInARow,
     lastSuccess: details.lastSuccess,
     lastFailure: details.lastFailure,
-    lastFailureError: details.lastFailureError,
+    lastFailureError: messageOf(details.lastFailureError),
     details,
     raw,
   };
@@ -44,8 +46,10 @@ function timerOf(raw) {
 /** @param {Json} raw @returns {import("./api.js").DeadLetter} */
 function deadLetterOf(raw) {
   const details = decode("DeadLetter", raw);
-  const { key, reason, lastError, attempts, died } = details;
-  return { ...contentOf(raw.timer), key, reason, lastError, attempts, died, details };
+  const { key, reason, attempts, died } = details;
+  const lastError = messageOf(details.lastError);
+  const lastErrorFrames = framesOf(details.lastError);
+  return { ...contentOf(raw.timer), key, reason, lastError, lastErrorFrames, attempts, died, details };
 }
 
 /**

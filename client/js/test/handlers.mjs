@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
-import { server } from "./support.mjs";
+import { Refuse } from "../carillon.mjs";
+import { all, server } from "./support.mjs";
 
 // The next handler saw the tenant that the one before had entered.
 test("each delivery has a fresh context, which starts as the worker's", async () => {
@@ -18,4 +19,33 @@ test("each delivery has a fresh context, which starts as the worker's", async ()
   }));
   await c.advanceClock(0).finally(() => worker.stop());
   assert.deepEqual(found, ["nobody", "nobody", "nobody"]);
+});
+
+/** @param {string} message */
+function addressOf(message) {
+  throw new TypeError(message);
+}
+
+/** @param {import("../carillon.mjs").Delivery} delivery */
+function sendReceipt({ id, text }) {
+  if (id === "refused") throw new Refuse(text);
+  if (id === "direct") throw new TypeError(text);
+  addressOf(text);
+}
+
+test("an error has its last frames, also after a long message, and groups by its first line", async () => {
+  const c = server.client({ warn: () => {} });
+  const payloads = { nested: "no email", direct: "no email", long: "ü".repeat(2000), refused: "never" };
+  for (const [id, payload] of Object.entries(payloads)) {
+    await c.schedule(id, { after: 0, queue: "q", maxAttempts: 1, payload });
+  }
+  const worker = c.worker("q", sendReceipt);
+  await c.advanceClock(0).finally(() => worker.stop());
+  const letters = Object.fromEntries((await all(c.deadLetters())).map((letter) => [letter.id, letter]));
+  assert.match(letters.nested.details.lastError, /^TypeError: no email\n {2}at addressOf \(\S*handlers.mjs:\d+:\d+\)\n/);
+  assert.equal(letters.nested.lastError, "TypeError: no email");
+  const functions = Object.keys(payloads).map((id) => letters[id].lastErrorFrames.map((frame) => frame.split(" ")[0]));
+  assert.deepEqual(functions, [["addressOf", "sendReceipt"], ["sendReceipt"], ["addressOf", "sendReceipt"], []]);
+  const [largest] = await c.errorGroups();
+  assert.deepEqual([largest.name, largest.count], ["TypeError: no email", 2]);
 });

@@ -11,16 +11,15 @@
 "use strict";
 
 const { AsyncResource } = require("node:async_hooks");
-const { Buffer } = require("node:buffer");
 const { existsSync } = require("node:fs");
 const { join } = require("node:path");
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inspect, types } = require("node:util");
 const threads = require("node:worker_threads");
-const { Refuse, RetryAfter, errorOf, invalid } = require("../errors.cjs");
-const { noteJson } = require("../json.cjs");
+const { errorOf, invalid } = require("../errors.cjs");
 const { deliveryOf } = require("../records.cjs");
-const { milliseconds, spanText } = require("../time.cjs");
+const { milliseconds } = require("../time.cjs");
+const { describe, nackOf, noteOf } = require("./outcomes.cjs");
 const { servePump } = require("./pump.cjs");
 
 /** @typedef {import("../api.js").Json} Json */
@@ -31,9 +30,6 @@ const WORKER_OPTIONS = ["concurrency", "extendFor", "drainTimeout"];
 const GENERATOR = "a handler must not be a generator: its body would never run";
 /** When handlers have taken so long to start, the event loop gets a turn before the next one. */
 const TURN_MS = 2;
-const MAX_NOTE_BYTES = 200;
-/** Causes can form a cycle. */
-const MAX_CAUSES = 4;
 
 /** @type {WeakMap<Delivery, (lease: number) => void>} */
 const extensionListeners = new WeakMap();
@@ -159,7 +155,7 @@ class Worker {
       if (types.isGeneratorObject(result)) throw new TypeError(GENERATOR);
       if (delivery.wantsNote) note = noteOf(result);
     } catch (error) {
-      nack = this.#nackOf(delivery, error);
+      nack = nackOf(delivery, error, this.#client.warn);
     }
     this.#controllers.delete(token);
     this.#finished.push({ token, nack, note });
@@ -172,53 +168,6 @@ class Worker {
   #reportFinished() {
     if (this.#finished.length > 0) this.#send({ kind: "finished", handlers: this.#finished.splice(0) });
   }
-
-  /** @param {Delivery} delivery @param {unknown} error @returns {Json} */
-  #nackOf({ id, attempt }, error) {
-    const nack = { error: Buffer.from(describe(error)).toString("utf8", 0, 1024) };
-    if (error instanceof Refuse) return { ...nack, dead: true };
-    if (!(error instanceof RetryAfter)) {
-      this.#client.warn(`carillon: attempt ${attempt} of ${JSON.stringify(id)} has failed:`, error);
-      return nack;
-    }
-    try {
-      return { ...nack, delay: spanText("delay", error.delay) };
-    } catch (wrong) {
-      this.#client.warn(`carillon: the RetryAfter of ${JSON.stringify(id)} is refused, so its back-off counts:`, wrong);
-      return nack;
-    }
-  }
-}
-
-/**
- * A handler's result as a note. An instance of a class gives none: it is likely to be what the handler's last call happened
- * to return. This never throws, because the handler has succeeded.
- * @param {unknown} result
- */
-function noteOf(result) {
-  try {
-    if (result === undefined || result === null) return undefined;
-    const plain = [Object.prototype, Array.prototype, null];
-    if (typeof result === "object" && !plain.includes(Object.getPrototypeOf(result))) return undefined;
-    const text = typeof result === "string" || typeof result === "bigint" || typeof result === "number"
-      ? String(result)
-      : noteJson(result);
-    const bytes = Buffer.alloc(MAX_NOTE_BYTES);
-    return bytes.toString("utf8", 0, bytes.write(text)); // write leaves out a character that does not fit
-  } catch {
-    return undefined;
-  }
-}
-
-/**
- * An error with its causes: a failed fetch says what happened only there. Anything can be thrown, also what has no toString.
- * @param {unknown} error @returns {string}
- */
-function describe(error, causesLeft = MAX_CAUSES) {
-  if (!types.isNativeError(error)) return typeof error === "string" ? error : inspect(error);
-  const cause = error.cause ?? (error instanceof AggregateError ? error.errors[0] : undefined);
-  if (cause === undefined || causesLeft === 0) return String(error);
-  return `${error}; caused by ${describe(cause, causesLeft - 1)}`;
 }
 
 /**
