@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 
-from ._call import ATTEMPT_TIMEOUT, read_answer
+from ._call import ATTEMPT_TIMEOUT, SHORTEST_WAIT, read_answer
 from ._codec import Json
 from ._connection import Node, Rotation, authorization
+from ._slots import Slots
 from .errors import CarillonError
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})")
-_MAX_CONNECTIONS = 64
-"""Calls of one event loop beyond these wait for a connection: a node takes 256 calls at a time, from all clients."""
 
 
 class _NotHTTP(Exception):
@@ -88,7 +88,7 @@ class _Pool:
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.idle: dict[Node, list[_Connection]] = {node: [] for node in nodes}
-        self.slots = asyncio.Semaphore(_MAX_CONNECTIONS)
+        self.slots = Slots()
 
     def take_idle(self, node: Node) -> _Connection | None:
         while self.idle[node]:
@@ -117,13 +117,18 @@ class AsyncTransport:
             pool.close_idle(node)
         await asyncio.sleep(0)  # the loop closes the sockets in its next turn
 
-    async def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
-        headers = "".join(f"{name}: {value}\r\n" for name, value in {**self._headers, **authorization(token)}.items())
-        pool = self._pool()
+    @asynccontextmanager
+    async def slot(self, path: str, timeout: float) -> AsyncIterator[None]:
+        """Waits until a connection is free. The post inside chooses its node and its time-out only then."""
         if path == "deliveries/receive":  # it may wait for minutes, and must not keep other calls waiting
-            return await self._post(pool, path, headers, body, timeout)
-        async with pool.slots:
-            return await self._post(pool, path, headers, body, timeout)
+            yield
+            return
+        slots = self._pool().slots
+        await slots.acquire(timeout)
+        try:
+            yield
+        finally:
+            slots.release()
 
     def _pool(self) -> _Pool:
         loop = asyncio.get_running_loop()
@@ -135,22 +140,25 @@ class AsyncTransport:
             pool = self._pools[loop] = _Pool(self._rotation.nodes)
         return pool
 
-    async def _post(self, pool: _Pool, path: str, headers: str, body: bytes, timeout: float) -> Json:
+    async def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
+        headers = "".join(f"{name}: {value}\r\n" for name, value in {**self._headers, **authorization(token)}.items())
         node = self._rotation.current
         head = (
             f"POST {node.prefix}{path} HTTP/1.1\r\nHost: {node.authority}\r\n"
             f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n{headers}\r\n"
         )
         try:
-            return read_answer(node.url, *await _exchange(pool, node, head.encode() + body, timeout))
+            return read_answer(node.url, *await _exchange(self._pool(), node, head.encode() + body, timeout))
         except CarillonError as error:
             self._rotation.failed(node, error)
             raise
 
 
 async def _exchange(pool: _Pool, node: Node, request: bytes, timeout: float) -> tuple[int, bytes]:
+    loop = asyncio.get_running_loop()
+    end = loop.time() + timeout
     connection = pool.take_idle(node) or await _connect(node, timeout)
-    deadline = asyncio.get_running_loop().call_later(timeout, connection.time_out)
+    deadline = loop.call_later(max(end - loop.time(), SHORTEST_WAIT), connection.time_out)
     try:
         response = await connection.exchange(request)
     except _NotHTTP:

@@ -21,6 +21,8 @@ log = logging.getLogger("carillon")
 
 ATTEMPT_TIMEOUT = 6.0
 """Seconds after which a node that says nothing is left for the next."""
+SHORTEST_WAIT = 0.1
+"""Seconds that an attempt gets even at the call's deadline."""
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 2.0
 _LONGEST_WAITS = {"deliveries/receive": 300.0, "clock/advance": 20.0}
 _WARNING_INTERVAL, _WARNINGS_REMEMBERED = 60.0, 1000
@@ -77,9 +79,13 @@ class Attempts:
         self._refusal: LimitReachedError | None = None
         self._may_renew_token = token_changes
 
+    def time_left(self) -> float:
+        """Seconds until the call's deadline, without those for which the server may hold the call."""
+        return max(self._end - self._wait - time.monotonic(), SHORTEST_WAIT)
+
     def timeout(self) -> float:
-        """How long the next attempt may take."""
-        return self._wait + max(min(self._patience, self._end - self._wait - time.monotonic()), 0.1)
+        """How long an attempt may take that starts now."""
+        return self._wait + max(min(self._patience, self.time_left()), SHORTEST_WAIT)
 
     def check(self, answer: Json) -> Json:
         """Takes an answer with the status 200. It raises if that calls for another attempt."""
@@ -101,12 +107,16 @@ class Attempts:
         if isinstance(error, LimitReachedError):
             self._refusal = error
         if not error.retriable or time.monotonic() + pause >= self._end:
-            if error.reason == "UNREACHABLE" and self._refusal:  # a node that is down must not hide why the others refuse
-                error = self._refusal
-            error.maybe_applied = self._maybe_applied
-            raise name_argument(error, self._arguments)
+            raise self.final(error)
         self._pause = min(2 * self._pause, _LONGEST_PAUSE)
         return pause
+
+    def final(self, error: CarillonError) -> CarillonError:
+        """The error of the whole call, given that of its last attempt."""
+        if error.reason == "UNREACHABLE" and self._refusal:  # a node that is down must not hide why the others refuse
+            error = self._refusal
+        error.maybe_applied = self._maybe_applied
+        return name_argument(error, self._arguments)
 
 
 def jitter(pause: float) -> float:

@@ -3,15 +3,47 @@
 from __future__ import annotations
 
 import http.client
+import io
 import os
 import select
+import socket
+import time
 from collections import deque
 from collections.abc import Sequence
+from typing import Any
 
-from ._call import ATTEMPT_TIMEOUT, read_answer
+from ._call import ATTEMPT_TIMEOUT, SHORTEST_WAIT, read_answer
 from ._codec import Json
 from ._connection import Node, Rotation, authorization
 from .errors import CarillonError
+
+
+class _DeadlineReader(io.RawIOBase):
+    """A socket's time-out counts for each read, so a response that trickles in would never reach it."""
+
+    def __init__(self, sock: socket.socket, stream: io.RawIOBase) -> None:
+        self._socket = sock
+        self._stream = stream
+        self._end = time.monotonic() + (sock.gettimeout() or 0)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int | None:
+        self._socket.settimeout(max(self._end - time.monotonic(), 1e-6))  # what has arrived is still read
+        return self._stream.readinto(buffer)
+
+    def close(self) -> None:
+        self._stream.close()
+        super().close()
+
+
+class _Response(http.client.HTTPResponse):
+    """It must arrive as a whole within its socket's time-out."""
+
+    def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
+        super().__init__(sock, *args, **kwargs)
+        self.fp = io.BufferedReader(_DeadlineReader(sock, self.fp.detach()))
 
 
 class Transport:
@@ -35,12 +67,13 @@ class Transport:
             raise
 
     def _exchange(self, node: Node, path: str, body: bytes, headers: dict[str, str], timeout: float) -> tuple[int, bytes]:
+        end = time.monotonic() + timeout
         connection = self._take_idle(node) or _connect(node, timeout)
         try:
-            connection.sock.settimeout(timeout)
+            connection.sock.settimeout(max(end - time.monotonic(), SHORTEST_WAIT))
             connection.request("POST", node.prefix + path, body, headers)
-            response = connection.getresponse()
-            text = response.read()
+            with connection.getresponse() as response:
+                text = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             self._close_idle(node)  # the others are as old
@@ -75,6 +108,7 @@ def _connect(node: Node, timeout: float) -> http.client.HTTPConnection:
         http.client.HTTPSConnection(node.host, node.port, timeout=timeout, context=context) if context
         else http.client.HTTPConnection(node.host, node.port, timeout=timeout)
     )
+    connection.response_class = _Response
     try:
         connection.connect()
     except OSError as error:

@@ -5,18 +5,18 @@ from __future__ import annotations
 import asyncio
 import inspect
 import ssl
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
 from ._api.base import Operation, Pages, Steps, T
 from ._api.methods import Methods, install
 from ._asynchttp import AsyncTransport
-from ._call import Call
+from ._call import Attempts, Call
 from ._codec import Json
 from ._connection import Path, TokenSource
 from ._time import Span
 from ._worker.handlers import Handler
-from .errors import CarillonError
+from .errors import CarillonError, UnavailableError
 from .worker import DEFAULT_CONCURRENCY, DEFAULT_EXTEND_FOR, AsyncWorker, settings_of
 
 
@@ -79,12 +79,23 @@ class AsyncClient(Methods):
         while True:
             token = self._token() if callable(self._token) else self._token
             if inspect.isawaitable(token):
-                token = await token
+                token = await _await_token(token, attempts)
             try:
-                return attempts.check(await self._transport.post(attempts.path, attempts.body, token, attempts.timeout()))
+                async with self._transport.slot(attempts.path, attempts.time_left()):
+                    answer = await self._transport.post(attempts.path, attempts.body, token, attempts.timeout())
+                return attempts.check(answer)
             except CarillonError as error:
                 pause = attempts.pause_after(error)
             await asyncio.sleep(pause)
+
+
+async def _await_token(token: Awaitable[str], attempts: Attempts) -> str:
+    """A token function that is late is not cancelled: other calls may be waiting for the same result."""
+    fetching = asyncio.ensure_future(token)
+    await asyncio.wait([fetching], timeout=attempts.time_left())
+    if not fetching.done():
+        raise attempts.final(UnavailableError("timed out waiting for the token function", "UNREACHABLE"))
+    return fetching.result()
 
 
 def _method(operation: Callable[..., Operation[T]]) -> Callable[..., Coroutine[Any, Any, T]]:

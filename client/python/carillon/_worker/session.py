@@ -38,7 +38,9 @@ class Session:
         self._logged_at: dict[str, float] = {}
 
     async def post(self, path: str, request: Json, timeout: float) -> Json:
-        return await self._transport.post(path, json.dumps(request).encode(), await self._token(), timeout)
+        token = await self._token()
+        async with self._transport.slot(path, timeout):
+            return await self._transport.post(path, json.dumps(request).encode(), token, timeout)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
