@@ -27,7 +27,7 @@ export interface Options {
   namespace?: string | undefined;
   /** A directory with ca.crt, and perhaps tls.crt and tls.key. It is read for each connection. */
   tls?: string | undefined;
-  /** For how long a call is retried, node by node and under one request ID: 30 s. */
+  /** The deadline of a call, waits included: 30 s. Until then it is retried, node by node and under one request ID. */
   timeout?: Span | undefined;
   /** Gets the server's warnings and a worker's log lines; console.warn by default. */
   warn?: ((message: string, error: unknown) => void) | undefined;

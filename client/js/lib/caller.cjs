@@ -4,10 +4,12 @@
 const { setTimeout: sleep } = require("node:timers/promises");
 const { camelCase, encode } = require("./codec.cjs");
 const { METHODS } = require("./contract.cjs");
-const { CarillonError, InvalidArgumentError, OutcomeUnknownError, QuotaExceededError, invalid } = require("./errors.cjs");
+const {
+  CarillonError, InvalidArgumentError, OutcomeUnknownError, QuotaExceededError, UnavailableError, invalid,
+} = require("./errors.cjs");
 const { noSuch } = require("./options.cjs");
-const { tryMilliseconds } = require("./time.cjs");
-const { ATTEMPT_MS, Transport } = require("./transport.cjs");
+const { LONGEST_TIMER_MS, tryMilliseconds } = require("./time.cjs");
+const { ATTEMPT_MS, SHORTEST_WAIT_MS, Transport } = require("./transport.cjs");
 
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {Record<string, string>} Names The caller's name for each field of the contract that has another. */
@@ -82,14 +84,16 @@ class Caller {
     // What cannot be repeated, or is slow by nature, gains nothing from an early cut.
     const slow = METHODS[path].slow || "sort" in request; // a list by due time counts all its timers
     const patience = idempotent && !slow ? ATTEMPT_MS : timeout;
+    const timeLeft = () => Math.max(end - wait - performance.now(), SHORTEST_WAIT_MS);
+    const attemptTimeout = () => wait + Math.max(Math.min(patience, timeLeft()), SHORTEST_WAIT_MS);
     let mayRenewToken = typeof token === "function";
     let maybeApplied = false;
     let refusal;
     for (let pause = FIRST_PAUSE_MS; ; pause = Math.min(2 * pause, LONGEST_PAUSE_MS)) {
-      const secret = typeof token === "function" ? await token() : token;
-      const limit = wait + Math.max(Math.min(patience, end - wait - performance.now()), 100);
+      const secret = typeof token === "function" ? await awaitToken(token(), timeLeft(), { maybeApplied }) : token;
+      const post = () => this.#transport.post(path, body, secret, attemptTimeout());
       try {
-        return checkSettled(await this.#transport.post(path, body, secret, limit));
+        return checkSettled(await this.#transport.withSlot(path, timeLeft(), post));
       } catch (error) {
         if (!(error instanceof CarillonError)) throw error;
         maybeApplied ||= error.maybeApplied;
@@ -107,6 +111,25 @@ class Caller {
         await sleep(delay);
       }
     }
+  }
+}
+
+/**
+ * @param {string | Promise<string>} token @param {number} timeout
+ * @param {{maybeApplied: boolean}} call What is known of the attempts before.
+ */
+async function awaitToken(token, timeout, { maybeApplied }) {
+  if (typeof token === "string") return token;
+  let alarm;
+  const timedOut = new Promise((_, reject) => {
+    alarm = setTimeout(() => {
+      reject(new UnavailableError("timed out waiting for the token function", { reason: "UNREACHABLE", maybeApplied }));
+    }, Math.min(timeout, LONGEST_TIMER_MS));
+  });
+  try {
+    return await Promise.race([token, timedOut]);
+  } finally {
+    clearTimeout(alarm);
   }
 }
 

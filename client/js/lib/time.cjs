@@ -11,6 +11,8 @@ const SECOND = 1000;
 const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
+/** setTimeout fires at once if it is given more. */
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const UNITS = new Map(Object.entries({
   ms: 1,
   s: SECOND, sec: SECOND, second: SECOND, seconds: SECOND,
@@ -82,4 +84,4 @@ function inZone(value, zone) {
   return zone && typeof value === "string" && WALL_TIME.test(value) ? `${value.trim()} ${zone}` : undefined;
 }
 
-module.exports = { spanText, tryMilliseconds, milliseconds, instantText, inZone };
+module.exports = { LONGEST_TIMER_MS, spanText, tryMilliseconds, milliseconds, instantText, inZone };

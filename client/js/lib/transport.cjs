@@ -9,26 +9,42 @@ const { urlToHttpOptions } = require("node:url");
 const { authorization, tlsFiles } = require("./connection.cjs");
 const { CarillonError, GatewayError, UnavailableError, errorOf } = require("./errors.cjs");
 const { isObject } = require("./options.cjs");
+const { MAX_CONNECTIONS, Slots } = require("./slots.cjs");
+const { LONGEST_TIMER_MS } = require("./time.cjs");
 
 /** @typedef {import("./api.js").Json} Json */
 
 /** After so long a node that says nothing is left for the next. */
 const ATTEMPT_MS = 6000;
-/** Calls beyond these wait for a connection: a node takes 256 calls at a time, from all clients. */
-const MAX_CONNECTIONS = 64;
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
+/** What an attempt gets even at the call's deadline. */
+const SHORTEST_WAIT_MS = 100;
 
 /** Calls go to one node until that fails. */
 class Transport {
   #nodes;
   #headers;
   #current = 0;
+  #slots = new Slots();
 
   /** @param {import("./connection.cjs").Cluster} cluster @param {Record<string, string>} [headers] For each call. */
   constructor({ urls, tls }, headers = {}) {
     this.#headers = headers;
     const secureContext = tls ? tlsFiles(tls) : undefined;
     this.#nodes = urls.map((url) => new Endpoint(url, secureContext));
+  }
+
+  /**
+   * Waits until a connection is free. The post inside send chooses its node and its time-out only then.
+   * @param {string} path @param {number} timeout @param {() => Promise<Json>} send
+   */
+  async withSlot(path, timeout, send) {
+    if (path === "deliveries/receive") return send(); // it may wait for minutes, and must not keep other calls waiting
+    await this.#slots.acquire(timeout);
+    try {
+      return await send();
+    } finally {
+      this.#slots.release();
+    }
   }
 
   /** @param {string} path @param {string} body @param {unknown} token @param {number} timeout @returns {Promise<Json>} */
@@ -55,7 +71,7 @@ class Endpoint {
   #prefix;
   #secure;
   #calls;
-  /** For receives, which may wait for minutes and must not keep other calls waiting. */
+  /** For receives, which take no slot. */
   #polls;
 
   /** @param {string} url @param {(() => import("node:tls").SecureContext) | undefined} secureContext */
@@ -92,10 +108,11 @@ class Endpoint {
     const request = (this.#secure ? https : http).request({ ...this.#target, path: this.#prefix + path, agent, headers });
     const deadline = new Deadline(request);
     let sent = false;
-    request.on("socket", (socket) => { // the time spent waiting for a free connection is not the node's fault
+    request.on("socket", (socket) => {
+      const end = performance.now() + timeout;
       const connected = () => {
         sent = true;
-        deadline.set(timeout);
+        deadline.set(Math.max(end - performance.now(), SHORTEST_WAIT_MS));
       };
       if (!socket.connecting) return connected();
       deadline.set(Math.min(timeout, ATTEMPT_MS));
@@ -178,4 +195,4 @@ function readAnswer(url, status, text) {
   throw new GatewayError(`HTTP ${status} from ${url}: ${shown}`, { status, maybeApplied: status === 200 || status >= 500 });
 }
 
-module.exports = { Transport, ATTEMPT_MS };
+module.exports = { Transport, ATTEMPT_MS, SHORTEST_WAIT_MS };

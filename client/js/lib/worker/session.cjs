@@ -36,7 +36,8 @@ class Session {
   /** @param {string} path @param {object} request @param {number} timeout */
   async post(path, request, timeout) {
     if (this.tokenChanges) await this.#refreshToken();
-    return this.#transport.post(path, JSON.stringify(request), this.#lastToken, timeout);
+    const post = () => this.#transport.post(path, JSON.stringify(request), this.#lastToken, timeout);
+    return this.#transport.withSlot(path, timeout, post);
   }
 
   close() {
