@@ -10,6 +10,7 @@ So the innermost frame comes first.
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import sys
@@ -50,7 +51,7 @@ def cut(text: str, max_bytes: int) -> str:
 
 def _last_frames(stack: Stack) -> list[str]:
     """An error often comes from deep inside a library. So the application's last frames follow the innermost ones."""
-    stack = [(frame, line) for frame, line in stack if not frame.f_code.co_filename.startswith(_WORKER_DIRECTORY)]
+    stack = [*itertools.takewhile(lambda entry: not entry[0].f_code.co_filename.startswith(_WORKER_DIRECTORY), stack)]
     application = [(frame, line) for frame, line in stack[_INNERMOST_FRAMES:] if not _is_library(frame)]
     chosen = stack[:_INNERMOST_FRAMES] + application[:_APPLICATION_FRAMES]
     return [f"{frame.f_code.co_name} ({_short_path(frame.f_code.co_filename)}:{line})" for frame, line in chosen]

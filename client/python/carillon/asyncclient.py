@@ -16,8 +16,9 @@ from ._codec import Json
 from ._connection import Path, TokenSource
 from ._time import Span
 from ._worker.handlers import Handler
+from ._worker.settings import DEFAULT_CONCURRENCY, settings_of
 from .errors import CarillonError, UnavailableError
-from .worker import DEFAULT_CONCURRENCY, DEFAULT_EXTEND_FOR, AsyncWorker, settings_of
+from .worker import AsyncWorker
 
 
 class AsyncClient(Methods):
@@ -45,22 +46,30 @@ class AsyncClient(Methods):
 
     async def work(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
-        extend_for: Span = DEFAULT_EXTEND_FOR, drain_timeout: Span | None = None, stop: asyncio.Event | None = None,
+        time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
+        stop: asyncio.Event | None = None,
     ) -> None:
         """As Client.work, but async handlers run on this loop, and signals are left to the application.
 
         It stops gracefully when stop is set or its task is cancelled. A second cancellation cancels the handlers.
         """
-        settings = settings_of(self, queues, concurrency, extend_for, drain_timeout)
+        settings = settings_of(
+            self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
+            drain_timeout=drain_timeout,
+        )
         async with AsyncWorker(settings, handler, lambda: stop is not None and stop.is_set()) as worker:
             await worker.wait()
 
     def worker(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
-        extend_for: Span = DEFAULT_EXTEND_FOR, drain_timeout: Span | None = None,
+        time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
     ) -> AsyncWorker:
         """As work, but in the background: use it in an async with statement, or await start and stop."""
-        return AsyncWorker(settings_of(self, queues, concurrency, extend_for, drain_timeout), handler)
+        settings = settings_of(
+            self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
+            drain_timeout=drain_timeout,
+        )
+        return AsyncWorker(settings, handler)
 
     async def _run(self, operation: Operation[T]) -> T:
         steps = Steps(operation)

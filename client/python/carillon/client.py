@@ -15,9 +15,10 @@ from ._connection import Path
 from ._http import Transport
 from ._time import Span
 from ._worker.handlers import Handler
+from ._worker.settings import DEFAULT_CONCURRENCY, settings_of
 from ._worker.signals import stopped_by_signals
 from .errors import CarillonError
-from .worker import DEFAULT_CONCURRENCY, DEFAULT_EXTEND_FOR, Worker, settings_of
+from .worker import Worker
 
 
 class Client(Methods):
@@ -47,25 +48,36 @@ class Client(Methods):
 
     def work(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
-        extend_for: Span = DEFAULT_EXTEND_FOR, drain_timeout: Span | None = None, stop: threading.Event | None = None,
+        time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
+        stop: threading.Event | None = None,
     ) -> None:
         """Calls the handler for each delivery, concurrency at a time. A return acks it; an exception has it tried again.
 
-        The lease is extended while a handler runs, for at most extend_for; 0 turns that off. The worker goes on through
-        outages until stop is set or, in the main thread, SIGINT or SIGTERM comes. Then it takes no more, and returns
-        when the handlers have ended (at the latest after drain_timeout) and their acks are sent.
+        A handler that runs for longer than time_limit has failed: it is told to stop, and cancelled if it is async. Its
+        lease is extended for at most extend_for, by default an hour more than time_limit; 0 turns that off.
+
+        The worker goes on through outages until stop is set or, in the main thread, SIGINT or SIGTERM comes. Then it
+        takes no more, and returns when the handlers have ended (at the latest after drain_timeout) and their acks are sent.
         """
         event = stop or threading.Event()
-        worker = Worker(settings_of(self, queues, concurrency, extend_for, drain_timeout), handler, event.is_set)
+        settings = settings_of(
+            self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
+            drain_timeout=drain_timeout,
+        )
+        worker = Worker(settings, handler, event.is_set)
         with stopped_by_signals(event, program_stops=stop is not None), worker:
             worker.wait()
 
     def worker(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
-        extend_for: Span = DEFAULT_EXTEND_FOR, drain_timeout: Span | None = None,
+        time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
     ) -> Worker:
         """As work, but in the background and without signals: use it in a with statement, or call start and stop."""
-        return Worker(settings_of(self, queues, concurrency, extend_for, drain_timeout), handler)
+        settings = settings_of(
+            self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
+            drain_timeout=drain_timeout,
+        )
+        return Worker(settings, handler)
 
     def _run(self, operation: Operation[T]) -> T:
         steps = Steps(operation)

@@ -156,6 +156,10 @@ class Lease:
     """What a handler and its worker both know about the lease of a delivery."""
 
     lost: bool = False
+    cancelled: bool = False
+    """The time limit or the drain time-out is over."""
+    end: datetime | None = None
+    """By the leader's clock, as of the last extension."""
     wanted_until: float = 0
     """The end that Client.extend has asked for, by time.monotonic. The worker's own extensions never shorten it."""
 
@@ -181,8 +185,13 @@ class Delivery(_Content):
 
     @property
     def lease_lost(self) -> bool:
-        """True once the worker knows that the timer is, or will be, delivered again. A long handler may stop then."""
+        """True once the worker knows that the timer is, or will be, delivered again."""
         return self._lease.lost
+
+    @property
+    def should_stop(self) -> bool:
+        """True once the time limit or the drain time-out is over, or the lease is lost. A long handler should raise then."""
+        return self._lease.cancelled or self._lease.lost
 
 
 def scheduled_of(raw: Json) -> Scheduled:

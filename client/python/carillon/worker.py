@@ -3,40 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import Future
 
-from ._api.base import BaseClient
 from ._call import log
-from ._time import Span, seconds
 from ._worker.handlers import Handler, shared_loop
-from ._worker.pump import Pump, Settings
-from .errors import invalid
-
-DEFAULT_CONCURRENCY = 16
-DEFAULT_EXTEND_FOR = "1h"
-
-
-def settings_of(
-    client: BaseClient, queues: str | Sequence[str], concurrency: int, extend_for: Span, drain_timeout: Span | None,
-) -> Settings:
-    if isinstance(concurrency, bool) or not isinstance(concurrency, int) or concurrency < 1:
-        raise invalid("concurrency", concurrency, "expected a whole number of 1 or more")
-    names = [queues] if isinstance(queues, str) else [*queues]
-    if not names or not all(isinstance(name, str) for name in names):
-        raise invalid("queues", queues, "expected the name of a queue, or a list of names")
-    return Settings(
-        nodes=client._nodes,
-        token=client._token,
-        namespace=client.namespace,
-        timeout=client.timeout,
-        queues=names,
-        concurrency=concurrency,
-        extend_for=seconds("extend_for", extend_for),
-        drain_timeout=math.inf if drain_timeout is None else seconds("drain_timeout", drain_timeout),
-    )
+from ._worker.pump import Pump
+from ._worker.settings import Settings
 
 
 class _PumpThread:
@@ -66,7 +40,28 @@ class _PumpThread:
         return self.started and not self.ended.done()
 
 
-class Worker:
+class _Status:
+    """What both kinds of worker say about themselves. Any thread may read it."""
+
+    _thread: _PumpThread
+
+    @property
+    def running(self) -> bool:
+        """False before the start, after a stop, and after an error that cannot heal."""
+        return self._thread.running
+
+    @property
+    def stuck(self) -> list[str]:
+        """The IDs of the timers whose handlers go on after their time limit, or after extend_for and their lease."""
+        return [*self._thread.pump.supervisor.stuck] if self.running else []
+
+    @property
+    def healthy(self) -> bool:
+        """For a liveness probe: the worker is running, and no handler is stuck."""
+        return self.running and not self.stuck
+
+
+class Worker(_Status):
     """Handles deliveries in background threads, from start to stop, or inside a with statement."""
 
     def __init__(self, settings: Settings, handler: Handler, stop_wanted: Callable[[], bool] = lambda: False) -> None:
@@ -77,11 +72,6 @@ class Worker:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
-
-    @property
-    def running(self) -> bool:
-        """False after an error that cannot heal, too: a health check can use it."""
-        return self._thread.running
 
     def start(self) -> Worker:
         shared_loop.prepare()
@@ -103,7 +93,7 @@ class Worker:
         self.wait()
 
 
-class AsyncWorker:
+class AsyncWorker(_Status):
     """Handles deliveries on the event loop that starts it, from start to stop, or inside an async with statement."""
 
     def __init__(self, settings: Settings, handler: Handler, stop_wanted: Callable[[], bool] = lambda: False) -> None:
@@ -114,11 +104,6 @@ class AsyncWorker:
 
     async def __aexit__(self, *_: object) -> None:
         await self.stop()
-
-    @property
-    def running(self) -> bool:
-        """False after an error that cannot heal, too: a health check can use it."""
-        return self._thread.running
 
     async def start(self) -> AsyncWorker:
         self._loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()

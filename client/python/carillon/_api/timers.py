@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Literal
 from .. import models
 from .._call import Call
 from .._codec import Json, decode, enum_word
-from .._time import Instant, Span, in_zone, seconds
+from .._time import Instant, Span, in_zone, parse_instant, seconds
 from ..errors import InvalidArgumentError, NotFoundError, invalid
 from ..records import CancelOutcome, Delivery, Explanation, Scheduled, Timer, scheduled_of, timer_of
 from .base import BaseClient, Operation, Pages
@@ -196,7 +196,10 @@ def extend(client: BaseClient, delivery: Delivery, lease: Span | None = None) ->
         pass  # a spelling that only the server reads, or refuses
     request = {"items": [{"token": delivery.token, "lease": lease}]}
     answer = yield Call("deliveries/extendLease", request, {"items.lease": "lease"})
-    return "leaseEnd" in answer["results"][0]
+    end = answer["results"][0].get("leaseEnd")
+    if end:
+        delivery._lease.end = parse_instant(end)
+    return bool(end)
 
 
 def call(client: BaseClient, path: str, /, **request: object) -> Operation[Json]:

@@ -16,6 +16,7 @@ from typing import Optional
 
 from .._codec import Json
 from ..records import Delivery
+from .execution import Execution
 from .outcomes import nack_of, note_of
 
 Handler = Callable[[Delivery], object]
@@ -23,7 +24,7 @@ Handler = Callable[[Delivery], object]
 
 If the timer keeps its runs, a result that is a text or plain data becomes the run's note.
 """
-Report = Callable[[Delivery, Optional[Json], str], None]
+Report = Callable[[Execution, Optional[Json], str], None]
 """Takes the end of a handler: its nack if it has failed, and otherwise its note."""
 
 _GENERATOR = "a handler must not be a generator: its body would never run"
@@ -40,62 +41,60 @@ class Handlers:
         self._is_async = inspect.iscoroutinefunction(function)
         self._app_loop = app_loop
         self._report = report
-        self._inbox: queue.SimpleQueue[Delivery | None] = queue.SimpleQueue()
+        self._inbox: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
         self._threads = 0  # touched by the pump alone
-        self._tasks: set[asyncio.Task[None]] = set()  # changed on the application's loop alone
 
-    def start(self, deliveries: Sequence[Delivery], running: int) -> None:
-        """running counts these deliveries and all others whose handlers have not ended."""
+    def start(self, executions: Sequence[Execution], running: int) -> None:
+        """running counts these executions and all others whose handlers have not ended."""
         if self._is_async:
             # One call for all, since each wake-up is a system call. Each task gets a copy of the empty context.
-            self._app_loop().call_soon_threadsafe(self._start_tasks, deliveries, context=contextvars.Context())
+            self._app_loop().call_soon_threadsafe(self._start_tasks, executions, context=contextvars.Context())
             return
         while self._threads < running:
             self._threads += 1
             threading.Thread(target=self._serve, name=f"carillon-handler-{self._threads}", daemon=True).start()
-        for delivery in deliveries:
-            self._inbox.put(delivery)
-
-    def cancel(self) -> None:
-        """Cancels the async handlers. A thread cannot be interrupted."""
-        for task in self._tasks.copy():
-            if not task.get_loop().is_closed():
-                task.get_loop().call_soon_threadsafe(task.cancel)
+        for execution in executions:
+            self._inbox.put(execution)
 
     def close(self) -> None:
         for _ in range(self._threads):
             self._inbox.put(None)
 
     def _serve(self) -> None:
-        while (delivery := self._inbox.get()) is not None:
-            contextvars.Context().run(self._run_in_thread, delivery)
+        while (execution := self._inbox.get()) is not None:
+            contextvars.Context().run(self._run_in_thread, execution)
 
-    def _run_in_thread(self, delivery: Delivery) -> None:
+    def _run_in_thread(self, execution: Execution) -> None:
+        delivery = execution.delivery
+        execution.begin()
         try:
             result = self._handler(delivery)
             if _is_pending(result):
-                self._app_loop().call_soon_threadsafe(self._start_task, delivery, lambda: result)
+                self._app_loop().call_soon_threadsafe(self._start_task, execution, lambda: result)
                 return
         except BaseException as error:  # also SystemExit, which would end the thread without a word
-            self._report(delivery, nack_of(delivery, error), "")
+            self._report(execution, nack_of(delivery, error), "")
         else:
-            self._report(delivery, None, note_of(delivery, result))
+            self._report(execution, None, note_of(delivery, result))
 
-    def _start_tasks(self, deliveries: Sequence[Delivery]) -> None:
-        for delivery in deliveries:
-            self._start_task(delivery, functools.partial(self._handler, delivery))
+    def _start_tasks(self, executions: Sequence[Execution]) -> None:
+        for execution in executions:
+            self._start_task(execution, functools.partial(self._handler, execution.delivery))
 
-    def _start_task(self, delivery: Delivery, begin: Callable[[], object]) -> None:
-        task = asyncio.get_running_loop().create_task(self._run_on_loop(delivery, begin))
-        self._tasks.add(task)
-        task.add_done_callback(functools.partial(self._task_done, delivery))
+    def _start_task(self, execution: Execution, begin: Callable[[], object]) -> None:
+        execution.task = asyncio.get_running_loop().create_task(self._run_on_loop(execution, begin))
+        execution.task.add_done_callback(functools.partial(self._task_done, execution))
+        if execution.delivery._lease.cancelled:  # before there was a task to cancel
+            execution.task.cancel()
 
-    def _task_done(self, delivery: Delivery, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
+    def _task_done(self, execution: Execution, task: asyncio.Task[None]) -> None:
         if task.cancelled():  # perhaps before its first step, so this cannot be done inside the task
-            self._report(delivery, nack_of(delivery, asyncio.CancelledError("the handler was cancelled")), "")
+            error = asyncio.CancelledError("the handler was cancelled")
+            self._report(execution, None if execution.timed_out else nack_of(execution.delivery, error), "")
 
-    async def _run_on_loop(self, delivery: Delivery, begin: Callable[[], object]) -> None:
+    async def _run_on_loop(self, execution: Execution, begin: Callable[[], object]) -> None:
+        delivery = execution.delivery
+        execution.begin()
         try:
             result = begin()
             while _is_pending(result):
@@ -105,11 +104,11 @@ class Handlers:
         except (asyncio.CancelledError, GeneratorExit):
             raise
         except BaseException as error:
-            self._report(delivery, nack_of(delivery, error), "")
+            self._report(execution, nack_of(delivery, error), "")
             if isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
                 raise  # Ctrl-C is meant for the application
         else:
-            self._report(delivery, None, note_of(delivery, result))
+            self._report(execution, None, note_of(delivery, result))
 
 
 def _function_of(handler: object) -> object:

@@ -9,8 +9,11 @@ from collections import defaultdict
 from dataclasses import dataclass
 
 from .._call import ATTEMPT_TIMEOUT, log
+from .._codec import Json
+from .._time import parse_instant
 from ..errors import CarillonError
 from ..records import Delivery
+from .execution import Execution
 from .session import Session
 
 _LONGEST_LEASE = 24 * 3600.0
@@ -18,14 +21,25 @@ _LONGEST_LEASE = 24 * 3600.0
 
 @dataclass
 class _Held:
-    delivery: Delivery
+    """All times are by time.monotonic."""
+
+    execution: Execution
     shard: int
     length: float
     """The timer's lease, in seconds."""
-    bound: float
-    """No extension is asked for after this. As all times here, it is by time.monotonic."""
+    clock_offset: float
+    """Added to a Unix time of the leader, it gives our time for it, or a slightly later one."""
     next_extension: float
     handled: bool = False
+    running_out: bool = False
+
+    @property
+    def delivery(self) -> Delivery:
+        return self.execution.delivery
+
+    def end(self) -> float:
+        lease = self.delivery._lease
+        return max(lease.end.timestamp() + self.clock_offset if lease.end else 0, lease.wanted_until)
 
 
 class Leases:
@@ -38,11 +52,19 @@ class Leases:
         self._alarm: asyncio.TimerHandle | None = None
         self._alarm_at = math.inf
 
-    def hold(self, delivery: Delivery, shard: int, length: float) -> None:
-        if self._extend_for > 0:
-            now = time.monotonic()
-            self._held[delivery.token] = _Held(delivery, shard, length, now + self._extend_for, now + length / 3)
-            self._wake_at(now + length / 3)
+    def hold(self, execution: Execution, raw: Json) -> None:
+        # Both are by the leader's clock, so the difference is right whatever our own clock says.
+        start, end = parse_instant(raw["handedOut"]), parse_instant(raw["leaseEnd"])
+        length, now = (end - start).total_seconds(), time.monotonic()
+        execution.delivery._lease.end = end
+        self._held[execution.delivery.token] = _Held(
+            execution=execution,
+            shard=raw.get("shard", 0),
+            length=length,
+            clock_offset=now - start.timestamp(),
+            next_extension=now + length / 3,
+        )
+        self._wake_at(now + length / 3)
 
     def handled(self, delivery: Delivery) -> None:
         """The handler has ended. The lease is still needed until the answer is committed."""
@@ -69,8 +91,8 @@ class Leases:
         for held in [*self._held.values()]:
             if held.next_extension - held.length / 12 > now:  # those that are nearly due come along
                 continue
-            if now >= held.bound:
-                self._reach_bound(held)
+            if now - held.execution.since >= self._extend_for:
+                self._let_run_out(held, now)
             else:
                 held.next_extension = math.inf
                 by_shard[held.shard].append(held)
@@ -79,13 +101,18 @@ class Leases:
                 self._session.spawn(self._extend(batch[start:start + 1000]))
         self._wake_at(min((held.next_extension for held in self._held.values()), default=math.inf))
 
-    def _reach_bound(self, held: _Held) -> None:
-        self.release(held.delivery)
-        if not held.handled:
+    def _let_run_out(self, held: _Held, now: float) -> None:
+        """After extend_for the lease is only watched, so that the handler learns of its end."""
+        if not held.running_out and not held.handled and self._extend_for > 0:
             log.warning(
                 "carillon: the handler of %r has run for longer than extend_for (%g s); its lease is no longer extended",
                 held.delivery.id, self._extend_for,
             )
+        held.running_out = True
+        if now >= held.end():
+            self._lose(held)
+        else:
+            held.next_extension = min(held.end(), now + held.length / 3)
 
     async def _extend(self, batch: list[_Held]) -> None:
         asked, shortest = time.monotonic(), min(held.length for held in batch)
@@ -101,6 +128,7 @@ class Leases:
             results = ()
         for held, result in zip(batch, results):
             if "leaseEnd" in result:
+                held.delivery._lease.end = parse_instant(result["leaseEnd"])
                 held.next_extension = asked + held.length / 3
             else:
                 self._lose(held)

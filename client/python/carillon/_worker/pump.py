@@ -6,21 +6,21 @@ import asyncio
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable
 
 from .._call import ATTEMPT_TIMEOUT, jitter, log, retry_after
 from .._codec import Json
-from .._connection import Node, TokenSource
-from .._time import parse_instant
 from ..errors import (
     CarillonError, GatewayError, InvalidArgumentError, NotSupportedError, PermissionDeniedError, UnauthenticatedError,
 )
 from ..records import Delivery, delivery_of
 from .answers import Answers
+from .execution import Execution
 from .handlers import Handler, Handlers
 from .leases import Leases
 from .session import Session
+from .settings import Settings
+from .supervisor import GRACE, Supervisor
 
 _POLL = 1.0
 """Seconds that one receive waits. A stop lets it end, because an aborted answer would lose the deliveries in it."""
@@ -30,19 +30,6 @@ _MAX_UNSETTLED = 2000
 _GATHER = 0.002
 """Under a backlog the worker waits these seconds for more free slots: a full receive costs little more than a small one."""
 _LOOK_AGAIN = 0.1
-_AFTER_CANCEL = 1.0
-
-
-@dataclass(frozen=True)
-class Settings:
-    nodes: Sequence[Node]
-    token: TokenSource
-    namespace: str
-    timeout: float
-    queues: Sequence[str]
-    concurrency: int
-    extend_for: float
-    drain_timeout: float
 
 
 class Pump:
@@ -58,10 +45,10 @@ class Pump:
         self._handlers = Handlers(handler, app_loop, self.finished)
         self._session = Session(settings.nodes, settings.token, app_loop)
         self._leases = Leases(self._session, settings.extend_for)
-        self._finished: deque[tuple[Delivery, Json | None, str]] = deque()
+        self.supervisor = Supervisor(settings, self._handlers.start, self._answer)
+        self._finished: deque[tuple[Execution, Json | None, str]] = deque()
         self._collect_scheduled = False
         self._changed: asyncio.Future[None] | None = None
-        self._running = 0
         self._connected_at: float | None = None
         self._drain_end: float | None = None
 
@@ -70,18 +57,19 @@ class Pump:
         end = time.monotonic() + min(drain_timeout, self._settings.drain_timeout)
         self._drain_end = end if self._drain_end is None else min(end, self._drain_end)
 
-    def finished(self, delivery: Delivery, nack: Json | None, note: str) -> None:
-        self._finished.append((delivery, nack, note))
+    def finished(self, execution: Execution, nack: Json | None, note: str) -> None:
+        self._finished.append((execution, nack, note))
         if not self._collect_scheduled:
             self._collect_scheduled = True
             try:
                 self._loop.call_soon_threadsafe(self._collect)
             except RuntimeError:
-                log.warning("carillon: failed to ack or nack %r: its handler ended after the worker", delivery.id)
+                log.warning("carillon: the handler of %r ended after the worker; its outcome is lost", execution.delivery.id)
 
     async def run(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._answers = Answers(self._session, self._settings.timeout, self._settled)
+        self._session.spawn(self._supervise())
         try:
             await self._take_until_stopped()
         finally:
@@ -89,6 +77,12 @@ class Pump:
             await self._drain()
             self._handlers.close()
             await self._session.close()
+
+    async def _supervise(self) -> None:
+        while True:
+            await asyncio.sleep(_LOOK_AGAIN)
+            self._collect()  # a handler that has ended must not time out
+            self.supervisor.check()
 
     def _stopping(self) -> bool:
         if self._drain_end is None and self._stop_wanted():
@@ -102,22 +96,20 @@ class Pump:
         while True:
             await self._until(lambda: self._stopping() or self._has_capacity())
             if backlog:
-                await self._until(lambda: self._running == 0, _GATHER)
+                await self._until(lambda: self.supervisor.running == 0, _GATHER)
             if self._stopping():
                 return
-            deliveries, backlog = await self._receive(), False
-            if deliveries:
-                self._running += len(deliveries)
-                backlog = len(deliveries) > 1 and 2 * self._running > concurrency
-                self._handlers.start(deliveries, self._running)
+            executions = await self._receive()
+            self.supervisor.admit(executions)
+            backlog = len(executions) > 1 and 2 * self.supervisor.running > concurrency
 
     def _has_capacity(self) -> bool:
-        return self._running < self._settings.concurrency and self._answers.unsettled < _MAX_UNSETTLED
+        return self.supervisor.running < self._settings.concurrency and self._answers.unsettled < _MAX_UNSETTLED
 
-    async def _receive(self) -> list[Delivery]:
+    async def _receive(self) -> list[Execution]:
         settings, failures = self._settings, 0
         while not self._stopping():
-            free = min(settings.concurrency - self._running, _MAX_RECEIVE)
+            free = min(settings.concurrency - self.supervisor.running, _MAX_RECEIVE)
             request = {"namespace": settings.namespace, "queues": settings.queues, "max": free, "wait": f"{_POLL}s"}
             try:
                 return self._accept(await self._session.post("deliveries/receive", request, _POLL + ATTEMPT_TIMEOUT))
@@ -131,19 +123,17 @@ class Pump:
                 await self._until(self._stopping, pause)
         return []
 
-    def _accept(self, answer: Json) -> list[Delivery]:
+    def _accept(self, answer: Json) -> list[Execution]:
         if not isinstance(answer.get("deliveries"), list):
             raise GatewayError(f"the response is not Carillon's: {str(answer)[:200]}", "GATEWAY", 200)
         self._connected_at = time.monotonic()
-        deliveries = []
+        executions = []
         for raw in answer["deliveries"]:
-            delivery = delivery_of(raw)
-            deliveries.append(delivery)
-            if not delivery.at_most_once:
-                # Both are by the leader's clock, so the difference is right whatever our own clock says.
-                length = parse_instant(raw["leaseEnd"]) - parse_instant(raw["handedOut"])
-                self._leases.hold(delivery, raw.get("shard", 0), length.total_seconds())
-        return deliveries
+            execution = Execution(delivery_of(raw))
+            executions.append(execution)
+            if not execution.delivery.at_most_once:
+                self._leases.hold(execution, raw)
+        return executions
 
     def _is_final(self, error: CarillonError, failures: int) -> bool:
         """A worker that is set up wrongly fails at its start. One that has worked ends only for what cannot heal."""
@@ -163,24 +153,29 @@ class Pump:
     def _collect(self) -> None:
         self._collect_scheduled = False
         while self._finished:
-            delivery, nack, note = self._finished.popleft()
-            self._running -= 1
-            self._leases.handled(delivery)
-            self._answers.add(delivery, nack, note)
+            self.supervisor.ended(*self._finished.popleft())
         self._notify()
+
+    def _answer(self, delivery: Delivery, nack: Json | None, note: str) -> None:
+        self._leases.handled(delivery)
+        self._answers.add(delivery, nack, note)
 
     def _settled(self, delivery: Delivery) -> None:
         self._leases.release(delivery)
         self._notify()
 
     async def _drain(self) -> None:
-        await self._until(lambda: self._running == 0 or self._stopping() and time.monotonic() >= (self._drain_end or 0))
-        if self._running:
-            log.warning("carillon: %d handlers did not end in time; their timers are delivered again", self._running)
-            self._handlers.cancel()
-            await self._until(lambda: self._running == 0, _AFTER_CANCEL)
+        supervisor = self.supervisor
+        await self._until(lambda: not supervisor.unanswered() or self._drain_is_over())
+        if late := supervisor.unanswered():
+            log.warning("carillon: %d handlers did not end in time; their timers are delivered again", len(late))
+            supervisor.cancel_all()
+        await self._until(lambda: supervisor.running == 0, GRACE)
         await self._until(lambda: self._answers.unsettled == 0)
         self._leases.release_all()
+
+    def _drain_is_over(self) -> bool:
+        return self._stopping() and time.monotonic() >= (self._drain_end or 0)
 
     async def _until(self, condition: Callable[[], bool], timeout: float = math.inf) -> None:
         """Waits for a condition. Nobody announces a stop, so it also looks ten times a second."""
