@@ -184,7 +184,7 @@ export interface Delivery extends Content {
   atMostOnce: boolean;
   /** True if the timer keeps its runs. What the handler returns then becomes the run's note. */
   wantsNote?: boolean;
-  /** Aborts when the worker learns that the lease is lost, and when drainTimeout is over. */
+  /** Aborts when timeLimit or drainTimeout is over, and when the worker learns that the lease is lost. */
   readonly signal: AbortSignal;
 }
 
@@ -262,15 +262,21 @@ export type Handler = (delivery: Delivery) => unknown;
 export interface WorkerOptions {
   /** How many handlers run at once: 16. The worker takes no more deliveries than it can start. */
   concurrency?: number | undefined;
-  /** For how long a lease is extended while its handler runs: "1h". 0 turns that off; Infinity has no bound. */
+  /** A handler that runs for longer has failed, and its signal is aborted. Without it there is no limit. */
+  timeLimit?: Span | undefined;
+  /** For how long a running handler's lease is extended: an hour more than timeLimit. 0 is never, and Infinity always. */
   extendFor?: Span | undefined;
   /** How long handlers may go on after a stop. Without it they may take as long as they need. */
   drainTimeout?: Span | undefined;
 }
 
 export interface Worker {
-  /** False after an error that cannot heal, too: a health check can use it. */
+  /** False after a stop, and after an error that cannot heal. */
   readonly running: boolean;
+  /** The IDs of the timers whose handlers go on after their time limit, or after extendFor and their lease. */
+  readonly stuck: readonly string[];
+  /** For a liveness probe: the worker is running, and no handler is stuck. */
+  readonly healthy: boolean;
   /** Settles at the worker's end, with the error that ended it. */
   readonly done: Promise<void>;
   /** Takes no more deliveries, and resolves when the handlers have ended and their acks are sent. */

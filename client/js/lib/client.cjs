@@ -13,8 +13,9 @@ const { RequestBuilder, daysOf } = require("./newtimer.cjs");
 const { checkOptions } = require("./options.cjs");
 const { deadLetterOf, scheduledOf, timerOf } = require("./records.cjs");
 const { inZone, milliseconds, tryMilliseconds } = require("./time.cjs");
+const { WORKER_OPTIONS } = require("./worker/settings.cjs");
 const { untilSignalled } = require("./worker/signals.cjs");
-const { WORKER_OPTIONS, Worker, noteExtension } = require("./worker/worker.cjs");
+const { Worker, noteExtension } = require("./worker/worker.cjs");
 
 /** @typedef {import("./api.js").Client} Api */
 /** @typedef {import("./api.js").Json} Json */
@@ -223,9 +224,10 @@ class Client {
 
   /** @type {Api["extend"]} */
   async extend(delivery, lease) {
-    noteExtension(delivery, tryMilliseconds(lease) ?? 0);
+    noteExtension(delivery, { lease: tryMilliseconds(lease) ?? 0 });
     const items = [{ token: delivery.token, lease }];
     const { results } = await this.#caller.call("deliveries/extendLease", { items }, { "items.lease": "lease" });
+    noteExtension(delivery, { leaseEnd: results[0].leaseEnd });
     return "leaseEnd" in results[0];
   }
 

@@ -59,20 +59,24 @@ function deadLetterOf(raw) {
  */
 function deliveryOf(raw, signal) {
   const { namespace = "default", attempt, last = false, token } = raw;
-  const due = new Date(raw.due);
   const delivery = Object.assign(contentOf(raw), {
     namespace,
-    due,
+    due: new Date(raw.due),
     epoch: Number(raw.epoch),
     revision: Number(raw.revision),
     attempt,
     last,
     token,
-    dedupKey: `${namespace}/${raw.id}#${raw.runId ?? due.getTime()}`, // a node of an older version sends no run ID
+    dedupKey: dedupKeyOf(raw),
     atMostOnce: raw.leaseEnd === undefined,
     wantsNote: raw.wantsNote ?? false,
   });
   return /** @type {import("./api.js").Delivery} */ (Object.defineProperty(delivery, "signal", { get: signal }));
 }
 
-module.exports = { scheduledOf, timerOf, deadLetterOf, deliveryOf };
+/** @param {Json} delivery As the server has sent it. */
+function dedupKeyOf({ namespace = "default", id, runId, due }) {
+  return `${namespace}/${id}#${runId ?? Date.parse(due)}`; // a node of an older version sends no run ID
+}
+
+module.exports = { scheduledOf, timerOf, deadLetterOf, deliveryOf, dedupKeyOf };

@@ -12,6 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as carillon from "../carillon.mjs";
 import { SECRET, all, folder, scripted, server } from "./support.mjs";
 import "./handlers.mjs";
+import "./supervision.mjs";
 import "./transport.mjs";
 
 const { Client, Refuse, RetryAfter } = carillon;

@@ -7,12 +7,15 @@ const { ATTEMPT_MS } = require("../transport.cjs");
 
 /**
  * @typedef {object} Held All times are by performance.now.
+ * @property {import("./supervisor.cjs").Execution} execution
  * @property {Json} delivery
  * @property {number} length The timer's lease.
- * @property {number} bound No extension is asked for after this.
+ * @property {number} clockOffset Added to a Unix time of the leader, it gives our time for it, or a slightly later one.
+ * @property {number} end The lease's end, as of the last extension.
  * @property {number} nextExtension
  * @property {number} wantedUntil The end that Client.extend has asked for.
  * @property {boolean} handled
+ * @property {boolean} runningOut
  */
 
 const LONGEST_LEASE_MS = 24 * 3600 * 1000;
@@ -34,22 +37,33 @@ class Leases {
     this.#extendFor = extendFor;
   }
 
-  /** @param {Json} delivery */
-  hold(delivery) {
-    if (this.#extendFor === 0) return;
+  /** @param {import("./supervisor.cjs").Execution} execution */
+  hold(execution) {
+    const { delivery } = execution;
     const now = performance.now();
     // Both are by the leader's clock, so the difference is right whatever our own clock says.
-    const length = Date.parse(delivery.leaseEnd) - Date.parse(delivery.handedOut);
-    const nextExtension = now + length / 3;
-    const bound = now + this.#extendFor;
-    this.#held.set(delivery.token, { delivery, length, bound, nextExtension, wantedUntil: 0, handled: false });
-    this.#wakeAt(nextExtension);
+    const start = Date.parse(delivery.handedOut);
+    const length = Date.parse(delivery.leaseEnd) - start;
+    this.#held.set(delivery.token, {
+      execution,
+      delivery,
+      length,
+      clockOffset: now - start,
+      end: now + length,
+      nextExtension: now + length / 3,
+      wantedUntil: 0,
+      handled: false,
+      runningOut: false,
+    });
+    this.#wakeAt(now + length / 3);
   }
 
-  /** @param {string} token @param {number} lease */
-  extendedByHand(token, lease) {
+  /** @param {string} token @param {import("./messages.js").Extension} extension */
+  extendedByHand(token, { lease, leaseEnd }) {
     const held = this.#held.get(token);
-    if (held) held.wantedUntil = performance.now() + lease;
+    if (!held) return;
+    if (lease !== undefined) held.wantedUntil = performance.now() + lease;
+    if (leaseEnd !== undefined) held.end = Date.parse(leaseEnd) + held.clockOffset;
   }
 
   /**
@@ -88,8 +102,9 @@ class Leases {
     for (const held of this.#held.values()) {
       if (held.nextExtension - held.length / 12 > now) { // those that are nearly due come along
         next = Math.min(next, held.nextExtension);
-      } else if (now >= held.bound) {
-        this.#reachBound(held);
+      } else if (now - held.execution.since >= this.#extendFor) {
+        this.#letRunOut(held, now);
+        next = Math.min(next, held.nextExtension);
       } else {
         held.nextExtension = Infinity;
         const batch = byShard.get(held.delivery.shard) ?? [];
@@ -104,12 +119,20 @@ class Leases {
     this.#wakeAt(next);
   }
 
-  /** @param {Held} held */
-  #reachBound({ delivery, handled }) {
-    this.release(delivery.token);
-    if (handled) return;
-    const what = `the handler of ${JSON.stringify(delivery.id)} has run for longer than extendFor (${this.#extendFor} ms)`;
-    this.#session.warn(what, "its lease is no longer extended");
+  /**
+   * After extendFor the lease is only watched, so that the handler learns of its end.
+   * @param {Held} held @param {number} now
+   */
+  #letRunOut(held, now) {
+    if (!held.runningOut && !held.handled && this.#extendFor > 0) {
+      const id = JSON.stringify(held.delivery.id);
+      const what = `the handler of ${id} has run for longer than extendFor (${this.#extendFor} ms)`;
+      this.#session.warn(what, "its lease is no longer extended");
+    }
+    held.runningOut = true;
+    const end = Math.max(held.end, held.wantedUntil);
+    held.nextExtension = now >= end ? Infinity : Math.min(end, now + held.length / 3);
+    if (now >= end) this.#lose(held);
   }
 
   /** @param {Held[]} batch */
@@ -127,16 +150,22 @@ class Leases {
       this.#session.logRetry("extending leases", error);
     }
     for (const [i, held] of batch.entries()) {
-      if (!results[i]) held.nextExtension = performance.now() + Math.min(held.length / 20, 500);
-      else if (results[i].leaseEnd) held.nextExtension = asked + held.length / 3;
-      else this.#lose(held);
+      if (!results[i]) {
+        held.nextExtension = performance.now() + Math.min(held.length / 20, 500);
+      } else if (results[i].leaseEnd) {
+        held.end = Date.parse(results[i].leaseEnd) + held.clockOffset;
+        held.nextExtension = asked + held.length / 3;
+      } else {
+        this.#lose(held);
+      }
       this.#wakeAt(held.nextExtension);
     }
   }
 
   /** @param {Held} held */
-  #lose({ delivery: { id, attempt, token }, handled }) {
+  #lose({ execution, delivery: { id, attempt, token }, handled }) {
     if (!this.#held.delete(token) || handled) return;
+    execution.leaseLost = true;
     const what = `the lease of ${JSON.stringify(id)} (attempt ${attempt}) is lost while its handler runs`;
     this.#session.warn(what, "it has ended, the timer has changed, or the leader has died");
     this.#session.send({ kind: "abort", token, why: what });

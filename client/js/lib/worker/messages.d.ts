@@ -10,6 +10,7 @@ export interface PumpSettings {
   timeout: number;
   queues: string[];
   concurrency: number;
+  timeLimit: number;
   extendFor: number;
   drainTimeout: number;
 }
@@ -21,15 +22,23 @@ export interface Finished {
   note?: string;
 }
 
+/** Of Client.extend: before its call the lease that it asks for, and after the call the end that it has got. */
+export interface Extension {
+  lease?: number;
+  leaseEnd?: string;
+}
+
 export type ToPump =
   | { kind: "finished"; handlers: Finished[] }
-  | { kind: "extended"; token: string; lease: number }
+  | { kind: "started"; token: string }
+  | ({ kind: "extended"; token: string } & Extension)
   | { kind: "token"; token?: string; error?: string }
   | { kind: "stop" };
 
 export type FromPump =
   | { kind: "deliveries"; deliveries: Json[] }
   | { kind: "abort"; token: string; why: string }
+  | { kind: "stuck"; ids: string[] }
   | { kind: "needToken" }
   | { kind: "warn"; message: string; detail: string }
   | { kind: "ended"; error?: ErrorDetails & { message: string } };

@@ -7,6 +7,7 @@ const { ATTEMPT_MS } = require("../transport.cjs");
 const { Answers } = require("./answers.cjs");
 const { Leases } = require("./leases.cjs");
 const { Session } = require("./session.cjs");
+const { GRACE_MS, Supervisor } = require("./supervisor.cjs");
 
 /** @typedef {import("../api.js").Json} Json */
 /** @typedef {import("./messages.js").PumpSettings} PumpSettings */
@@ -18,7 +19,7 @@ const MAX_RECEIVE = 1000;
 const MAX_UNSETTLED = 2000;
 /** Under a backlog the worker waits so long for more free slots: a full receive costs little more than a small one. */
 const GATHER_MS = 2;
-const AFTER_ABORT_MS = 1000;
+const CHECK_INTERVAL_MS = 100;
 const LONGEST_SLEEP_MS = 3_600_000;
 
 /**
@@ -44,8 +45,7 @@ class Pump {
   #session;
   #leases;
   #answers;
-  /** @type {Map<string, Json>} The deliveries whose handlers have not ended, by token. */
-  #running = new Map();
+  #supervisor;
   /** @type {number | undefined} */
   #connectedAt;
   /** @type {number | undefined} */
@@ -61,16 +61,23 @@ class Pump {
       this.#leases.release(token);
       this.#notify();
     });
+    this.#supervisor = new Supervisor(settings, session, (delivery, nack, note) => {
+      this.#leases.handled(delivery.token);
+      this.#answers.add(delivery, nack, note);
+    });
   }
 
   /** @param {import("./messages.js").ToPump} message */
   receiveMessage(message) {
     switch (message.kind) {
       case "finished":
-        for (const finished of message.handlers) this.#finished(finished);
+        for (const finished of message.handlers) this.#supervisor.ended(finished);
+        break;
+      case "started":
+        this.#supervisor.started(message.token);
         break;
       case "extended":
-        this.#leases.extendedByHand(message.token, message.lease);
+        this.#leases.extendedByHand(message.token, message);
         break;
       case "token":
         this.#session.tokenArrived(message);
@@ -83,13 +90,20 @@ class Pump {
   }
 
   async run() {
+    const checking = setInterval(() => this.#check(), CHECK_INTERVAL_MS);
     try {
       await this.#takeUntilStopped();
     } finally {
       await this.#drain();
+      clearInterval(checking);
       this.#leases.close();
       this.#session.close();
     }
+  }
+
+  #check() {
+    this.#supervisor.check();
+    this.#notify();
   }
 
   #stopping() {
@@ -98,18 +112,17 @@ class Pump {
 
   async #takeUntilStopped() {
     const { concurrency } = this.#settings;
-    const hasCapacity = () => this.#running.size < concurrency && this.#answers.unsettled < MAX_UNSETTLED;
+    const hasCapacity = () => this.#supervisor.running < concurrency && this.#answers.unsettled < MAX_UNSETTLED;
     let backlog = false;
     while (!this.#stopping()) {
       await this.#until(() => this.#stopping() || hasCapacity());
-      if (backlog) await this.#until(() => this.#running.size === 0, GATHER_MS);
-      const deliveries = await this.#receive();
-      for (const delivery of deliveries) {
-        this.#running.set(delivery.token, delivery);
-        if (delivery.leaseEnd) this.#leases.hold(delivery);
+      if (backlog) await this.#until(() => this.#supervisor.running === 0, GATHER_MS);
+      const executions = (await this.#receive()).map((delivery) => ({ delivery, since: performance.now() }));
+      for (const execution of executions) {
+        if (execution.delivery.leaseEnd) this.#leases.hold(execution);
       }
-      backlog = deliveries.length > 1 && 2 * this.#running.size > concurrency;
-      if (deliveries.length > 0) this.#session.send({ kind: "deliveries", deliveries });
+      this.#supervisor.admit(executions);
+      backlog = executions.length > 1 && 2 * this.#supervisor.running > concurrency;
     }
   }
 
@@ -117,7 +130,7 @@ class Pump {
   async #receive() {
     const { namespace, queues, concurrency, cluster } = this.#settings;
     for (let failures = 0; !this.#stopping(); failures++) {
-      const max = Math.min(concurrency - this.#running.size, MAX_RECEIVE);
+      const max = Math.min(concurrency - this.#supervisor.running, MAX_RECEIVE);
       const request = { namespace, queues, max, wait: `${POLL_MS}ms` };
       try {
         const answer = await this.#session.post("deliveries/receive", request, POLL_MS + ATTEMPT_MS);
@@ -156,24 +169,17 @@ class Pump {
     return reason !== "TOKEN_INVALID" || performance.now() - this.#connectedAt > this.#settings.timeout;
   }
 
-  /** @param {import("./messages.js").Finished} finished */
-  #finished({ token, nack, note }) {
-    const delivery = this.#running.get(token);
-    this.#running.delete(token);
-    if (!delivery) return;
-    this.#leases.handled(token);
-    this.#answers.add(delivery, nack, note);
-  }
-
   async #drain() {
-    const idle = () => this.#running.size === 0;
+    const supervisor = this.#supervisor;
     const now = performance.now();
-    await this.#until(idle, (this.#stoppedAt ?? now) + this.#settings.drainTimeout - now);
-    if (!idle()) {
-      this.#session.warn(`${this.#running.size} handlers did not end in time`, "their timers are delivered again");
-      for (const token of this.#running.keys()) this.#session.send({ kind: "abort", token, why: "the worker stops" });
-      await this.#until(idle, AFTER_ABORT_MS);
+    const timeLeft = (this.#stoppedAt ?? now) + this.#settings.drainTimeout - now;
+    await this.#until(() => supervisor.unanswered().length === 0, timeLeft);
+    const late = supervisor.unanswered();
+    if (late.length > 0) {
+      this.#session.warn(`${late.length} handlers did not end in time`, "their timers are delivered again");
+      supervisor.abortAll();
     }
+    await this.#until(() => supervisor.running === 0, GRACE_MS);
     await this.#until(() => this.#answers.unsettled === 0);
   }
 

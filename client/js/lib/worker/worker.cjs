@@ -2,10 +2,11 @@
 //
 // A handler may block the event loop for longer than a lease. So the network side has a thread of its own (thread.cjs):
 //
-//   pump.cjs      takes as many deliveries as there are free slots
-//   leases.cjs    extends their leases until they are settled
-//   answers.cjs   sends acks and nacks, in batches
-//   session.cjs   makes the calls of these three
+//   pump.cjs        takes as many deliveries as there are free slots
+//   supervisor.cjs  gives them their slots, applies the time limit, and finds stuck handlers
+//   leases.cjs      extends their leases until they are settled
+//   answers.cjs     sends acks and nacks, in batches
+//   session.cjs     makes the calls of the others
 //
 // The two sides share nothing but the messages of messages.d.ts.
 "use strict";
@@ -16,36 +17,39 @@ const { join } = require("node:path");
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inspect, types } = require("node:util");
 const threads = require("node:worker_threads");
-const { errorOf, invalid } = require("../errors.cjs");
+const { errorOf } = require("../errors.cjs");
 const { deliveryOf } = require("../records.cjs");
-const { milliseconds } = require("../time.cjs");
 const { describe, nackOf, noteOf } = require("./outcomes.cjs");
 const { servePump } = require("./pump.cjs");
+const { settingsOf } = require("./settings.cjs");
 
 /** @typedef {import("../api.js").Json} Json */
 /** @typedef {import("../api.js").Delivery} Delivery */
 /** @typedef {import("./messages.js").FromPump} FromPump */
+/** @typedef {import("./messages.js").Extension} Extension */
 
-const WORKER_OPTIONS = ["concurrency", "extendFor", "drainTimeout"];
 const GENERATOR = "a handler must not be a generator: its body would never run";
 /** When handlers have taken so long to start, the event loop gets a turn before the next one. */
 const TURN_MS = 2;
 
-/** @type {WeakMap<Delivery, (lease: number) => void>} */
+/** @type {WeakMap<Delivery, (extension: Extension) => void>} */
 const extensionListeners = new WeakMap();
 
 /**
- * Tells the worker of a delivery about Client.extend, so that its own extensions do not shorten the lease.
- * @param {Delivery} delivery @param {number} lease
+ * Tells the worker of a delivery about Client.extend, so that it neither shortens the lease nor takes it for lost.
+ * @param {Delivery} delivery @param {Extension} extension
  */
-function noteExtension(delivery, lease) {
-  extensionListeners.get(delivery)?.(lease);
+function noteExtension(delivery, extension) {
+  extensionListeners.get(delivery)?.(extension);
 }
 
 class Worker {
   running = true;
+  /** @type {string[]} */
+  stuck = [];
   #client;
   #handler;
+  #hasTimeLimit;
   #port;
   /** @type {Map<string, () => AbortController>} Of the deliveries whose handlers have not ended, by token. */
   #controllers = new Map();
@@ -59,9 +63,11 @@ class Worker {
   constructor(client, queues, handler, options) {
     if (typeof handler !== "function") throw new TypeError(`invalid handler ${inspect(handler)}: expected a function`);
     if (types.isGeneratorFunction(handler)) throw new TypeError(`invalid handler ${inspect(handler)}: ${GENERATOR}`);
+    const settings = settingsOf(client, queues, options);
     this.#client = client;
     this.#handler = handler;
-    this.#port = startPump(settingsOf(client, queues, options), client.warn);
+    this.#hasTimeLimit = settings.timeLimit < Infinity;
+    this.#port = startPump(settings, client.warn);
     /** @type {Promise<void>} */
     this.done = new Promise((resolve, reject) => {
       this.#port.on("error", reject);
@@ -73,7 +79,12 @@ class Worker {
       });
     }).finally(() => {
       this.running = false;
+      this.stuck = [];
     });
+  }
+
+  get healthy() {
+    return this.running && this.stuck.length === 0;
   }
 
   stop() {
@@ -98,6 +109,9 @@ class Worker {
         break;
       case "abort":
         this.#controllers.get(message.token)?.().abort(new Error(message.why));
+        break;
+      case "stuck":
+        this.stuck = message.ids;
         break;
       case "needToken":
         this.#sendToken();
@@ -124,7 +138,9 @@ class Worker {
     const deliveries = batch.map((raw) => this.#track(raw));
     let turnAt = performance.now() + TURN_MS;
     for (const delivery of deliveries) {
-      if (performance.now() >= turnAt) { // a handler has blocked: its answer leaves before the next one does the same
+      // The end of one handler is reported before the next can block: always if its time limit is running, and otherwise
+      // if a handler has just blocked.
+      if (this.#hasTimeLimit || performance.now() >= turnAt) {
         await nextTurn();
         turnAt = performance.now() + TURN_MS;
       }
@@ -140,7 +156,7 @@ class Worker {
     const controllerOf = () => (controller ??= new AbortController());
     const delivery = deliveryOf(raw, () => controllerOf().signal);
     this.#controllers.set(raw.token, controllerOf);
-    extensionListeners.set(delivery, (lease) => this.#send({ kind: "extended", token: raw.token, lease }));
+    extensionListeners.set(delivery, (extension) => this.#send({ kind: "extended", token: raw.token, ...extension }));
     return delivery;
   }
 
@@ -150,6 +166,7 @@ class Worker {
     const started = performance.now();
     let nack;
     let note;
+    if (this.#hasTimeLimit) this.#send({ kind: "started", token });
     try {
       const result = await this.#handler.call(undefined, delivery);
       if (types.isGeneratorObject(result)) throw new TypeError(GENERATOR);
@@ -171,30 +188,6 @@ class Worker {
 }
 
 /**
- * @param {import("../caller.cjs").Settings} client @param {string | string[]} queues
- * @param {import("../api.js").WorkerOptions} options @returns {import("./messages.js").PumpSettings}
- */
-function settingsOf(client, queues, { concurrency = 16, extendFor = "1h", drainTimeout = Infinity }) {
-  if (!Number.isInteger(concurrency) || concurrency < 1) {
-    throw new RangeError(`invalid concurrency ${concurrency}: expected a whole number of 1 or more`);
-  }
-  const names = [queues].flat();
-  if (names.length === 0 || names.some((name) => typeof name !== "string")) {
-    throw invalid("queues", queues, "expected the name of a queue, or an array of names");
-  }
-  return {
-    cluster: client.cluster,
-    token: typeof client.token === "function" ? undefined : client.token,
-    namespace: client.namespace(),
-    timeout: client.timeout,
-    queues: names,
-    concurrency,
-    extendFor: milliseconds("extendFor", extendFor),
-    drainTimeout: milliseconds("drainTimeout", drainTimeout),
-  };
-}
-
-/**
  * Starts the pump in a thread. In a bundle the thread's file is missing; then the pump shares the program's thread.
  * @param {import("./messages.js").PumpSettings} settings @param {(message: string, error: unknown) => void} warn
  * @returns {import("node:events") & {postMessage(message: unknown): void}}
@@ -212,4 +205,4 @@ function startPump(settings, warn) {
   }
 }
 
-module.exports = { Worker, WORKER_OPTIONS, noteExtension };
+module.exports = { Worker, noteExtension };
