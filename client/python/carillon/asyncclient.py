@@ -47,7 +47,7 @@ class AsyncClient(Methods):
     async def work(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
-        stop: asyncio.Event | None = None,
+        health_file: Path = "", stop: asyncio.Event | None = None,
     ) -> None:
         """As Client.work, but async handlers run on this loop, and signals are left to the application.
 
@@ -55,7 +55,7 @@ class AsyncClient(Methods):
         """
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout,
+            drain_timeout=drain_timeout, health_file=health_file,
         )
         async with AsyncWorker(settings, handler, lambda: stop is not None and stop.is_set()) as worker:
             await worker.wait()
@@ -63,11 +63,12 @@ class AsyncClient(Methods):
     def worker(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
+        health_file: Path = "",
     ) -> AsyncWorker:
         """As work, but in the background: use it in an async with statement, or await start and stop."""
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout,
+            drain_timeout=drain_timeout, health_file=health_file,
         )
         return AsyncWorker(settings, handler)
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -160,3 +162,17 @@ def test_a_handler_may_overlap_with_the_timer_that_replaces_its_own(carillon_cli
 def test_a_wrong_time_limit_is_refused(limit: Any) -> None:
     with pytest.raises(InvalidArgumentError, match=f"^invalid time_limit {limit!r}: expected a duration"):
         Client().worker("q", print, time_limit=limit)
+
+
+def test_the_health_file_ages_while_a_handler_is_stuck(carillon_client: Client, hanging: Hanging, tmp_path: Path) -> None:
+    c, file = carillon_client, tmp_path / "healthy"
+    with pytest.raises(InvalidArgumentError, match="^invalid health_file .* expected the path of a file"):
+        c.worker("q", print, health_file=tmp_path / "missing/healthy")
+    c.schedule("hang", after=0, queue="q", max_attempts=1)
+    with c.worker("q", hanging, time_limit="1ms", health_file=file) as worker:
+        until(lambda: worker.stuck)
+        os.utime(file, (0, 0))
+        time.sleep(1.2)
+        assert file.stat().st_mtime == 0
+        hanging.release.set()
+        until(lambda: file.stat().st_mtime > 0)

@@ -83,6 +83,8 @@ class Pump:
             await asyncio.sleep(_LOOK_AGAIN)
             self._collect()  # a handler that has ended must not time out
             self.supervisor.check()
+            if self._settings.health_file and not self.supervisor.stuck:
+                self._settings.health_file.touch()
 
     def _stopping(self) -> bool:
         if self._drain_end is None and self._stop_wanted():

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .._api.base import BaseClient
-from .._connection import Node, TokenSource
+from .._connection import Node, Path, TokenSource
 from .._time import Span, seconds
 from ..errors import invalid
+from .healthfile import HealthFile
 
 DEFAULT_CONCURRENCY = 16
 _DEFAULT_EXTEND_FOR = 3600.0
@@ -28,11 +29,12 @@ class Settings:
     time_limit: float
     extend_for: float
     drain_timeout: float
+    health_file: HealthFile | None
 
 
 def settings_of(
     client: BaseClient, queues: str | Sequence[str], *, concurrency: int, time_limit: Span | None,
-    extend_for: Span | None, drain_timeout: Span | None,
+    extend_for: Span | None, drain_timeout: Span | None, health_file: Path,
 ) -> Settings:
     if isinstance(concurrency, bool) or not isinstance(concurrency, int) or concurrency < 1:
         raise invalid("concurrency", concurrency, "expected a whole number of 1 or more")
@@ -54,4 +56,5 @@ def settings_of(
         time_limit=limit,
         extend_for=seconds("extend_for", extend_for),
         drain_timeout=math.inf if drain_timeout is None else seconds("drain_timeout", drain_timeout),
+        health_file=HealthFile(health_file) if health_file else None,
     )
