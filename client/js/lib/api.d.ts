@@ -268,6 +268,8 @@ export interface WorkerOptions {
   extendFor?: Span | undefined;
   /** How long handlers may go on after a stop. Without it they may take as long as they need. */
   drainTimeout?: Span | undefined;
+  /** A file that is touched each second while no handler is stuck, for a probe outside the process. */
+  healthFile?: string | undefined;
 }
 
 export interface Worker {

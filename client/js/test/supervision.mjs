@@ -2,9 +2,10 @@
 
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
+import { statSync, utimesSync } from "node:fs";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { all, server } from "./support.mjs";
+import { all, folder, server } from "./support.mjs";
 
 /** @typedef {import("../carillon.mjs").Delivery} Delivery */
 
@@ -96,6 +97,25 @@ describe("handlers that hang", { concurrency: 8 }, () => {
     }, { concurrency: 1, extendFor: 0 });
     await c.advanceClock(0).finally(() => worker.stop());
     assert.deepEqual(aborted, [false]);
+  });
+
+  it("let the health file age", async () => {
+    const c = server.client({ warn: () => {} });
+    const { handler, release } = hanging();
+    const healthFile = `${folder}/healthy`;
+    assert.throws(() => c.worker("q", handler, { healthFile: `${folder}/missing/healthy` }), { argument: "healthFile" });
+    await c.schedule("hang", { after: 0, queue: "q", maxAttempts: 1 });
+    const worker = c.worker("q", handler, { timeLimit: 1, healthFile });
+    try {
+      await until(() => worker.stuck.length > 0);
+      utimesSync(healthFile, 0, 0);
+      await sleep(1200);
+      assert.equal(statSync(healthFile).mtimeMs, 0);
+      release();
+      await until(() => statSync(healthFile).mtimeMs > 0);
+    } finally {
+      await worker.stop();
+    }
   });
 
   it("may overlap with the timer that replaces their own", async () => {

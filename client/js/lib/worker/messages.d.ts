@@ -13,6 +13,7 @@ export interface PumpSettings {
   timeLimit: number;
   extendFor: number;
   drainTimeout: number;
+  healthFile?: string;
 }
 
 /** The end of one handler. Without a nack it has succeeded. */

@@ -5,6 +5,7 @@ const { jitter, retryAfter } = require("../caller.cjs");
 const errors = require("../errors.cjs");
 const { ATTEMPT_MS } = require("../transport.cjs");
 const { Answers } = require("./answers.cjs");
+const { HealthFile } = require("./healthfile.cjs");
 const { Leases } = require("./leases.cjs");
 const { Session } = require("./session.cjs");
 const { GRACE_MS, Supervisor } = require("./supervisor.cjs");
@@ -46,6 +47,7 @@ class Pump {
   #leases;
   #answers;
   #supervisor;
+  #healthFile;
   /** @type {number | undefined} */
   #connectedAt;
   /** @type {number | undefined} */
@@ -56,6 +58,7 @@ class Pump {
   constructor(settings, session) {
     this.#settings = settings;
     this.#session = session;
+    this.#healthFile = settings.healthFile ? new HealthFile(settings.healthFile, session) : undefined;
     this.#leases = new Leases(session, settings.extendFor);
     this.#answers = new Answers(session, settings.timeout, (token) => {
       this.#leases.release(token);
@@ -103,6 +106,7 @@ class Pump {
 
   #check() {
     this.#supervisor.check();
+    if (this.#supervisor.stuck.length === 0) this.#healthFile?.touch();
     this.#notify();
   }
 

@@ -3,8 +3,9 @@
 
 const { invalid } = require("../errors.cjs");
 const { milliseconds } = require("../time.cjs");
+const { createHealthFile } = require("./healthfile.cjs");
 
-const WORKER_OPTIONS = ["concurrency", "timeLimit", "extendFor", "drainTimeout"];
+const WORKER_OPTIONS = ["concurrency", "timeLimit", "extendFor", "drainTimeout", "healthFile"];
 const DEFAULT_CONCURRENCY = 16;
 const DEFAULT_EXTEND_FOR_MS = 3_600_000;
 
@@ -35,6 +36,7 @@ function settingsOf(client, queues, options) {
     timeLimit: limit,
     extendFor: milliseconds("extendFor", extendFor ?? defaultExtendFor),
     drainTimeout: milliseconds("drainTimeout", drainTimeout),
+    healthFile: options.healthFile ? createHealthFile(options.healthFile) : undefined,
   };
 }
 
