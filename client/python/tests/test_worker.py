@@ -113,6 +113,20 @@ def test_the_drain_timeout_cancels_async_handlers(carillon_client: Client) -> No
     assert carillon_client.explain("x").timer.state == "pending"
 
 
+def test_a_stop_says_that_it_cuts_off_a_last_attempt(carillon_client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    """The log promised another delivery, and the timer became a dead letter."""
+    c, stop = carillon_client, threading.Event()
+
+    async def never_ends(_: Delivery) -> None:
+        stop.set()
+        await asyncio.Event().wait()
+
+    c.schedule("x", after=0, queue="q", max_attempts=1)
+    c.work("q", never_ends, concurrency=1, drain_timeout=0, stop=stop)
+    assert "'x' did not end in time; that fails its last attempt, and leaves a dead letter" in caplog.text
+    assert [letter.id for letter in c.dead_letters()] == ["x"]
+
+
 def test_async_handlers_run_on_the_applications_loop_and_may_block_it(carillon_client: Client) -> None:
     loops = []
 

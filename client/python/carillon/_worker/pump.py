@@ -169,9 +169,9 @@ class Pump:
     async def _drain(self) -> None:
         supervisor = self.supervisor
         await self._until(lambda: not supervisor.unanswered() or self._drain_is_over())
-        if late := supervisor.unanswered():
-            log.warning("carillon: %d handlers did not end in time; their timers are delivered again", len(late))
-            supervisor.cancel_all()
+        for delivery in supervisor.unanswered():
+            log.warning("carillon: the handler of %r did not end in time; %s", delivery.id, _cost_of_failure(delivery))
+        supervisor.cancel_all()
         await self._until(lambda: supervisor.running == 0, GRACE)
         await self._until(lambda: self._answers.unsettled == 0)
         self._leases.release_all()
@@ -191,3 +191,12 @@ class Pump:
     def _notify(self) -> None:
         if self._changed is not None and not self._changed.done():
             self._changed.set_result(None)
+
+
+def _cost_of_failure(delivery: Delivery) -> str:
+    """The HTTP API cannot release a delivery, so a handler that a stop cuts off has failed."""
+    if delivery.at_most_once:
+        return "its timer is at most once, and is not delivered again"
+    if delivery.last:
+        return "that fails its last attempt, and leaves a dead letter"
+    return "that fails its attempt, and its timer is delivered again"
