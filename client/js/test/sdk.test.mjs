@@ -165,15 +165,18 @@ test("a schedule knows its last success and failure", async () => {
   await c.cancel("x");
 });
 
-test("the drain time-out aborts a handler's signal", async () => {
-  const [c, stop] = [server.client({ warn: () => {} }), new AbortController()];
-  await c.schedule("x", { after: 0, queue: "q" });
+// The log promised another delivery, and the timer became a dead letter.
+test("the drain time-out aborts a handler's signal, and says what that costs", async () => {
+  let log = "";
+  const [c, stop] = [server.client({ warn: (message, detail) => (log += `${message} ${detail}`) }), new AbortController()];
+  await c.schedule("x", { after: 0, queue: "q", maxAttempts: 1 });
   await c.work("q", async ({ signal }) => {
     stop.abort();
     await once(signal, "abort");
     signal.throwIfAborted();
   }, { concurrency: 1, drainTimeout: 0, signal: stop.signal });
   assert.equal((await c.get("x"))?.lastError, "Error: the worker stops");
+  assert.match(log, /"x" did not end in time: that fails its last attempt, and leaves a dead letter/);
 });
 
 // Numbers in the contract's own fields were seconds.

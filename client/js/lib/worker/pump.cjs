@@ -178,11 +178,10 @@ class Pump {
     const now = performance.now();
     const timeLeft = (this.#stoppedAt ?? now) + this.#settings.drainTimeout - now;
     await this.#until(() => supervisor.unanswered().length === 0, timeLeft);
-    const late = supervisor.unanswered();
-    if (late.length > 0) {
-      this.#session.warn(`${late.length} handlers did not end in time`, "their timers are delivered again");
-      supervisor.abortAll();
+    for (const delivery of supervisor.unanswered()) {
+      this.#session.warn(`the handler of ${JSON.stringify(delivery.id)} did not end in time`, costOfFailure(delivery));
     }
+    supervisor.abortAll();
     await this.#until(() => supervisor.running === 0, GRACE_MS);
     await this.#until(() => this.#answers.unsettled === 0);
   }
@@ -199,6 +198,16 @@ class Pump {
       clearTimeout(alarm);
     }
   }
+}
+
+/**
+ * The HTTP API cannot release a delivery, so a handler that a stop cuts off has failed.
+ * @param {Json} delivery
+ */
+function costOfFailure({ leaseEnd, last }) {
+  if (!leaseEnd) return "its timer is at most once, and is not delivered again";
+  if (last) return "that fails its last attempt, and leaves a dead letter";
+  return "that fails its attempt, and its timer is delivered again";
 }
 
 module.exports = { servePump };
