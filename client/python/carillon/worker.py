@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -16,14 +17,14 @@ from ._worker.settings import Settings
 class _PumpThread:
     def __init__(self, pump: Pump) -> None:
         self.pump = pump
-        self.started = False
+        self._process: int | None = None
         self.ended: Future[None] = Future()
         self.ended.set_running_or_notify_cancel()  # so a cancelled waiter does not cancel it
 
     def start(self) -> None:
-        if self.started:
+        if self._process is not None:
             raise RuntimeError("a worker starts once: make a new one")
-        self.started = True
+        self._process = os.getpid()
         threading.Thread(target=self._run, name="carillon-worker", daemon=True).start()
 
     def _run(self) -> None:
@@ -34,6 +35,11 @@ class _PumpThread:
             self.ended.set_exception(error)
         else:
             self.ended.set_result(None)
+
+    @property
+    def started(self) -> bool:
+        """False in the child of a fork, which does not get the thread."""
+        return self._process == os.getpid()
 
     @property
     def running(self) -> bool:
@@ -47,7 +53,7 @@ class _Status:
 
     @property
     def running(self) -> bool:
-        """False before the start, after a stop, and after an error that cannot heal."""
+        """False before the start, after a stop, after an error that cannot heal, and in the child of a fork."""
         return self._thread.running
 
     @property
