@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -21,15 +22,18 @@ class _PumpThread:
         self.ended: Future[None] = Future()
         self.ended.set_running_or_notify_cancel()  # so a cancelled waiter does not cancel it
 
-    def start(self) -> None:
+    def start(self, app_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
         if self._process is not None:
             raise RuntimeError("a worker starts once: make a new one")
         self._process = os.getpid()
-        threading.Thread(target=self._run, name="carillon-worker", daemon=True).start()
+        threading.Thread(target=self._run, args=[app_loop], name="carillon-worker", daemon=True).start()
 
-    def _run(self) -> None:
+    def _run(self, app_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
         try:
-            asyncio.run(self.pump.run())
+            if _threads_are_greenlets():  # they share one real thread, in which only one event loop can run
+                asyncio.run_coroutine_threadsafe(self.pump.run(), app_loop()).result()
+            else:
+                asyncio.run(self.pump.run())
         except BaseException as error:
             log.error("carillon: the worker has ended: %s", error)
             self.ended.set_exception(error)
@@ -44,6 +48,11 @@ class _PumpThread:
     @property
     def running(self) -> bool:
         return self.started and not self.ended.done()
+
+
+def _threads_are_greenlets() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("threading"))
 
 
 class _Status:
@@ -81,7 +90,7 @@ class Worker(_Status):
 
     def start(self) -> Worker:
         shared_loop.prepare()
-        self._thread.start()
+        self._thread.start(shared_loop)
         return self
 
     def wait(self) -> None:
@@ -113,7 +122,7 @@ class AsyncWorker(_Status):
 
     async def start(self) -> AsyncWorker:
         self._loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
-        self._thread.start()
+        self._thread.start(lambda: self._loop)
         return self
 
     async def wait(self) -> None:
