@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 
 from ._call import ATTEMPT_TIMEOUT, SHORTEST_WAIT, read_answer
 from ._codec import Json
-from ._connection import Node, Rotation, authorization
+from ._connection import Node, Rotation
 from ._slots import Slots
 from .errors import CarillonError
 
@@ -40,22 +40,26 @@ class _Connection:
         self.timed_out = True
         self.close()
 
-    async def exchange(self, request: bytes) -> tuple[int, bytes]:
+    async def exchange(self, request: bytes) -> tuple[int, str, bytes]:
+        """Returns the status, the header Retry-After and the body."""
         self._writer.write(request)
         status, headers = await self._read_head()
         while status < 200:  # 100 Continue and its like
             status, headers = await self._read_head()
+        return status, headers.get(b"retry-after", b"").decode("latin-1"), await self._read_body(status, headers)
+
+    async def _read_body(self, status: int, headers: dict[bytes, bytes]) -> bytes:
         if status in (204, 304):
-            return status, b""
+            return b""
         if b"chunked" in headers.get(b"transfer-encoding", b""):
-            return status, await self._read_chunks()
+            return await self._read_chunks()
         if b"content-length" in headers:
-            return status, await self._reader.readexactly(int(headers[b"content-length"]))
+            return await self._reader.readexactly(int(headers[b"content-length"]))
         self._keep_alive = False
         body = await self._reader.read()
         if self.timed_out:
             raise EOFError
-        return status, body
+        return body
 
     async def _read_head(self) -> tuple[int, dict[bytes, bytes]]:
         try:
@@ -141,20 +145,22 @@ class AsyncTransport:
         return pool
 
     async def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
-        headers = "".join(f"{name}: {value}\r\n" for name, value in {**self._headers, **authorization(token)}.items())
         node = self._rotation.current
+        headers = "".join(f"{name}: {value}\r\n" for name, value in {**self._headers, **node.authorization(token)}.items())
         head = (
             f"POST {node.prefix}{path} HTTP/1.1\r\nHost: {node.authority}\r\n"
             f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n{headers}\r\n"
         )
+        retry_after = ""
         try:
-            return read_answer(node.url, *await _exchange(self._pool(), node, head.encode() + body, timeout))
+            status, retry_after, text = await _exchange(self._pool(), node, head.encode() + body, timeout)
+            return read_answer(node.url, status, text)
         except CarillonError as error:
-            self._rotation.failed(node, error)
+            self._rotation.failed(node, error, retry_after)
             raise
 
 
-async def _exchange(pool: _Pool, node: Node, request: bytes, timeout: float) -> tuple[int, bytes]:
+async def _exchange(pool: _Pool, node: Node, request: bytes, timeout: float) -> tuple[int, str, bytes]:
     loop = asyncio.get_running_loop()
     end = loop.time() + timeout
     connection = pool.take_idle(node) or await _connect(node, timeout)

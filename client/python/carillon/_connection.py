@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import base64
+import email.utils
+import functools
+import ipaddress
 import os
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Union
-from urllib.parse import urlsplit
+from urllib.parse import unquote_to_bytes, urlsplit
 
+from ._call import log
 from .errors import CarillonError, GatewayError, UnavailableError, invalid
 
 Path = Union[str, "os.PathLike[str]"]
 TokenSource = Union[str, Callable[[], Union[str, Awaitable[str]]]]
+
+_LONGEST_RETRY_AFTER = 60
+"""Seconds. A proxy that announces an hour of maintenance must not keep a worker away if it ends sooner."""
 
 
 class TLSFiles:
@@ -64,6 +73,15 @@ class Node:
         self.prefix = parts.path.rstrip("/") + "/v1/"
         self.url = f"{parts.scheme}://{self.authority}{parts.path}"
         self._tls = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
+        self._basic: dict[str, str] = {}
+        if parts.username or parts.password:
+            credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+            self._basic = {"Authorization": f"Basic {base64.b64encode(credentials).decode()}"}
+        _warn_of_proxy(parts.scheme, self.host)
+
+    def authorization(self, token: object) -> dict[str, str]:
+        """A request has one such header. A token goes before the URL's user and password, which are for a proxy."""
+        return _bearer(token) or self._basic
 
     def tls_context(self) -> ssl.SSLContext | None:
         return self._tls.context() if isinstance(self._tls, TLSFiles) else self._tls
@@ -84,10 +102,47 @@ class Rotation:
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
         self.current = nodes[0]
+        self._not_before = dict.fromkeys(nodes, 0.0)
 
-    def failed(self, node: Node, error: CarillonError) -> None:
+    def failed(self, node: Node, error: CarillonError, retry_after: str = "") -> None:
+        """A proxy's Retry-After holds for its own address, so a call waits only if all addresses have asked for that."""
+        now = time.monotonic()
+        delay = _delay_of(retry_after) if isinstance(error, GatewayError) else 0
+        if delay > 0:
+            self._not_before[node] = now + delay
+            error.metadata["retry_after_ms"] = str(round(1000 * max(min(self._not_before.values()) - now, 0)))
         if node is self.current and (error.retriable or isinstance(error, UnavailableError)):
-            self.current = self.nodes[(self.nodes.index(node) + 1) % len(self.nodes)]
+            after = self.nodes.index(node) + 1
+            self.current = min([*self.nodes[after:], *self.nodes[:after]], key=lambda one: max(self._not_before[one], now))
+
+
+def _delay_of(retry_after: str) -> float:
+    """The seconds of a Retry-After header, which has a number or a date; 0 if it has neither."""
+    try:
+        if retry_after.isdigit():
+            return min(int(retry_after), _LONGEST_RETRY_AFTER)
+        date = email.utils.parsedate_tz(retry_after)
+        return min(email.utils.mktime_tz(date) - time.time(), _LONGEST_RETRY_AFTER) if date else 0
+    except (OverflowError, ValueError):
+        return 0
+
+
+@functools.cache
+def _warn_of_proxy(scheme: str, host: str) -> None:
+    """Programs that set these variables for other hosts rely on direct connections, so the SDK does not follow them."""
+    variable = next((name for name in (f"{scheme}_proxy", f"{scheme.upper()}_PROXY") if os.environ.get(name)), None)
+    exempt = (os.environ.get("no_proxy") or os.environ.get("NO_PROXY") or "").lower().replace(",", " ").split()
+    is_exempt = any(name == "*" or f".{host}".endswith(f".{name.lstrip('.')}") for name in exempt)
+    if not variable or is_exempt or _is_loopback(host):
+        return
+    log.warning("carillon: $%s is ignored, and %s is reached directly; add it to $NO_PROXY to confirm that", variable, host)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def nodes_of(url: str | Sequence[str], tls: Path | ssl.SSLContext) -> list[Node]:
@@ -128,7 +183,7 @@ class _TokenFile:
         return self._token
 
 
-def authorization(token: object) -> dict[str, str]:
+def _bearer(token: object) -> dict[str, str]:
     """The header for a token. An error does not repeat the token, which is a secret."""
     if not isinstance(token, str) or not token.isascii() or not token.strip().isprintable():
         raise invalid("token", type(token), "expected a string of printable ASCII characters")

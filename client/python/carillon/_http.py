@@ -14,7 +14,7 @@ from typing import Any
 
 from ._call import ATTEMPT_TIMEOUT, SHORTEST_WAIT, read_answer
 from ._codec import Json
-from ._connection import Node, Rotation, authorization
+from ._connection import Node, Rotation
 from .errors import CarillonError
 
 
@@ -45,6 +45,13 @@ class _Response(http.client.HTTPResponse):
         super().__init__(sock, *args, **kwargs)
         self.fp = io.BufferedReader(_DeadlineReader(sock, self.fp.detach()))
 
+    def begin(self) -> None:
+        """Skips interim responses such as 103 Early Hints. http.client skips only 100 Continue."""
+        super().begin()
+        while self.status < 200:
+            self.headers = None  # type: ignore[assignment]  # begin does nothing while it is set
+            super().begin()
+
 
 class Transport:
     """Threads may share it, and it survives a fork."""
@@ -58,15 +65,20 @@ class Transport:
             self._close_idle(node)
 
     def post(self, path: str, body: bytes, token: object, timeout: float) -> Json:
-        headers = {"Content-Type": "application/json", **authorization(token)}
         node = self._rotation.current
+        headers = {"Content-Type": "application/json", **node.authorization(token)}
+        retry_after = ""
         try:
-            return read_answer(node.url, *self._exchange(node, path, body, headers, timeout))
+            status, retry_after, text = self._exchange(node, path, body, headers, timeout)
+            return read_answer(node.url, status, text)
         except CarillonError as error:
-            self._rotation.failed(node, error)
+            self._rotation.failed(node, error, retry_after)
             raise
 
-    def _exchange(self, node: Node, path: str, body: bytes, headers: dict[str, str], timeout: float) -> tuple[int, bytes]:
+    def _exchange(
+        self, node: Node, path: str, body: bytes, headers: dict[str, str], timeout: float,
+    ) -> tuple[int, str, bytes]:
+        """Returns the status, the header Retry-After and the body."""
         end = time.monotonic() + timeout
         connection = self._take_idle(node) or _connect(node, timeout)
         try:
@@ -85,7 +97,7 @@ class Transport:
             raise
         if connection.sock is not None:
             self._idle[node].append((os.getpid(), connection))
-        return response.status, text
+        return response.status, response.getheader("Retry-After", "").strip(), text
 
     def _take_idle(self, node: Node) -> http.client.HTTPConnection | None:
         while True:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import socketserver
 import threading
@@ -13,7 +14,7 @@ from http.server import BaseHTTPRequestHandler
 
 import pytest
 
-from carillon import AsyncClient, Client, UnavailableError
+from carillon import AsyncClient, Client, GatewayError, UnavailableError
 
 
 @contextmanager
@@ -84,3 +85,48 @@ def test_a_response_that_trickles_in_is_timed_out() -> None:
 
     with serving(trickle) as url, Client(url, timeout=0.2) as c, pytest.raises(UnavailableError, match="timed out"):
         c.count()
+
+
+def count_blocking(url: str) -> int:
+    with Client(url) as c:
+        return c.count()
+
+
+def count_async(url: str) -> int:
+    async def main() -> int:
+        async with AsyncClient(url) as c:
+            return await c.count()
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize("count", [count_blocking, count_async])
+@pytest.mark.parametrize("delay", ["60", "Fri, 31 Dec 2100 23:59:59 GMT"])
+def test_retry_after_holds_for_its_sender(carillon_client: Client, count: Callable[[str], int], delay: str) -> None:
+    response = f"HTTP/1.1 503 Busy\r\nRetry-After: {delay}\r\n\r\n".encode()
+    with serving(lambda request: request.wfile.write(response)) as proxy:
+        with pytest.raises(GatewayError) as caught:
+            count(proxy)
+        assert caught.value.metadata == {"retry_after_ms": "60000"}
+        assert count(f"{proxy},{os.environ['CARILLON_URL']}") == 0
+
+
+@pytest.mark.parametrize("count", [count_blocking, count_async])
+def test_early_hints_are_skipped_and_a_password_is_sent(count: Callable[[str], int]) -> None:
+    sent = []
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        sent.append(request.headers["Authorization"])
+        request.wfile.write(b'HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\n{"count": "7"}')
+
+    with serving(respond) as proxy:
+        assert count(f"http://ada:p%40ss@{proxy}") == 7
+    assert sent == ["Basic YWRhOnBAc3M="]
+
+
+def test_a_proxy_variable_gets_a_warning(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:3128")
+    monkeypatch.setenv("no_proxy", ".inside.invalid")
+    Client("a.invalid,b.inside.invalid,127.0.0.2")  # it makes no call
+    [message] = caplog.messages
+    assert "$http_proxy is ignored, and a.invalid is reached directly" in message
