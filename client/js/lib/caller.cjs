@@ -3,6 +3,7 @@
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { camelCase, encode } = require("./codec.cjs");
+const { proxyWarnings } = require("./connection.cjs");
 const { METHODS } = require("./contract.cjs");
 const {
   CarillonError, InvalidArgumentError, OutcomeUnknownError, QuotaExceededError, UnavailableError, invalid,
@@ -39,6 +40,7 @@ class Caller {
   constructor(settings) {
     this.settings = settings;
     this.#transport = new Transport(settings.cluster);
+    for (const text of proxyWarnings(settings.cluster)) this.warnOnce(text);
   }
 
   close() {

@@ -3,6 +3,7 @@
 
 const { existsSync, readFileSync } = require("node:fs");
 const { join, resolve } = require("node:path");
+const process = require("node:process");
 const { createSecureContext } = require("node:tls");
 const { invalid } = require("./errors.cjs");
 
@@ -89,4 +90,22 @@ function authorization(token) {
   return token.trim() ? { Authorization: `Bearer ${token.trim()}` } : {};
 }
 
-module.exports = { clusterOf, tlsFiles, tokenFile, authorization };
+/**
+ * Programs that set $HTTP_PROXY for other hosts rely on direct connections, so the SDK warns and does not follow it.
+ * @param {Cluster} cluster
+ */
+function proxyWarnings({ urls }) {
+  const { env } = process;
+  const exempt = (env.no_proxy || env.NO_PROXY || "").toLowerCase().split(/[\s,]+/).filter(Boolean);
+  return urls.flatMap((url) => {
+    const { protocol, hostname } = new URL(url);
+    const lowerCase = protocol.replace(":", "_proxy");
+    const variable = [lowerCase, lowerCase.toUpperCase()].find((name) => env[name]);
+    const isLoopback = /^(localhost|127\.[\d.]+|\[::1\])$/.test(hostname);
+    const isExempt = exempt.some((name) => name === "*" || `.${hostname}`.endsWith(name.replace(/^\.*/, ".")));
+    if (!variable || isExempt || isLoopback) return [];
+    return [`$${variable} is ignored, and ${hostname} is reached directly; add it to $NO_PROXY to confirm that`];
+  });
+}
+
+module.exports = { clusterOf, proxyWarnings, tlsFiles, tokenFile, authorization };

@@ -18,6 +18,8 @@ const { LONGEST_TIMER_MS } = require("./time.cjs");
 const ATTEMPT_MS = 6000;
 /** What an attempt gets even at the call's deadline. */
 const SHORTEST_WAIT_MS = 100;
+/** A proxy that announces an hour of maintenance must not keep a worker away if it ends sooner. */
+const LONGEST_RETRY_AFTER_MS = 60_000;
 
 /** Calls go to one node until that fails. */
 class Transport {
@@ -51,13 +53,30 @@ class Transport {
   async post(path, body, token, timeout) {
     const at = this.#current;
     const headers = { "Content-Type": "application/json", ...this.#headers, ...authorization(token) };
+    let response;
     try {
-      return await this.#nodes[at].post(path, body, headers, timeout);
+      response = await this.#nodes[at].post(path, body, headers, timeout);
+      return readAnswer(response.url, response.status, response.text);
     } catch (error) {
-      const movesOn = error instanceof UnavailableError || (error instanceof CarillonError && error.retriable);
-      if (movesOn && at === this.#current) this.#current = (at + 1) % this.#nodes.length;
+      if (error instanceof CarillonError) this.#failed(at, error, response?.retryAfter ?? "");
       throw error;
     }
+  }
+
+  /**
+   * A proxy's Retry-After holds for its own address, so a call waits only if all addresses have asked for that.
+   * @param {number} at @param {InstanceType<typeof CarillonError>} error @param {string} retryAfter
+   */
+  #failed(at, error, retryAfter) {
+    const now = performance.now();
+    const delay = error instanceof GatewayError ? delayOf(retryAfter) : 0;
+    if (delay > 0) this.#nodes[at].notBefore = now + delay;
+    const waits = this.#nodes.map((node) => Math.max(node.notBefore - now, 0));
+    const shortest = Math.min(...waits);
+    if (delay > 0) error.metadata.retry_after_ms = String(Math.round(shortest));
+    if (at !== this.#current || !(error.retriable || error instanceof UnavailableError)) return;
+    const next = waits.indexOf(shortest, at + 1);
+    this.#current = next < 0 ? waits.indexOf(shortest) : next;
   }
 
   close() {
@@ -65,7 +84,18 @@ class Transport {
   }
 }
 
+/**
+ * The milliseconds of a Retry-After header, which has seconds or a date; 0 if it has neither.
+ * @param {string} retryAfter
+ */
+function delayOf(retryAfter) {
+  const delay = /^\d+$/.test(retryAfter) ? 1000 * Number(retryAfter) : Date.parse(retryAfter) - Date.now();
+  return Math.min(delay || 0, LONGEST_RETRY_AFTER_MS);
+}
+
 class Endpoint {
+  /** The end of its Retry-After, by performance.now. */
+  notBefore = 0;
   #url;
   #target;
   #prefix;
@@ -130,7 +160,7 @@ class Endpoint {
     } finally {
       deadline.clear();
     }
-    return readAnswer(this.#url, response.status, response.text);
+    return { url: this.#url, ...response };
   }
 }
 
@@ -162,14 +192,21 @@ class Deadline {
   }
 }
 
-/** @param {http.ClientRequest} request @param {string} body @returns {Promise<{status: number, text: string}>} */
+/**
+ * @param {http.ClientRequest} request @param {string} body
+ * @returns {Promise<{status: number, retryAfter?: string, text: string}>}
+ */
 function exchange(request, body) {
   return new Promise((resolve, reject) => {
     request.on("error", reject).on("response", (response) => {
       /** @type {Buffer[]} */
       const chunks = [];
       response.on("error", reject).on("data", (chunk) => chunks.push(chunk));
-      response.on("end", () => resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() }));
+      response.on("end", () => resolve({
+        status: response.statusCode ?? 0,
+        retryAfter: response.headers["retry-after"],
+        text: Buffer.concat(chunks).toString(),
+      }));
     }).end(body);
   });
 }

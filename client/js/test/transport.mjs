@@ -41,3 +41,31 @@ test("the wait for a token counts for the time-out", async () => {
   const c = server.client({ token: () => new Promise(() => {}), timeout: 0 });
   await assert.rejects(c.count(), { name: "UnavailableError", message: /token function/ });
 });
+
+test("Retry-After holds for its sender", async () => {
+  for (const delay of ["60", "Fri, 31 Dec 2100 23:59:59 GMT"]) {
+    const proxy = await serving((_, response) => response.writeHead(503, { "Retry-After": delay }).end());
+    await assert.rejects(new Client(proxy).count(), { name: "GatewayError", metadata: { retry_after_ms: "60000" } });
+    assert.equal(await server.client({ url: [proxy, server.url] }).count(), 0);
+  }
+});
+
+test("early hints are skipped, and a password is sent", async () => {
+  let sent;
+  const proxy = await serving(({ headers, socket }) => {
+    sent = headers.authorization;
+    socket.end('HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\n{"count": "7"}');
+  });
+  assert.deepEqual([await new Client(`http://ada:p%40ss@${proxy}`).count(), sent], [7, "Basic YWRhOnBAc3M="]);
+});
+
+test("a proxy variable gets a warning", (t) => {
+  const { env } = process;
+  t.after(() => (process.env = env));
+  process.env = { http_proxy: "http://127.0.0.1:3128", no_proxy: ".inside.invalid" };
+  /** @type {unknown[]} */
+  const warnings = [];
+  new Client({ url: "a.invalid,b.inside.invalid,127.0.0.2", warn: (_, text) => warnings.push(text) }).close();
+  assert.equal(warnings.length, 1);
+  assert.match(String(warnings[0]), /^\$http_proxy is ignored, and a.invalid is reached directly/);
+});
