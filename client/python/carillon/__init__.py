@@ -9,6 +9,7 @@ from . import models
 from ._api.newtimer import NewTimer
 from ._time import Instant, Span
 from ._worker.handlers import Handler
+from ._worker.middleware import Middleware
 from .asyncclient import AsyncClient
 from .client import Client
 from .errors import (
@@ -30,5 +31,5 @@ __all__ = [
     "Notice", "Outbox", "OutcomeUnknownError", "PermissionDeniedError", "QuotaExceededError", "Refuse", "RetryAfter",
     "RevisionMismatchError", "Scheduled", "Span", "StillWaitingError", "Timer", "UnauthenticatedError",
     "UnavailableError", "UnitlessDurationWarning", "Webhook", "WebhookVerificationError", "Worker", "WrongStateError",
-    "models", "parse_notice", "verify_webhook",
+    "Middleware", "models", "parse_notice", "verify_webhook",
 ]

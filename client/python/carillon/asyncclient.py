@@ -16,6 +16,7 @@ from ._codec import Json
 from ._connection import Path, TokenSource
 from ._time import Span
 from ._worker.handlers import Handler
+from ._worker.middleware import Middleware
 from ._worker.settings import DEFAULT_CONCURRENCY, settings_of
 from .errors import CarillonError, UnavailableError
 from .worker import AsyncWorker
@@ -47,7 +48,7 @@ class AsyncClient(Methods):
     async def work(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
-        health_file: Path = "", stop: asyncio.Event | None = None,
+        health_file: Path = "", middleware: Sequence[Middleware] = (), stop: asyncio.Event | None = None,
     ) -> None:
         """As Client.work, but async handlers run on this loop, and signals are left to the application.
 
@@ -55,7 +56,7 @@ class AsyncClient(Methods):
         """
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout, health_file=health_file,
+            drain_timeout=drain_timeout, health_file=health_file, middleware=middleware,
         )
         async with AsyncWorker(settings, handler, lambda: stop is not None and stop.is_set()) as worker:
             await worker.wait()
@@ -63,12 +64,12 @@ class AsyncClient(Methods):
     def worker(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
-        health_file: Path = "",
+        health_file: Path = "", middleware: Sequence[Middleware] = (),
     ) -> AsyncWorker:
         """As work, but in the background: use it in an async with statement, or await start and stop."""
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout, health_file=health_file,
+            drain_timeout=drain_timeout, health_file=health_file, middleware=middleware,
         )
         return AsyncWorker(settings, handler)
 

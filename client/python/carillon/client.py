@@ -15,6 +15,7 @@ from ._connection import Path
 from ._http import Transport
 from ._time import Span
 from ._worker.handlers import Handler
+from ._worker.middleware import Middleware
 from ._worker.settings import DEFAULT_CONCURRENCY, settings_of
 from ._worker.signals import stopped_by_signals
 from .errors import CarillonError
@@ -49,13 +50,13 @@ class Client(Methods):
     def work(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
-        health_file: Path = "", stop: threading.Event | None = None,
+        health_file: Path = "", middleware: Sequence[Middleware] = (), stop: threading.Event | None = None,
     ) -> None:
         """Calls the handler for each delivery, concurrency at a time. A return acks it; an exception has it tried again.
 
         A handler that runs for longer than time_limit has failed: it is told to stop, and cancelled if it is async. Its
         lease is extended for at most extend_for, by default an hour more than time_limit; 0 turns that off.
-        health_file is touched each second while no handler is stuck.
+        health_file is touched each second while no handler is stuck. middleware is entered around each handler.
 
         The worker goes on through outages until stop is set or, in the main thread, SIGINT or SIGTERM comes. Then it
         takes no more, and returns when the handlers have ended (at the latest after drain_timeout) and their acks are sent.
@@ -63,7 +64,7 @@ class Client(Methods):
         event = stop or threading.Event()
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout, health_file=health_file,
+            drain_timeout=drain_timeout, health_file=health_file, middleware=middleware,
         )
         worker = Worker(settings, handler, event.is_set)
         with stopped_by_signals(event, program_stops=stop is not None), worker:
@@ -72,12 +73,12 @@ class Client(Methods):
     def worker(
         self, queues: str | Sequence[str], handler: Handler, *, concurrency: int = DEFAULT_CONCURRENCY,
         time_limit: Span | None = None, extend_for: Span | None = None, drain_timeout: Span | None = None,
-        health_file: Path = "",
+        health_file: Path = "", middleware: Sequence[Middleware] = (),
     ) -> Worker:
         """As work, but in the background and without signals: use it in a with statement, or call start and stop."""
         settings = settings_of(
             self, queues, concurrency=concurrency, time_limit=time_limit, extend_for=extend_for,
-            drain_timeout=drain_timeout, health_file=health_file,
+            drain_timeout=drain_timeout, health_file=health_file, middleware=middleware,
         )
         return Worker(settings, handler)
 

@@ -1,14 +1,17 @@
-"""What surrounds a handler: its context, and the record of its failure."""
+"""What surrounds a handler: its context, middleware, and the record of its failure."""
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import Any
 
 import pytest
 
-from carillon import Client, Delivery, Handler, Refuse
+from carillon import Client, Delivery, Handler, InvalidArgumentError, Refuse
 
 tenant: ContextVar[str] = ContextVar("tenant", default="nobody")
 
@@ -76,3 +79,42 @@ def test_frames_outlast_a_long_message_and_a_deep_library(carillon_client: Clien
         "long": ["fail"],
         "refused": [],
     }
+
+
+def read_tenant(delivery: Delivery) -> str:
+    return address_of({}) if delivery.id == "bad" else tenant.get()
+
+
+async def read_tenant_async(delivery: Delivery) -> str:
+    return read_tenant(delivery)
+
+
+@pytest.mark.parametrize("handler", [read_tenant, read_tenant_async, lambda delivery: read_tenant_async(delivery)])
+def test_middleware_surrounds_each_kind_of_handler(carillon_client: Client, handler: Handler) -> None:
+    @contextmanager
+    def outer(delivery: Delivery) -> Iterator[None]:
+        token = tenant.set(f"of {delivery.id}")
+        try:
+            yield
+        finally:
+            tenant.reset(token)
+
+    @contextmanager
+    def inner(_: Delivery) -> Iterator[None]:
+        try:
+            yield
+        except KeyError as error:
+            raise Refuse(f"{tenant.get()}: {error}") from error
+
+    c = carillon_client
+    for id in ("good", "bad"):
+        c.schedule(id, after=0, queue="q", keep_runs=1)
+    with c.worker("q", handler, middleware=[outer, inner]):
+        c.advance_clock(0)
+    assert [run.note for id in ("good", "bad") for run in c.runs(id)] == ["of good", "Refuse: of bad: 'email'"]
+
+
+@pytest.mark.parametrize("middleware", [print, [None], [read_tenant_async], [lambda _: (yield)]])
+def test_wrong_middleware_is_refused(middleware: Any) -> None:
+    with pytest.raises(InvalidArgumentError, match="^invalid middleware .* expected a list of functions"):
+        Client().worker("q", print, middleware=middleware)

@@ -17,6 +17,7 @@ from typing import Optional
 from .._codec import Json
 from ..records import Delivery
 from .execution import Execution
+from .middleware import Middleware, entered
 from .outcomes import nack_of, note_of
 
 Handler = Callable[[Delivery], object]
@@ -33,11 +34,15 @@ _GENERATOR = "a handler must not be a generator: its body would never run"
 class Handlers:
     """Starts the handler for each delivery at once, and reports its end from whichever thread that happens in."""
 
-    def __init__(self, handler: Handler, app_loop: Callable[[], asyncio.AbstractEventLoop], report: Report) -> None:
+    def __init__(
+        self, handler: Handler, middleware: Sequence[Middleware], app_loop: Callable[[], asyncio.AbstractEventLoop],
+        report: Report,
+    ) -> None:
         function = _function_of(handler)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"invalid handler {handler!r}: {_GENERATOR}")
         self._handler = handler
+        self._middleware = middleware
         self._is_async = inspect.iscoroutinefunction(function)
         self._app_loop = app_loop
         self._report = report
@@ -67,15 +72,36 @@ class Handlers:
     def _run_in_thread(self, execution: Execution) -> None:
         delivery = execution.delivery
         execution.begin()
+        result = None  # it stays so if a middleware swallows an exception
         try:
-            result = self._handler(delivery)
-            if _is_pending(result):
-                self._app_loop().call_soon_threadsafe(self._start_task, execution, lambda: result)
-                return
+            with entered(self._middleware, delivery):
+                result = self._handler(delivery)
+                if self._middleware and _is_pending(result):  # middleware must end in the thread that has entered it
+                    result = self._wait_for(execution, result)
+                elif _is_pending(result):
+                    self._app_loop().call_soon_threadsafe(self._start_task, execution, lambda: result)
+                    return
         except BaseException as error:  # also SystemExit, which would end the thread without a word
             self._report(execution, nack_of(delivery, error), "")
         else:
             self._report(execution, None, note_of(delivery, result))
+
+    def _wait_for(self, execution: Execution, pending: object) -> object:
+        """Awaits a plain handler's result on the event loop, and blocks until that is done."""
+        async def outcome() -> tuple[object, BaseException | None]:
+            execution.task = asyncio.current_task()
+            execution.begin()
+            try:
+                if execution.delivery._lease.cancelled:  # before there was a task to cancel
+                    raise asyncio.CancelledError
+                return await _resolved(pending), None
+            except BaseException as error:  # a SystemExit would end the event loop
+                return None, error
+
+        result, error = asyncio.run_coroutine_threadsafe(outcome(), self._app_loop()).result()
+        if error is not None:
+            raise error
+        return result
 
     def _start_tasks(self, executions: Sequence[Execution]) -> None:
         for execution in executions:
@@ -95,12 +121,10 @@ class Handlers:
     async def _run_on_loop(self, execution: Execution, begin: Callable[[], object]) -> None:
         delivery = execution.delivery
         execution.begin()
+        result = None
         try:
-            result = begin()
-            while _is_pending(result):
-                if isinstance(result, concurrent.futures.Future):
-                    result = asyncio.wrap_future(result)
-                result = await result  # type: ignore[misc]  # _is_pending has checked it
+            with entered(self._middleware, delivery):
+                result = await _resolved(begin())
         except (asyncio.CancelledError, GeneratorExit):
             raise
         except BaseException as error:
@@ -109,6 +133,14 @@ class Handlers:
                 raise  # Ctrl-C is meant for the application
         else:
             self._report(execution, None, note_of(delivery, result))
+
+
+async def _resolved(result: object) -> object:
+    while _is_pending(result):
+        if isinstance(result, concurrent.futures.Future):
+            result = asyncio.wrap_future(result)
+        result = await result  # type: ignore[misc]  # _is_pending has checked it
+    return result
 
 
 def _function_of(handler: object) -> object:

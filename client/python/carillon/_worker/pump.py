@@ -42,7 +42,7 @@ class Pump:
         self._settings = settings
         self._stop_wanted = stop_wanted
         self._app_gone = app_gone
-        self._handlers = Handlers(handler, app_loop, self.finished)
+        self._handlers = Handlers(handler, settings.middleware, app_loop, self.finished)
         self._session = Session(settings.nodes, settings.token, app_loop)
         self._leases = Leases(self._session, settings.extend_for)
         self.supervisor = Supervisor(settings, self._handlers.start, self._answer)

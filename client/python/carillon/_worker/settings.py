@@ -11,6 +11,7 @@ from .._connection import Node, Path, TokenSource
 from .._time import Span, seconds
 from ..errors import invalid
 from .healthfile import HealthFile
+from .middleware import Middleware, checked
 
 DEFAULT_CONCURRENCY = 16
 _DEFAULT_EXTEND_FOR = 3600.0
@@ -30,11 +31,12 @@ class Settings:
     extend_for: float
     drain_timeout: float
     health_file: HealthFile | None
+    middleware: Sequence[Middleware]
 
 
 def settings_of(
     client: BaseClient, queues: str | Sequence[str], *, concurrency: int, time_limit: Span | None,
-    extend_for: Span | None, drain_timeout: Span | None, health_file: Path,
+    extend_for: Span | None, drain_timeout: Span | None, health_file: Path, middleware: Sequence[Middleware],
 ) -> Settings:
     if isinstance(concurrency, bool) or not isinstance(concurrency, int) or concurrency < 1:
         raise invalid("concurrency", concurrency, "expected a whole number of 1 or more")
@@ -56,5 +58,6 @@ def settings_of(
         time_limit=limit,
         extend_for=seconds("extend_for", extend_for),
         drain_timeout=math.inf if drain_timeout is None else seconds("drain_timeout", drain_timeout),
+        middleware=checked(middleware),
         health_file=HealthFile(health_file) if health_file else None,
     )
