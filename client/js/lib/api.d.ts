@@ -259,6 +259,9 @@ export interface JobOptions extends Filter {
  */
 export type Handler = (delivery: Delivery) => unknown;
 
+/** Surrounds a handler. It returns or awaits next(), which runs the handler and settles with its result or its error. */
+export type Middleware = (delivery: Delivery, next: () => Promise<unknown>) => unknown;
+
 export interface WorkerOptions {
   /** How many handlers run at once: 16. The worker takes no more deliveries than it can start. */
   concurrency?: number | undefined;
@@ -270,6 +273,8 @@ export interface WorkerOptions {
   drainTimeout?: Span | undefined;
   /** A file that is touched each second while no handler is stuck, for a probe outside the process. */
   healthFile?: string | undefined;
+  /** The first is the outermost. */
+  middleware?: readonly Middleware[] | undefined;
 }
 
 export interface Worker {

@@ -1,4 +1,4 @@
-// What surrounds a handler: its context, and the record of its failure.
+// What surrounds a handler: its context, middleware, and the record of its failure.
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -48,4 +48,24 @@ test("an error has its last frames, also after a long message, and groups by its
   assert.deepEqual(functions, [["addressOf", "sendReceipt"], ["sendReceipt"], ["addressOf", "sendReceipt"], []]);
   const [largest] = await c.errorGroups();
   assert.deepEqual([largest.name, largest.count], ["TypeError: no email", 2]);
+});
+
+test("middleware surrounds a handler, and one that forgets to await it acks nothing early", async () => {
+  const c = server.client();
+  const tenant = new AsyncLocalStorage();
+  assert.throws(() => c.worker("q", () => {}, Object({ middleware: [null] })), { argument: "middleware" });
+  await c.scheduleBatch(["good", "bad"].map((id) => ({ id, after: 0, queue: "q", keepRuns: 1 })));
+  const worker = c.worker("q", async ({ id }) => {
+    await c.now();
+    return id === "bad" ? addressOf("no email") : tenant.getStore();
+  }, {
+    middleware: [
+      ({ id }, next) => tenant.run(`of ${id}`, next),
+      (_, next) => next().catch((error) => Promise.reject(new Refuse(`${tenant.getStore()}: ${error.message}`))),
+      (_, next) => void next(),
+    ],
+  });
+  await c.advanceClock(0).finally(() => worker.stop());
+  const runs = [...await c.runs("good"), ...await c.runs("bad")];
+  assert.deepEqual(runs.map(({ note }) => note), ["of good", "Error: of bad: no email"]);
 });

@@ -5,7 +5,7 @@ const { invalid } = require("../errors.cjs");
 const { milliseconds } = require("../time.cjs");
 const { createHealthFile } = require("./healthfile.cjs");
 
-const WORKER_OPTIONS = ["concurrency", "timeLimit", "extendFor", "drainTimeout", "healthFile"];
+const WORKER_OPTIONS = ["concurrency", "timeLimit", "extendFor", "drainTimeout", "healthFile", "middleware"];
 const DEFAULT_CONCURRENCY = 16;
 const DEFAULT_EXTEND_FOR_MS = 3_600_000;
 

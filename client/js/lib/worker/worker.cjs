@@ -19,6 +19,7 @@ const { inspect, types } = require("node:util");
 const threads = require("node:worker_threads");
 const { errorOf } = require("../errors.cjs");
 const { deliveryOf } = require("../records.cjs");
+const { withMiddleware } = require("./middleware.cjs");
 const { describe, nackOf, noteOf } = require("./outcomes.cjs");
 const { servePump } = require("./pump.cjs");
 const { settingsOf } = require("./settings.cjs");
@@ -65,7 +66,7 @@ class Worker {
     if (types.isGeneratorFunction(handler)) throw new TypeError(`invalid handler ${inspect(handler)}: ${GENERATOR}`);
     const settings = settingsOf(client, queues, options);
     this.#client = client;
-    this.#handler = handler;
+    this.#handler = withMiddleware(handler, options.middleware);
     this.#hasTimeLimit = settings.timeLimit < Infinity;
     this.#port = startPump(settings, client.warn);
     /** @type {Promise<void>} */
