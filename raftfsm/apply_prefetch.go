@@ -1,6 +1,9 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
+)
 
 // What a command looks at was most likely looked at by nobody for long, so it is in no cache. The functions here load
 // what the commands of an entry need before the first is applied, in loops that are short, so that the processor waits
@@ -78,7 +81,7 @@ func (s *state) readFinishedAhead(n uint64) (sum uint64) {
 	for seq := w.first; w.live > 0 && seq+w.limit <= w.last+n && seq <= w.last; seq++ {
 		if !w.isGap(seq) {
 			namespace, id, _ := s.finishedTexts(seq)
-			sum += s.byFinished.touch(s.hash(borrow(namespace), borrow(id)))
+			sum += s.byFinished.touch(s.hash(wire.AsText(namespace), wire.AsText(id)))
 		}
 	}
 	return sum

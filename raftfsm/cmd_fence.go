@@ -6,6 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A restore and a split both fill a shard with timers through its log, and meanwhile no timer may have two owners. So
@@ -83,7 +84,7 @@ func (p Part) contains(v *view, r *record) bool {
 	if p.Modulus == 0 {
 		return true
 	}
-	id := borrow(v.id(r))
+	id := wire.AsText(v.id(r))
 	if v.profiles[r.profile].isDeadLetter() {
 		id = v.timerOfLetter(r)
 	}

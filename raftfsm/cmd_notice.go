@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A notice tells of a change in a timer's health. It is an ordinary timer, created on the same shard by the entry that
@@ -159,7 +160,7 @@ func (sm *machine) withdrawNotice(about *target, kind NoticeKind, number int64) 
 
 // isNotice tells a notice, or its dead letter, from a client's timer that has taken its ID.
 func (s *state) isNotice(t *target, kind NoticeKind) bool {
-	return t.pending && hasPairs(s.table.body(&t.record).labels, kind.labels())
+	return t.pending && wire.HasPairs(s.table.body(&t.record).labels, kind.labels())
 }
 
 // inheritNotices lets a timer that replaces another withdraw the other's notices. A full namespace can still replace its

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Values of Schedule.if_exists.
@@ -181,9 +182,9 @@ func (s *state) profileOf(namespace string, m *logv1.Schedule) uint32 {
 
 // pairsOf is the headers and labels of a timer as they lie in a blob, good until the next call.
 func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
-	b := appendPairs(s.attributes[:0], m.Headers)
+	b := wire.AppendPairs(s.attributes[:0], m.Headers)
 	n := len(b)
-	b = appendPairs(b, m.Labels)
+	b = wire.AppendPairs(b, m.Labels)
 	s.attributes = b
 	return b[:n], b[n:]
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // The cold store has two keys for each timer, one for each of its tags, and one more if it recurs:
@@ -123,7 +124,7 @@ func (c *coldRecord) appendValue(b []byte) []byte {
 	b = binary.AppendVarint(b, c.record.nextDue-c.at.wake)
 	b = binary.AppendUvarint(b, uint64(c.omitted))
 	p := &c.profile
-	b = appendText(appendText(append(b, p.flags()), p.queue), p.contentType)
+	b = wire.AppendText(wire.AppendText(append(b, p.flags()), p.queue), p.contentType)
 	multiplier := bits.ReverseBytes64(math.Float64bits(p.retry.Multiplier)) // a round number then takes a byte or two
 	for _, n := range [...]int64{p.retry.Lease, p.retry.InitialBackoff, p.retry.MaxBackoff, int64(p.retry.MaxAttempts)} {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -166,15 +167,15 @@ func (c *coldRecord) read(key, value []byte) (err error) {
 		}
 	}()
 	c.name = nameInKey(key)
-	lead, b := cutVarint(value)
-	omitted, b := cutUvarint(b)
+	lead, b := wire.CutVarint(value)
+	omitted, b := wire.CutUvarint(b)
 	p := &c.profile
 	p.setFlags(b[0])
-	p.queue, b = cutText(b[1:])
-	p.contentType, b = cutText(b)
+	p.queue, b = wire.CutText(b[1:])
+	p.contentType, b = wire.CutText(b)
 	var numbers [5]uint64
 	for i := range numbers {
-		numbers[i], b = cutUvarint(b)
+		numbers[i], b = wire.CutUvarint(b)
 	}
 	p.retry = RetryPolicy{
 		Lease:          int64(numbers[0]),
@@ -194,11 +195,11 @@ func (c *coldRecord) read(key, value []byte) (err error) {
 func nameInKey(key []byte) string {
 	switch key[0] {
 	case recordPrefix[0]:
-		return borrow(key[1+positionBytes:])
+		return wire.AsText(key[1+positionBytes:])
 	case tagPrefix[0]:
-		return borrow(key[1+tagBytes:])
+		return wire.AsText(key[1+tagBytes:])
 	}
-	return borrow(key[1:])
+	return wire.AsText(key[1:])
 }
 
 // readCopy is read for a key and a value that the caller does not own.

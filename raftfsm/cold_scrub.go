@@ -6,6 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Nobody reads a cold timer until it is due, and by then a second replica may have lost it too. A scrub reads them all.
@@ -106,7 +107,7 @@ func (s *scrub) readTags(pace func(bytes int) bool) (wanted bool, err error) {
 }
 
 func (s *scrub) hash(c *coldRecord, appendValue func([]byte) []byte) uint64 {
-	s.scratch = appendValue(appendText(s.scratch[:0], c.name))
+	s.scratch = appendValue(wire.AppendText(s.scratch[:0], c.name))
 	return xxhash.Sum64(s.scratch)
 }
 

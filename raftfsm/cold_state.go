@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
@@ -244,7 +245,7 @@ func (v *view) maySpill(r *record) bool {
 	}
 	h := v.reportingOf(r)
 	may := !h.failing(r) && !h.missed && h.succeedWithin == 0
-	eachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
+	wire.EachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
 		may = may && field != extraWindowField && field != extraFollowsField && field != extraFrozenField
 	})
 	return may

@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // The store finds timers by their tags. A tag is the hash of a label, or shiftingTag. Its keys are sorted by name
@@ -52,7 +53,7 @@ func (c *coldRecord) hasTooManyLabels() bool {
 	if len(c.body.labels) == 0 {
 		return false
 	}
-	count, _ := cutUvarint(c.body.labels)
+	count, _ := wire.CutUvarint(c.body.labels)
 	return count > maxTaggedLabels
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A list walks table and store together in the order of IDs, and leaves cold timers where they are. It reads a stretch of
@@ -182,7 +183,7 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	table := &f.s.table
 	w.tableFrom(start, func(slot uint32) bool {
 		hot.slot, hot.record = slot, table.at(slot)
-		hot.id = borrow(table.id(&hot.record))
+		hot.id = wire.AsText(table.id(&hot.record))
 		inRange := table.namespace(&hot.record) == w.namespace && strings.HasPrefix(hot.id, w.prefix)
 		if !inRange || w.stretch.more && hot.id > last {
 			return false
@@ -225,7 +226,7 @@ func (w *walk) withRareLabel(start string) (slots []uint32, ok bool) {
 	}
 	slots = slices.DeleteFunc(found.slots(), func(slot uint32) bool {
 		_, id := s.table.key(slot)
-		return borrow(id) < start
+		return wire.AsText(id) < start
 	})
 	slices.SortFunc(slots, s.order.compare)
 	return slots, true
@@ -315,7 +316,7 @@ func (w *walk) fill() {
 			w.f.locked(func() { _ = w.f.failCold(w.stretch.s, err) }) // the caller asks for Err
 			return
 		}
-		shown.Headers = pairsOf(c.body.headers, nil)
+		shown.Headers = wire.ReadPairs(c.body.headers, nil)
 		if len(c.body.payload) > 0 {
 			shown.Payload = c.body.payload
 		}

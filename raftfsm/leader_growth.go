@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"io"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // NoCapacity is the Code of a command that the leader has refused because memory or disk space is short. Nothing was
@@ -188,23 +188,11 @@ func (l *leader) makesRuns(m *logv1.Advance) bool {
 
 // contentBytes is the size of a timer's payload, headers and labels as they are stored.
 func contentBytes(m *logv1.Schedule) int64 {
-	return int64(len(m.Payload) + pairsBytes(m.Headers) + pairsBytes(m.Labels))
+	return int64(len(m.Payload) + wire.PairsLen(m.Headers) + wire.PairsLen(m.Labels))
 }
 
 // contentBytes is the same for a timer in the table.
 func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
-
-// pairsBytes is the length of what appendPairs writes.
-func pairsBytes(pairs []*logv1.Pair) int {
-	if len(pairs) == 0 {
-		return 0
-	}
-	n := protowire.SizeVarint(uint64(len(pairs)))
-	for _, p := range pairs {
-		n += protowire.SizeBytes(len(p.Key)) + protowire.SizeBytes(len(p.Value))
-	}
-	return n
-}
 
 // What a snapshot takes for a finished timer and for a remembered write, about.
 const finishedBytes, requestBytes = 80, 40

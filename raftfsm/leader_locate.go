@@ -1,6 +1,10 @@
 package raftfsm
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
+)
 
 // Locate appends one Ref for each token to out: where the timer lies, if it is still at the delivery that the token is
 // of. Else the Ref's Revision is 0.
@@ -57,9 +61,9 @@ func (f *FSM) Key(slot uint32) (key Key) {
 	defer f.mu.Unlock()
 	if r := f.s.table.at(slot); r.where != 0 {
 		c := f.s.table.body(&r)
-		eachField(c.extra, func(field, _ uint64, text []byte) {
+		wire.EachField(c.extra, func(field, _ uint64, text []byte) {
 			if field == 8 {
-				key = KeyOf(c.id, borrow(text))
+				key = KeyOf(c.id, wire.AsText(text))
 			}
 		})
 	}

@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/carillon-timers/carillon/raftfsm/internal/wire"
+
 // Webhook is what decides whether a due timer may be posted ahead of others that wait for the same host.
 type Webhook struct {
 	URL string
@@ -20,12 +22,12 @@ func (f *FSM) Webhook(slot uint32) (w Webhook) {
 	if tag := hashTag(c.id); tag != c.id {
 		w.Tag = KeyOf(c.id, tag)
 	}
-	eachField(c.extra, func(field, _ uint64, text []byte) {
+	wire.EachField(c.extra, func(field, _ uint64, text []byte) {
 		switch field {
 		case extraWebhookField:
 			w.URL = string(text)
 		case extraKeyField:
-			w.Key = KeyOf(c.id, borrow(text))
+			w.Key = KeyOf(c.id, wire.AsText(text))
 		}
 	})
 	return w

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // reader shows timers and tells which of them a filter chooses. It asks the leader what the table cannot tell: whether a
@@ -260,10 +261,10 @@ func pairsSize(pairs []byte) (size int) {
 	if len(pairs) == 0 {
 		return 0
 	}
-	count, b := cutUvarint(pairs)
+	count, b := wire.CutUvarint(pairs)
 	for range 2 * count {
 		var text string
-		text, b = cutText(b)
+		text, b = wire.CutText(b)
 		size += 4 + len(text)
 	}
 	return size

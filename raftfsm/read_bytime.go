@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A survey answers most lists by time from indexes (read_survey.go). Dead letters, receipts, a prefix and a text to search for
@@ -140,7 +141,7 @@ func (s *timeScan) positionOf(in *reader, slot uint32, r *record) (ms int64, nam
 			return frozenPosition(x), c.id
 		}
 	}
-	return in.dueOf(slot, r), borrow(t.id(r))
+	return in.dueOf(slot, r), wire.AsText(t.id(r))
 }
 
 // trim sorts the candidates and drops those that the page has no room for.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // checkReadIndexes verifies what readers rely on against the records. Called with mu held.
@@ -28,7 +30,7 @@ func (s *state) checkLabelIndex() error {
 		if !s.table.profiles[r.profile].isTimer() {
 			continue
 		}
-		for _, pair := range pairsOf(s.table.body(&r).labels, nil) {
+		for _, pair := range wire.ReadPairs(s.table.body(&r).labels, nil) {
 			labels++
 			found := s.withLabel([]uint32{r.profile}, pair)
 			if !slices.Contains(found.few, slot) && !(len(found.many) == 1 && found.many[0].has(slot)) {
@@ -102,7 +104,7 @@ func (s *state) checkColdCounters() error {
 				minutes[key][r.record.nextDue/60_000]++
 			}
 		}
-		for _, pair := range pairsOf(r.body.labels, nil) {
+		for _, pair := range wire.ReadPairs(r.body.labels, nil) {
 			count := want[key].labels[string(labelOf(pair))]
 			count.label = string(labelOf(pair))
 			count.timers++

@@ -1,6 +1,9 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
+)
 
 // The due time in a record is not always the true one:
 //
@@ -53,7 +56,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.s.findInTable(p.namespace, borrow(v.id(r)))
+	t := f.s.findInTable(p.namespace, wire.AsText(v.id(r)))
 	if !t.pending || f.s.table.profiles[t.record.profile].parked {
 		return r.nextDue
 	}
@@ -69,7 +72,7 @@ func (f *FSM) unchangedDue(v *view, r *record) int64 {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.s.findInTable(v.namespace(r), borrow(v.id(r)))
+	t := f.s.findInTable(v.namespace(r), wire.AsText(v.id(r)))
 	if !t.pending || t.record.revision != r.revision {
 		return r.nextDue
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"runtime"
 	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // skippedPerRead is about how many timers a scan passes in the time that a list by ID takes for one.
@@ -118,7 +120,7 @@ func (e *Export) readTable(page *exportPage) {
 		}
 		page.looked++
 		r := v.at(e.slot)
-		if e.wants(&v.profiles[r.profile], borrow(v.id(&r))) {
+		if e.wants(&v.profiles[r.profile], wire.AsText(v.id(&r))) {
 			page.choose(v.size(&r))
 			slots = append(slots, e.slot)
 		}

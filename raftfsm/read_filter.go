@@ -2,10 +2,10 @@ package raftfsm
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // choice is filter for a query, which may be for dead letters or finished timers, and may search for a text.
@@ -22,7 +22,7 @@ func (rd *reader) choice(q ListQuery) func(slot uint32, r *record) bool {
 	if search == "" {
 		return fits
 	}
-	return func(slot uint32, r *record) bool { return search.finds(borrow(rd.s.table.id(r))) && fits(slot, r) }
+	return func(slot uint32, r *record) bool { return search.finds(wire.AsText(rd.s.table.id(r))) && fits(slot, r) }
 }
 
 // filter tells which records are chosen. What a profile or a record tells is looked at before the blob.
@@ -49,7 +49,7 @@ func (rd *reader) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 			return true
 		}
 		c := t.body(r)
-		return hasPairs(c.labels, want)
+		return wire.HasPairs(c.labels, want)
 	}
 }
 
@@ -69,25 +69,4 @@ func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
 // inDueRange says that a due time is within the bounds of a filter.
 func inDueRange(q *logv1.Filter, due int64) bool {
 	return (!q.HasFrom || due >= q.FromMs) && (!q.HasBefore || due < q.BeforeMs)
-}
-
-// hasPairs says that all pairs that are wanted, sorted by key, are among the sorted ones as they lie in a blob.
-func hasPairs(b []byte, want []*logv1.Pair) bool {
-	if len(b) == 0 {
-		return len(want) == 0
-	}
-	count, n := binary.Uvarint(b)
-	b = b[n:]
-	var key, value string
-	for ; count > 0 && len(want) > 0; count-- {
-		key, b = cutText(b)
-		value, b = cutText(b)
-		for len(want) > 0 && want[0].Key == key {
-			if want[0].Value != value {
-				return false
-			}
-			want = want[1:]
-		}
-	}
-	return len(want) == 0
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Numbers of the fields of logv1.Extra, Dead and Finished that a list reads without decoding the message.
@@ -69,10 +70,10 @@ func (rd *reader) finishedFilter(q *logv1.Filter) func(slot uint32, r *record) b
 
 // death is the ID of a dead letter's timer, which lies in the body, and when that died.
 func (c *body) death() (id string, at int64) {
-	eachField(messageField(c.extra, extraDeadField), func(field, value uint64, bytes []byte) {
+	wire.EachField(wire.MessageField(c.extra, extraDeadField), func(field, value uint64, bytes []byte) {
 		switch field {
 		case deadIDField:
-			id = borrow(bytes)
+			id = wire.AsText(bytes)
 		case deadAtField:
 			at = int64(value)
 		}
@@ -82,23 +83,13 @@ func (c *body) death() (id string, at int64) {
 
 // outcome is the state in which the timer of a receipt ended, and its queue, which lies in the body.
 func (c *body) outcome() (state uint32, queue string) {
-	eachField(messageField(c.extra, extraReceiptField), func(field, value uint64, bytes []byte) {
+	wire.EachField(wire.MessageField(c.extra, extraReceiptField), func(field, value uint64, bytes []byte) {
 		switch field {
 		case finishedStateField:
 			state = uint32(value)
 		case finishedQueueField:
-			queue = borrow(bytes)
+			queue = wire.AsText(bytes)
 		}
 	})
 	return state, queue
-}
-
-// messageField is the encoded message in a field of another; nil if the field is not set.
-func messageField(b []byte, number uint64) (message []byte) {
-	eachField(b, func(field, _ uint64, bytes []byte) {
-		if field == number {
-			message = bytes
-		}
-	})
-	return message
 }

@@ -12,6 +12,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A snapshot is a magic, the format version (little endian, 32 bits) and chunks. A chunk is its length, CRC32C, and so
@@ -335,7 +336,7 @@ func (m *recordMessage) of(v *view, r *record) *logv1.Record {
 	c, p := v.body(r), &v.profiles[r.profile]
 	t := &m.timer
 	t.Namespace, t.Id, t.DueMs, t.Queue, t.Payload, t.ContentType = p.namespace, c.id, c.due, p.queue, c.payload, p.contentType
-	t.Headers, t.Labels = pairsOf(c.headers, t.Headers[:0]), pairsOf(c.labels, t.Labels[:0])
+	t.Headers, t.Labels = wire.ReadPairs(c.headers, t.Headers[:0]), wire.ReadPairs(c.labels, t.Labels[:0])
 	policy := p.retry
 	m.retry.LeaseMs, m.retry.InitialBackoffMs, m.retry.MaxBackoffMs = policy.Lease, policy.InitialBackoff, policy.MaxBackoff
 	m.retry.Multiplier, m.retry.MaxAttempts = policy.Multiplier, policy.MaxAttempts

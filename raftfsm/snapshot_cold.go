@@ -14,6 +14,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A snapshot does not write cold timers again: a checkpoint of the store lies beside it. Its header then has a
@@ -130,9 +131,9 @@ func (t *tombstone) append(b []byte) []byte {
 	if t.tags != "" {
 		flags |= tombstoneHasTags
 	}
-	b = appendText(append(t.at.append(b), flags), t.name)
+	b = wire.AppendText(append(t.at.append(b), flags), t.name)
 	if t.tags != "" {
-		b = appendText(b, string(t.tags))
+		b = wire.AppendText(b, string(t.tags))
 	}
 	return b
 }
@@ -147,11 +148,11 @@ func eachTombstone(b []byte, take func(tombstone)) error {
 		for len(b) > 0 {
 			flags := b[positionBytes]
 			t := tombstone{at: positionFrom(b), recurs: flags&tombstoneRecurs != 0}
-			t.name, b = cutText(b[positionBytes+1:])
+			t.name, b = wire.CutText(b[positionBytes+1:])
 			t.name = strings.Clone(t.name)
 			if flags&tombstoneHasTags != 0 {
 				var tags string
-				tags, b = cutText(b)
+				tags, b = wire.CutText(b)
 				t.tags = tagList(strings.Clone(tags))
 			}
 			take(t)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
@@ -241,7 +242,7 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	}
 	s.view.each(func(r *record) {
 		changed := r.revision > since.Revision()
-		changed = changed || len(moved) > 0 && moved[coldName(s.view.namespace(r), borrow(s.view.id(r)))]
+		changed = changed || len(moved) > 0 && moved[coldName(s.view.namespace(r), wire.AsText(s.view.id(r)))]
 		if changed && !e.stopped && p.needs(&s.view, r) {
 			put(e, &e.Records, new(recordMessage).of(&s.view, r))
 		}
@@ -263,7 +264,7 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 func (v *view) isAt(slot uint32, earlier *view, was *record) bool {
 	r := v.at(slot)
 	return r.where != 0 && r.revision == was.revision &&
-		borrow(v.id(&r)) == borrow(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
+		wire.AsText(v.id(&r)) == wire.AsText(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
 }
 
 // needs says that the shard which takes a part over needs a record: one of the part, or the last use of any key.

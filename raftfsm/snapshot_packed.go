@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Between header and trailer, version 2 of a snapshot has
@@ -42,18 +44,18 @@ func (p *profile) setFlags(flags byte) {
 }
 
 func (p *profile) append(b []byte) []byte {
-	b = appendText(appendText(appendText(append(b, p.flags()), p.namespace), p.queue), p.contentType)
+	b = wire.AppendText(wire.AppendText(wire.AppendText(append(b, p.flags()), p.namespace), p.queue), p.contentType)
 	r := &p.retry
-	return appendNumbers(b, uint64(r.Lease), uint64(r.InitialBackoff), uint64(r.MaxBackoff),
+	return wire.AppendNumbers(b, uint64(r.Lease), uint64(r.InitialBackoff), uint64(r.MaxBackoff),
 		math.Float64bits(r.Multiplier), uint64(r.MaxAttempts))
 }
 
 func profileOf(b []byte) profile {
 	var p profile
 	p.setFlags(b[0])
-	p.namespace, b = cutText(b[1:])
-	p.queue, b = cutText(b)
-	p.contentType, b = cutText(b)
+	p.namespace, b = wire.CutText(b[1:])
+	p.queue, b = wire.CutText(b)
+	p.contentType, b = wire.CutText(b)
 	number := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	p.retry = RetryPolicy{
 		Lease:          int64(number(0)),
@@ -96,9 +98,9 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 	for i, item := range items {
 		in := s.view.inner(item.where)
 		head := in[:2+int(in[1])]
-		profile, rest := cutUvarint(in[len(head):])
+		profile, rest := wire.CutUvarint(in[len(head):])
 		number := uint64(numbers[profile])
-		size := len(head) + uvarintLen(number) + len(rest)
+		size := len(head) + wire.UvarintLen(number) + len(rest)
 		if err := timers.begin(blobSize(size)); err != nil {
 			return err
 		}
@@ -114,7 +116,7 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 	ends := run{w: w, kind: kindEnds}
 	err := s.finished.each(func(seq uint64, item []byte) error {
 		err := ends.begin(2*binary.MaxVarintLen64 + len(item))
-		ends.b = appendText(binary.AppendUvarint(ends.b, seq), borrow(item))
+		ends.b = wire.AppendText(binary.AppendUvarint(ends.b, seq), wire.AsText(item))
 		return err
 	})
 	if err == nil {
@@ -126,7 +128,7 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 	writes := run{w: w, kind: kindWrites}
 	err = s.requests.each(func(_ uint64, item []byte) error {
 		err := writes.begin(binary.MaxVarintLen64 + len(item))
-		writes.b = appendText(writes.b, borrow(item))
+		writes.b = wire.AppendText(writes.b, wire.AsText(item))
 		return err
 	})
 	if err == nil {
@@ -161,10 +163,10 @@ func eachItem(kind byte, b []byte, f func(seq uint64, item []byte) error) error 
 	for len(b) > 0 {
 		seq := uint64(0)
 		if kind == kindEnds {
-			seq, b = cutUvarint(b)
+			seq, b = wire.CutUvarint(b)
 		}
 		var item string
-		item, b = cutText(b)
+		item, b = wire.CutText(b)
 		if err := f(seq, []byte(item)); err != nil {
 			return err
 		}

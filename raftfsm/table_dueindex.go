@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // dueIndex is the timers of the table in groups, and within each group by due time and ID. A forecast, a list by due time
@@ -77,7 +79,7 @@ func (g dueGroup) end() dueKey   { return g.at(math.MaxInt64) }
 // dueKeyOf is the place of a timer. It depends on the blob alone.
 func (v *view) dueKeyOf(r *record) dueKey {
 	p := &v.profiles[r.profile]
-	key := dueKey{id: borrow(v.id(r))}
+	key := dueKey{id: wire.AsText(v.id(r))}
 	key.due, key.group, key.slot = r.nextDue, dueGroup(r.profile)<<groupMarkBits, v.slotOf(r)
 	h := v.reportingOf(r)
 	if h.recurs {
@@ -118,7 +120,7 @@ func (x *dueIndex) compare(e dueEntry, key *dueKey) int {
 
 func (x *dueIndex) idOf(e dueEntry) string {
 	_, id := x.table.key(e.slot)
-	return borrow(id)
+	return wire.AsText(id)
 }
 
 // dueCursor is at an entry, or behind the last leaf. It is good while the index does not change.

@@ -2,15 +2,13 @@ package raftfsm
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Values of Repeat.misfire and Repeat.overlap, as in carillon.v1.
@@ -131,11 +129,11 @@ const (
 
 // decodeHeader reads a few fields without making messages.
 func decodeHeader(b []byte) (g Header) {
-	eachField(b, func(field, value uint64, bytes []byte) {
+	wire.EachField(b, func(field, value uint64, bytes []byte) {
 		switch field {
 		case extraRepeatField:
 			g.Repeats = true
-			eachField(bytes, func(field, value uint64, _ []byte) {
+			wire.EachField(bytes, func(field, value uint64, _ []byte) {
 				switch field {
 				case repeatOverlapField:
 					g.Spawns = value == overlapAllow
@@ -154,7 +152,7 @@ func decodeHeader(b []byte) (g Header) {
 		case extraLocalField:
 			g.local = true
 		case extraTouchedField:
-			eachField(bytes, func(field, value uint64, _ []byte) {
+			wire.EachField(bytes, func(field, value uint64, _ []byte) {
 				if field == touchedSlackField {
 					g.slack = int64(value)
 				}
@@ -168,21 +166,6 @@ func decodeHeader(b []byte) (g Header) {
 		}
 	})
 	return g
-}
-
-// eachField calls f for each field of a message that MarshalVT wrote, which has numbers and bytes only.
-func eachField(b []byte, f func(field, value uint64, bytes []byte)) {
-	for len(b) > 0 {
-		tag, n := binary.Uvarint(b)
-		b = b[n:]
-		value, n := binary.Uvarint(b)
-		b = b[n:]
-		var bytes []byte
-		if tag&7 == uint64(protowire.BytesType) {
-			bytes, b = b[:value], b[value:]
-		}
-		f(tag>>3, value, bytes)
-	}
 }
 
 // header looks at the extra part of a record; most have none, and cost no look at the blob.

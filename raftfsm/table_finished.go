@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // finishedItem is a finished timer. Its texts and bytes belong to somebody else: its window, a slab.
@@ -45,12 +46,12 @@ func finishedTexts(b []byte) (namespace, id, queue, rest []byte) {
 func finishedOf(b []byte) finishedItem {
 	it := finishedItem{state: State(b[3] &^ finishedFiring), firing: b[3]&finishedFiring != 0}
 	namespace, id, queue, b := finishedTexts(b)
-	it.namespace, it.id, it.queue = borrow(namespace), borrow(id), borrow(queue)
-	it.at, b = cutVarint(b)
-	it.revision, b = cutUvarint(b)
-	due, b := cutVarint(b)
-	created, b := cutVarint(b)
-	attempt, b := cutUvarint(b)
+	it.namespace, it.id, it.queue = wire.AsText(namespace), wire.AsText(id), wire.AsText(queue)
+	it.at, b = wire.CutVarint(b)
+	it.revision, b = wire.CutUvarint(b)
+	due, b := wire.CutVarint(b)
+	created, b := wire.CutVarint(b)
+	attempt, b := wire.CutUvarint(b)
 	it.due, it.created, it.attempt, it.life = it.at-due, it.at-created, uint32(attempt), b
 	return it
 }
@@ -83,9 +84,9 @@ func (it *finishedItem) known() life {
 	if len(it.life) == 0 {
 		return life{}
 	}
-	ago, b := cutVarint(it.life)
-	epoch, b := cutUvarint(b)
-	fired, b := cutVarint(b)
+	ago, b := wire.CutVarint(it.life)
+	epoch, b := wire.CutUvarint(b)
+	fired, b := wire.CutVarint(b)
 	x := decodeExtra(b)
 	l := life{
 		epoch:        epoch,

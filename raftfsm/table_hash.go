@@ -1,40 +1,16 @@
 package raftfsm
 
 import (
-	"encoding/binary"
 	"math"
 
 	"github.com/cespare/xxhash/v2"
 
-	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // The state hash is the wrapped sum of XXH64 over each record, finished timer and remembered write in a canonical form,
 // mixed with the counters. So it follows each change at the cost of that change, does not depend on slots, and is equal
 // on replicas at one index.
-
-func appendText(b []byte, text string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
-}
-
-func appendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.LittleEndian.AppendUint64(b, n)
-	}
-	return b
-}
-
-// appendPairs writes pairs as they lie in a blob.
-func appendPairs(b []byte, pairs []*logv1.Pair) []byte {
-	if len(pairs) == 0 {
-		return b
-	}
-	b = binary.AppendUvarint(b, uint64(len(pairs)))
-	for _, p := range pairs {
-		b = appendText(appendText(b, p.Key), p.Value)
-	}
-	return b
-}
 
 // recordSum is timerSum for a timer of the table.
 func (s *state) recordSum(r *record, c *body) uint64 {
@@ -47,17 +23,17 @@ func timerSum(scratch *[]byte, p *profile, r *record, c *body) uint64 {
 	b := append((*scratch)[:0], 1)
 	if len(c.extra) > 0 || p.retry.MaxAttempts > 0 {
 		b[0] = 4
-		b = appendNumbers(appendText(b, borrow(c.extra)), uint64(p.retry.MaxAttempts))
+		b = wire.AppendNumbers(wire.AppendText(b, wire.AsText(c.extra)), uint64(p.retry.MaxAttempts))
 	}
-	b = appendText(appendText(appendText(appendText(b, p.namespace), c.id), p.queue), p.contentType)
-	b = appendText(b, c.lastError)
+	b = wire.AppendText(wire.AppendText(wire.AppendText(wire.AppendText(b, p.namespace), c.id), p.queue), p.contentType)
+	b = wire.AppendText(b, c.lastError)
 	for _, pairs := range [2][]byte{c.headers, c.labels} {
 		if len(pairs) == 0 {
 			b = append(b, 0)
 		}
 		b = append(b, pairs...)
 	}
-	b = appendNumbers(b, uint64(p.retry.Lease), uint64(p.retry.InitialBackoff), uint64(p.retry.MaxBackoff),
+	b = wire.AppendNumbers(b, uint64(p.retry.Lease), uint64(p.retry.InitialBackoff), uint64(p.retry.MaxBackoff),
 		math.Float64bits(p.retry.Multiplier), uint64(c.due), uint64(r.nextDue),
 		r.accepted, r.revision, uint64(r.attempt), uint64(c.created))
 	b = append(b, c.payload...)
@@ -72,10 +48,10 @@ func (s *state) finishedSum(seq uint64, it *finishedItem) uint64 {
 	}
 	b := append(s.scratch[:0], 2, byte(len(it.namespace)), byte(len(it.id)))
 	b = append(append(append(b, it.namespace...), it.id...), it.queue...)
-	b = appendNumbers(b, seq, it.revision, uint64(it.due), uint64(it.created), uint64(it.at), uint64(it.attempt),
+	b = wire.AppendNumbers(b, seq, it.revision, uint64(it.due), uint64(it.created), uint64(it.at), uint64(it.attempt),
 		uint64(it.state), firing)
 	if len(it.life) > 0 {
-		b = append(appendNumbers(b, uint64(len(it.life))), it.life...)
+		b = append(wire.AppendNumbers(b, uint64(len(it.life))), it.life...)
 		b[0] = 5
 	}
 	s.scratch = b
@@ -84,7 +60,7 @@ func (s *state) finishedSum(seq uint64, it *finishedItem) uint64 {
 
 func (s *state) requestSum(seq uint64, it *requestItem) uint64 {
 	b := append(s.scratch[:0], 3)
-	b = appendNumbers(b, seq, it.key[0], it.key[1], it.revision, uint64(it.due), uint64(it.at), uint64(it.answer))
+	b = wire.AppendNumbers(b, seq, it.key[0], it.key[1], it.revision, uint64(it.due), uint64(it.at), uint64(it.answer))
 	b = it.appendOutcome(b)
 	s.scratch = b
 	return xxhash.Sum64(b)
@@ -92,7 +68,7 @@ func (s *state) requestSum(seq uint64, it *requestItem) uint64 {
 
 func (s *state) epochSum(r *EpochStart) uint64 {
 	b := append(s.scratch[:0], 6)
-	b = appendNumbers(b, r.Epoch, uint64(r.Begun))
+	b = wire.AppendNumbers(b, r.Epoch, uint64(r.Begun))
 	b = append(b, r.Node...)
 	s.scratch = b
 	return xxhash.Sum64(b)
@@ -101,10 +77,10 @@ func (s *state) epochSum(r *EpochStart) uint64 {
 // digest is the hash of the whole state. At level 0 it is that of versions without levels.
 func (s *state) digest() uint64 {
 	var buffer [96]byte
-	b := appendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
+	b := wire.AppendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
 		s.finished.last, s.requests.last, uint64(s.records()), uint64(s.finished.live))
 	if s.level > 0 {
-		b = appendNumbers(b, uint64(s.level), s.revision)
+		b = wire.AppendNumbers(b, uint64(s.level), s.revision)
 	}
 	if m := s.ownership.message(); m != nil {
 		owns, _ := m.MarshalVT() // numbers cannot fail

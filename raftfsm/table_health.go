@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
@@ -43,7 +44,7 @@ func (v *view) reportingOf(r *record) (h reportingHeader) {
 	if !v.profiles[r.profile].extra {
 		return h
 	}
-	eachField(v.body(r).extra, func(field, _ uint64, bytes []byte) {
+	wire.EachField(v.body(r).extra, func(field, _ uint64, bytes []byte) {
 		switch field {
 		case extraRepeatField:
 			h.recurs = true
@@ -52,9 +53,9 @@ func (v *view) reportingOf(r *record) (h reportingHeader) {
 		case extraAwaitsField:
 			h.standsIn = true
 		case extraReportingField:
-			eachField(bytes, h.readReporting)
+			wire.EachField(bytes, h.readReporting)
 		case extraHealthField:
-			eachField(bytes, h.readHealth)
+			wire.EachField(bytes, h.readHealth)
 		}
 	})
 	return h

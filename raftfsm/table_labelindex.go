@@ -6,16 +6,18 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // label is a key and its value as they lie in a blob: each behind its length.
 type label []byte
 
-func labelOf(p *Pair) label { return appendText(appendText(nil, p.Key), p.Value) }
+func labelOf(p *Pair) label { return wire.AppendText(wire.AppendText(nil, p.Key), p.Value) }
 
 func (l label) split() (key, value string) {
-	key, rest := cutText(l)
-	value, _ = cutText(rest)
+	key, rest := wire.CutText(l)
+	value, _ = wire.CutText(rest)
 	return key, value
 }
 
@@ -25,9 +27,9 @@ func (c *body) eachLabel() iter.Seq[label] {
 		if len(c.labels) == 0 {
 			return
 		}
-		for _, b := cutUvarint(c.labels); len(b) > 0; {
-			_, rest := cutText(b)
-			_, rest = cutText(rest)
+		for _, b := wire.CutUvarint(c.labels); len(b) > 0; {
+			_, rest := wire.CutText(b)
+			_, rest = wire.CutText(rest)
 			if !yield(b[:len(b)-len(rest)]) {
 				return
 			}
@@ -146,7 +148,7 @@ func (s *state) withLabel(profiles []uint32, pair *Pair) (found labelled) {
 		for slot, at, ok := cells.first(hash); ok; slot, at, ok = cells.next(hash, at) {
 			r := s.table.at(slot) // a cell has only a part of the hash, so it may be of another label
 			seen := set.has(slot) || slices.Contains(found.few[first:], slot)
-			if !seen && r.profile == profile && hasPairs(s.table.body(&r).labels, wanted) {
+			if !seen && r.profile == profile && wire.HasPairs(s.table.body(&r).labels, wanted) {
 				found.few = append(found.few, slot)
 			}
 		}

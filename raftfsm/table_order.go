@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // order is the pending timers by (namespace, ID): leaves of slots, and a sorted list of the keys at which they begin.
@@ -167,9 +169,9 @@ func (o *order) enterYoung() {
 
 // find is where the leaf of a key is in the order.
 func (o *order) find(k []byte) int {
-	rest, ok := strings.CutPrefix(borrow(k), o.prefix)
+	rest, ok := strings.CutPrefix(wire.AsText(k), o.prefix)
 	if !ok {
-		i, _ := slices.BinarySearch(o.keys, borrow(k)) // it is in none of them
+		i, _ := slices.BinarySearch(o.keys, wire.AsText(k)) // it is in none of them
 		return i - 1
 	}
 	head, low, high := orderHead(rest), 1, len(o.keys)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
@@ -95,7 +96,7 @@ func (s *state) dropReceipts(namespace string, most int, goes func(kept Usage, e
 			return dropped, first.end
 		}
 		_, id := s.table.key(first.slot)
-		t := s.find(namespace, borrow(id))
+		t := s.find(namespace, wire.AsText(id))
 		s.remove(&t)
 		dropped++
 	}

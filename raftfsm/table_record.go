@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"unsafe"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A pending timer is one blob in a slab, without pointers; its slot holds the place of the blob alone. So what is known
@@ -58,40 +60,27 @@ const (
 	flagAttempt
 )
 
-// borrow is the bytes as a text that is good as long as they are not written.
-func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-func uvarintLen(v uint64) int {
-	n := 1
-	for ; v >= 0x80; v >>= 7 {
-		n++
-	}
-	return n
-}
-
-func zigzag(v int64) uint64 { return uint64(v)<<1 ^ uint64(v>>63) }
-
 // inner is the size of a body with its record in their blob, without slot and size.
 func (c *body) inner(r *record) int {
-	n := 2 + len(c.id) + uvarintLen(uint64(r.profile)) + uvarintLen(r.revision) + uvarintLen(r.accepted) +
-		uvarintLen(zigzag(r.nextDue)) + uvarintLen(zigzag(r.nextDue-c.created)) + len(c.headers) + len(c.labels) + len(c.payload)
+	n := 2 + len(c.id) + wire.UvarintLen(uint64(r.profile)) + wire.UvarintLen(r.revision) + wire.UvarintLen(r.accepted) +
+		wire.VarintLen(r.nextDue) + wire.VarintLen(r.nextDue-c.created) + len(c.headers) + len(c.labels) + len(c.payload)
 	if r.attempt != 0 {
-		n += uvarintLen(uint64(r.attempt))
+		n += wire.UvarintLen(uint64(r.attempt))
 	}
 	if c.due != r.nextDue {
-		n += uvarintLen(zigzag(r.nextDue - c.due))
+		n += wire.VarintLen(r.nextDue - c.due)
 	}
 	if c.lastError != "" {
-		n += uvarintLen(uint64(len(c.lastError))) + len(c.lastError)
+		n += wire.UvarintLen(uint64(len(c.lastError))) + len(c.lastError)
 	}
 	if len(c.extra) > 0 {
-		n += uvarintLen(uint64(len(c.extra))) + len(c.extra)
+		n += wire.UvarintLen(uint64(len(c.extra))) + len(c.extra)
 	}
 	return n
 }
 
 // blobSize is the size of a blob whose inner size is n.
-func blobSize(n int) int { return 4 + uvarintLen(uint64(n)) + n }
+func blobSize(n int) int { return 4 + wire.UvarintLen(uint64(n)) + n }
 
 // put writes the body and its record over the bytes of their blob.
 func (c *body) put(b []byte, slot uint32, r *record, inner int) {
@@ -123,11 +112,11 @@ func (c *body) put(b []byte, slot uint32, r *record, inner int) {
 	}
 	if c.lastError != "" {
 		b[flags] |= flagError
-		b = appendText(b, c.lastError)
+		b = wire.AppendText(b, c.lastError)
 	}
 	if len(c.extra) > 0 {
 		b[flags] |= flagExtra
-		b = appendText(b, borrow(c.extra))
+		b = wire.AppendText(b, wire.AsText(c.extra))
 	}
 	_ = append(b, c.payload...)
 }
@@ -146,41 +135,23 @@ func blobInner(b []byte) []byte {
 // blobID is the ID in the inner part of a blob.
 func blobID(in []byte) []byte { return in[2 : 2+int(in[1])] }
 
-// cutUvarint takes a number from the beginning of b; most have one byte.
-func cutUvarint(b []byte) (uint64, []byte) {
-	if b[0] < 0x80 {
-		return uint64(b[0]), b[1:]
-	}
-	return cutLongUvarint(b)
-}
-
-func cutLongUvarint(b []byte) (uint64, []byte) {
-	v, n := binary.Uvarint(b)
-	return v, b[n:]
-}
-
-func cutVarint(b []byte) (int64, []byte) {
-	v, rest := cutUvarint(b)
-	return int64(v>>1) ^ -int64(v&1), rest
-}
-
 // blobProfile is the profile in the inner part of a blob.
 func blobProfile(in []byte) uint32 {
-	v, _ := cutUvarint(in[2+int(in[1]):])
+	v, _ := wire.CutUvarint(in[2+int(in[1]):])
 	return uint32(v)
 }
 
 // read reads the record in the inner part of a blob. The rest is that of its body.
 func (r *record) read(in []byte) (rest []byte) {
 	flags, b := in[0], in[2+int(in[1]):]
-	v, b := cutUvarint(b)
+	v, b := wire.CutUvarint(b)
 	r.profile = uint32(v)
-	r.revision, b = cutUvarint(b)
-	r.accepted, b = cutUvarint(b)
-	r.nextDue, b = cutVarint(b)
+	r.revision, b = wire.CutUvarint(b)
+	r.accepted, b = wire.CutUvarint(b)
+	r.nextDue, b = wire.CutVarint(b)
 	r.attempt = 0
 	if flags&flagAttempt != 0 {
-		v, b = cutUvarint(b)
+		v, b = wire.CutUvarint(b)
 		r.attempt = uint32(v)
 	}
 	return b
@@ -191,63 +162,30 @@ func bodyOf(in []byte) body {
 	var r record
 	flags, id := in[0], blobID(in)
 	in = r.read(in)
-	c := body{id: borrow(id), due: r.nextDue}
+	c := body{id: wire.AsText(id), due: r.nextDue}
 	var ago int64
 	if flags&flagMoved != 0 {
-		ago, in = cutVarint(in)
+		ago, in = wire.CutVarint(in)
 		c.due = r.nextDue - ago
 	}
-	ago, in = cutVarint(in)
+	ago, in = wire.CutVarint(in)
 	c.created = r.nextDue - ago
 	if flags&flagHeaders != 0 {
-		c.headers, in = cutPairs(in)
+		c.headers, in = wire.CutPairs(in)
 	}
 	if flags&flagLabels != 0 {
-		c.labels, in = cutPairs(in)
+		c.labels, in = wire.CutPairs(in)
 	}
 	if flags&flagError != 0 {
-		c.lastError, in = cutText(in)
+		c.lastError, in = wire.CutText(in)
 	}
 	if flags&flagExtra != 0 {
 		var text string
-		text, in = cutText(in)
+		text, in = wire.CutText(in)
 		c.extra = unsafe.Slice(unsafe.StringData(text), len(text))
 	}
 	c.payload = in[:len(in):len(in)]
 	return c
-}
-
-// cutText takes a text with its length from the beginning of b.
-func cutText(b []byte) (string, []byte) {
-	size, n := binary.Uvarint(b)
-	return borrow(b[n : n+int(size)]), b[n+int(size):]
-}
-
-// cutPairs takes pairs from the beginning of b, as they lie there.
-func cutPairs(b []byte) (pairs, rest []byte) {
-	count, n := binary.Uvarint(b)
-	rest = b[n:]
-	for range 2 * count {
-		_, rest = cutText(rest)
-	}
-	return b[:len(b)-len(rest)], rest
-}
-
-// pairsOf reads pairs as they lie in a blob, into out.
-func pairsOf(b []byte, out []*Pair) []*Pair {
-	if len(b) == 0 {
-		return out
-	}
-	count, n := binary.Uvarint(b)
-	b = b[n:]
-	out = slices.Grow(out, int(count))
-	for range count {
-		p := &Pair{}
-		p.Key, b = cutText(b)
-		p.Value, b = cutText(b)
-		out = append(out, p)
-	}
-	return out
 }
 
 // build is the timer for a reader, who may keep it: nothing in it lies in the table.
@@ -268,8 +206,8 @@ func (v *view) build(r *record) *Record {
 		Created:     c.created,
 		LastError:   c.lastError,
 		Extra:       c.more(),
-		Headers:     pairsOf(c.headers, nil),
-		Labels:      pairsOf(c.labels, nil),
+		Headers:     wire.ReadPairs(c.headers, nil),
+		Labels:      wire.ReadPairs(c.labels, nil),
 	}
 	if len(c.payload) > 0 {
 		out.Payload = c.payload

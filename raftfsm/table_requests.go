@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // refusalsLevel is the feature level from which a remembered write has a code and a detail, and so can be a refusal.
@@ -48,18 +49,18 @@ func requestKeyOf(b []byte) requestKey {
 
 func requestOf(b []byte) requestItem {
 	it := requestItem{key: requestKeyOf(b)}
-	it.at, b = cutVarint(b[16:])
-	it.revision, b = cutUvarint(b)
-	answer, b := cutUvarint(b)
+	it.at, b = wire.CutVarint(b[16:])
+	it.revision, b = wire.CutUvarint(b)
+	answer, b := wire.CutUvarint(b)
 	it.answer = uint32(answer >> 1)
 	if answer&1 != 0 {
 		var due int64
-		due, b = cutVarint(b)
+		due, b = wire.CutVarint(b)
 		it.due = it.at + due
 	}
 	if len(b) > 0 {
-		code, detail := cutUvarint(b)
-		it.code, it.detail = Code(code), borrow(detail)
+		code, detail := wire.CutUvarint(b)
+		it.code, it.detail = Code(code), wire.AsText(detail)
 	}
 	return it
 }
@@ -117,7 +118,7 @@ func (c *command) requestKey() requestKey {
 	h.over("\x00")
 	h.over(id)
 	h.over("\x00")
-	h.over(borrow(c.requestID))
+	h.over(wire.AsText(c.requestID))
 	return h
 }
 

@@ -1,6 +1,9 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
+)
 
 // A namespace reports the bytes of its payloads. Its quota must count more, or a client could fill the memory with
 // headers. So the table keeps two sums: payloads, and attributes. The attributes of a timer are the other texts that a
@@ -48,7 +51,7 @@ func (c *body) attributeBytes() int64 {
 
 // extraTextBytes measures the attributes in an encoded Extra: the timer's own, and those that its runs do not inherit.
 func extraTextBytes(extra []byte) (own, rule int64) {
-	eachField(extra, func(field, _ uint64, bytes []byte) {
+	wire.EachField(extra, func(field, _ uint64, bytes []byte) {
 		switch field {
 		case extraWebhookField, extraKeyField:
 			own += int64(len(bytes))
@@ -57,7 +60,7 @@ func extraTextBytes(extra []byte) (own, rule int64) {
 			own += url + RunBytes*min(keepRuns, 1)
 			rule += RunBytes * max(keepRuns-1, 0)
 		case extraRepeatField:
-			eachField(bytes, func(field, _ uint64, bytes []byte) {
+			wire.EachField(bytes, func(field, _ uint64, bytes []byte) {
 				if field == repeatCronField || field == repeatExceptField {
 					rule += int64(len(bytes))
 				}
@@ -69,12 +72,12 @@ func extraTextBytes(extra []byte) (own, rule int64) {
 
 // reportingSizes reads the length of the URL, and the number of runs to keep, from an encoded Reporting.
 func reportingSizes(reporting []byte) (url, keepRuns int64) {
-	eachField(reporting, func(field, value uint64, bytes []byte) {
+	wire.EachField(reporting, func(field, value uint64, bytes []byte) {
 		switch field {
 		case reportingKeepRunsField:
 			keepRuns = int64(value)
 		case reportingNotifyField:
-			eachField(bytes, func(field, _ uint64, bytes []byte) {
+			wire.EachField(bytes, func(field, _ uint64, bytes []byte) {
 				if field == noticeTargetWebhookField {
 					url = int64(len(bytes))
 				}
