@@ -21,7 +21,7 @@ func (sm *machine) readAhead(e *entry) {
 		}
 	}
 	for i := range cmds {
-		sum += s.byKey.touch(cmds[i].hash)
+		sum += s.byKey.Prefetch(cmds[i].hash)
 	}
 	if requests > 0 {
 		sum += s.readRequestsAhead(cmds, uint64(requests))
@@ -29,12 +29,12 @@ func (sm *machine) readAhead(e *entry) {
 	ends := 0
 	if s.finished.live > 0 {
 		for i := range cmds {
-			sum += s.byFinished.touch(cmds[i].hash)
+			sum += s.byFinished.Prefetch(cmds[i].hash)
 		}
 	}
 	for i := range cmds {
 		c := &cmds[i]
-		c.guess, c.guessed = s.byKey.guess(c.hash)
+		c.guess, c.guessed = s.byKey.Guess(c.hash)
 		if c.guessed {
 			ends++
 		}
@@ -65,12 +65,12 @@ func (sm *machine) readTimersAhead(cmds []command, ends int) (sum uint64) {
 func (s *state) readRequestsAhead(cmds []command, n uint64) (sum uint64) {
 	for i := range cmds {
 		if c := &cmds[i]; len(c.requestID) > 0 {
-			sum += s.byRequest.touch(c.request.place())
+			sum += s.byRequest.Prefetch(c.request.place())
 		}
 	}
 	w := &s.requests
 	for seq := w.first; seq+w.limit <= w.last+n && seq <= w.last; seq++ {
-		sum += s.byRequest.touch(requestKeyOf(w.at(seq)).place())
+		sum += s.byRequest.Prefetch(requestKeyOf(w.at(seq)).place())
 	}
 	return sum
 }
@@ -81,7 +81,7 @@ func (s *state) readFinishedAhead(n uint64) (sum uint64) {
 	for seq := w.first; w.live > 0 && seq+w.limit <= w.last+n && seq <= w.last; seq++ {
 		if !w.isGap(seq) {
 			namespace, id, _ := s.finishedTexts(seq)
-			sum += s.byFinished.touch(s.hash(wire.AsText(namespace), wire.AsText(id)))
+			sum += s.byFinished.Prefetch(s.hash(wire.AsText(namespace), wire.AsText(id)))
 		}
 	}
 	return sum
@@ -105,11 +105,11 @@ func (l *leader) prefetchForPrepare(cmds []*Command) {
 	}
 	l.hashes = hashes
 	for _, hash := range hashes {
-		sum += s.byKey.touch(hash)
+		sum += s.byKey.Prefetch(hash)
 	}
 	slots := l.slots[:0]
 	for _, hash := range hashes {
-		if slot, ok := s.byKey.guess(hash); ok {
+		if slot, ok := s.byKey.Guess(hash); ok {
 			slots = append(slots, slot)
 		}
 	}

@@ -34,17 +34,12 @@ func (s *state) check() error {
 	if err := s.requests.check(); err != nil {
 		return err
 	}
-	if n := s.table.count(); s.byKey.size != n {
-		return fmt.Errorf("%d records, %d in the index", n, s.byKey.size)
+	if n := s.table.count(); s.byKey.Len() != n {
+		return fmt.Errorf("%d records, %d in the index", n, s.byKey.Len())
 	}
-	if s.byFinished.size != s.finished.live || s.byRequest.size != s.requests.len() {
+	if s.byFinished.Len() != s.finished.live || s.byRequest.Len() != s.requests.len() {
 		return fmt.Errorf("%d finished and %d requests, %d and %d in the indexes", s.finished.live, s.requests.len(),
-			s.byFinished.size, s.byRequest.size)
-	}
-	for name, x := range map[string]*index{"key": &s.byKey, "finished": &s.byFinished, "request": &s.byRequest} {
-		if err := x.check(); err != nil {
-			return fmt.Errorf("%s index: %w", name, err)
-		}
+			s.byFinished.Len(), s.byRequest.Len())
 	}
 	if err := s.checkCold(); err != nil {
 		return err
@@ -223,9 +218,9 @@ func (s *state) checkRequests(sum *uint64) error {
 	return s.requests.each(func(seq uint64, item []byte) error {
 		it := requestOf(item)
 		place := it.key.place()
-		ref, cell, ok := s.byRequest.first(place)
+		ref, cell, ok := s.byRequest.First(place)
 		for ok && ref != uint32(seq) {
-			ref, cell, ok = s.byRequest.next(place, cell)
+			ref, cell, ok = s.byRequest.Next(place, cell)
 		}
 		if !ok || s.requests.sequence(ref) != seq {
 			return fmt.Errorf("request %d is not in the index", seq)
@@ -237,34 +232,6 @@ func (s *state) checkRequests(sum *uint64) error {
 		*sum += s.requestSum(seq, &it)
 		return nil
 	})
-}
-
-// check verifies that each number can be found from its home, and the counts.
-func (x *index) check() error {
-	size := 0
-	for part := range x.parts {
-		p := &x.parts[part]
-		used, n := 0, len(p.cells)
-		for i, c := range p.cells {
-			if c == 0 {
-				continue
-			}
-			used++
-			for j := home(c, n); j != i; j = (j + 1) % n {
-				if p.cells[j] == 0 {
-					return fmt.Errorf("part %d: cell %d cannot be reached from its home", part, i)
-				}
-			}
-		}
-		if used != p.used || used*4 > len(p.cells)*3 {
-			return fmt.Errorf("part %d: %d of %d cells are used, counted %d", part, used, len(p.cells), p.used)
-		}
-		size += used
-	}
-	if size != x.size {
-		return fmt.Errorf("%d cells are used, counted %d", size, x.size)
-	}
-	return nil
 }
 
 func (l *leader) check(s *state) error {

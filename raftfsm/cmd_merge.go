@@ -179,7 +179,7 @@ func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) b
 		return false
 	}
 	namespace = deadLetterNamespace(namespace)
-	for slot := s.letters.head(s.hash(namespace, id)); slot != noSlot; slot = s.letters.links[slot].next {
+	for slot := range s.letters.All(s.hash(namespace, id)) {
 		r := s.table.at(slot)
 		letter := s.table.body(&r)
 		dead := letter.more().GetDead()

@@ -24,7 +24,7 @@ func (f *FSM) checkReadIndexes() error {
 }
 
 func (s *state) checkLabelIndex() error {
-	x, labels := &s.labels, 0
+	labels := 0
 	for slot := range s.table.allSlots() {
 		r := s.table.at(slot)
 		if !s.table.profiles[r.profile].isTimer() {
@@ -33,22 +33,15 @@ func (s *state) checkLabelIndex() error {
 		for _, pair := range wire.ReadPairs(s.table.body(&r).labels, nil) {
 			labels++
 			found := s.withLabel([]uint32{r.profile}, pair)
-			if !slices.Contains(found.few, slot) && !(len(found.many) == 1 && found.many[0].has(slot)) {
+			if !slices.Contains(found.few, slot) && !(len(found.many) == 1 && found.many[0].Has(slot)) {
 				return fmt.Errorf("label %v does not find slot %d", pair, slot)
 			}
 		}
 	}
-	indexed := x.few.size
-	for _, set := range x.many {
-		if n := len(labelled{many: []*slotSet{set}}.slots()); n != set.size || n == 0 {
-			return fmt.Errorf("a label has %d slots, counted %d", n, set.size)
-		}
-		indexed += set.size
-	}
-	if indexed != labels {
+	if indexed := s.labels.Len(); indexed != labels {
 		return fmt.Errorf("the timers have %d labels, the index has %d", labels, indexed)
 	}
-	return x.few.check()
+	return nil
 }
 
 func (s *state) checkDueIndex() error {

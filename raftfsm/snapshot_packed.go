@@ -228,7 +228,7 @@ func (d *restoring) timers(body []byte) error {
 		*t.own(slot) = r.where
 		t.index.refs[r.profile]++
 		c := bodyOf(in)
-		s.byKey.put(s.hash(t.profiles[r.profile].namespace, c.id), slot)
+		s.byKey.Put(s.hash(t.profiles[r.profile].namespace, c.id), slot)
 		s.tally(&r, &c)
 		at += blobSize(len(in))
 		d.last = r

@@ -213,9 +213,9 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 		s.epochs = append(s.epochs, EpochStart{Epoch: r.Epoch, Node: r.Node, Begun: r.BegunMs})
 		s.sum += s.epochSum(&s.epochs[i])
 	}
-	s.byKey.reserve(int(min(h.Records, maxReserve)))
-	s.byFinished.reserve(int(min(h.Finished, maxReserve)))
-	s.byRequest.reserve(int(min(h.Requests, maxReserve)))
+	s.byKey.Reserve(int(min(h.Records, maxReserve)))
+	s.byFinished.Reserve(int(min(h.Finished, maxReserve)))
+	s.byRequest.Reserve(int(min(h.Requests, maxReserve)))
 	s.requests.last = h.RequestSequence - h.Requests
 	s.requests.first = s.requests.last + 1
 	return nil

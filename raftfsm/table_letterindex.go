@@ -6,64 +6,17 @@ import (
 )
 
 // A dead letter is stored under a key of its own, because one timer ID can have many letters. Get must still find it by
-// that ID, and a Get of an unknown ID must not scan all letters. letterIndex therefore links the letters of each ID
-// into a list. It follows from the table, so no snapshot has it, and it holds no pointers. It costs about 50 bytes for
-// each letter.
-type letterIndex struct {
-	// first is the slot at the head of a list, by the hash of the letters' namespace and timer ID.
-	first map[uint64]uint32
-	// links are the neighbours of each letter, by its slot; noSlot ends a list.
-	links map[uint32]letterLinks
-}
-
-type letterLinks struct{ previous, next uint32 }
-
-func (x *letterIndex) add(hash uint64, slot uint32) {
-	if x.first == nil {
-		x.first, x.links = map[uint64]uint32{}, map[uint32]letterLinks{}
-	}
-	next := x.head(hash)
-	if next != noSlot {
-		x.links[next] = letterLinks{previous: slot, next: x.links[next].next}
-	}
-	x.first[hash] = slot
-	x.links[slot] = letterLinks{previous: noSlot, next: next}
-}
-
-func (x *letterIndex) remove(hash uint64, slot uint32) {
-	gone := x.links[slot]
-	delete(x.links, slot)
-	if gone.next != noSlot {
-		x.links[gone.next] = letterLinks{previous: gone.previous, next: x.links[gone.next].next}
-	}
-	switch {
-	case gone.previous != noSlot:
-		x.links[gone.previous] = letterLinks{previous: x.links[gone.previous].previous, next: gone.next}
-	case gone.next != noSlot:
-		x.first[hash] = gone.next
-	default:
-		delete(x.first, hash)
-	}
-	if len(x.links) == 0 {
-		*x = letterIndex{} // maps do not shrink
-	}
-}
-
-func (x *letterIndex) head(hash uint64) uint32 {
-	if slot, ok := x.first[hash]; ok {
-		return slot
-	}
-	return noSlot
-}
+// that ID, and a Get of an unknown ID must not scan all letters. state.letters therefore links the letters of each ID
+// into a list. It follows from the table, so no snapshot has it.
 
 // indexLetter counts a dead letter into the index or, if n is -1, out of it.
 func (s *state) indexLetter(r *record, n int) {
 	hash := s.hash(s.table.namespace(r), s.table.timerOfLetter(r))
 	slot := s.table.slotOf(r)
 	if n > 0 {
-		s.letters.add(hash, slot)
+		s.letters.Add(hash, slot)
 	} else {
-		s.letters.remove(hash, slot)
+		s.letters.Remove(hash, slot)
 	}
 }
 
@@ -78,7 +31,7 @@ func (v *view) timerOfLetter(r *record) string {
 func (s *state) newestLetter(namespace, id string) *Record {
 	namespace = deadLetterNamespace(namespace)
 	var newest record
-	for slot := s.letters.head(s.hash(namespace, id)); slot != noSlot; slot = s.letters.links[slot].next {
+	for slot := range s.letters.All(s.hash(namespace, id)) {
 		r := s.table.at(slot)
 		newer := cmp.Or(cmp.Compare(r.revision, newest.revision), cmp.Compare(r.accepted, newest.accepted)) > 0
 		if newer && s.table.namespace(&r) == namespace && s.table.timerOfLetter(&r) == id {

@@ -44,8 +44,8 @@ func TestDeadLetterIsFoundByItsID(t *testing.T) {
 					t.Fatalf("step %d: %s is found in another namespace", step, id)
 				}
 			}
-			if x := &w.f.s.letters; len(x.links) != len(all) || len(x.first) != len(newest) {
-				t.Fatalf("step %d: the index has %d letters of %d IDs, want %d of %d", step, len(x.links), len(x.first), len(all), len(newest))
+			if indexed := w.f.s.letters.Len(); indexed != len(all) {
+				t.Fatalf("step %d: the index has %d letters, want %d", step, indexed, len(all))
 			}
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/carillon-timers/carillon/raftfsm/internal/hashindex"
 	"github.com/carillon-timers/carillon/wheel"
 )
 
@@ -36,7 +37,7 @@ type state struct {
 	paused, dead int
 	usages       usages
 	receipts     receipts
-	letters      letterIndex
+	letters      hashindex.Lists
 	// unhealthy has the queues with failing or missed timers, deadlines those of each namespace (table_health.go).
 	unhealthy map[queueKey]QueueHealth
 	deadlines map[string]*deadlineHeap
@@ -45,7 +46,7 @@ type state struct {
 	// load counts the armed timers by the second, once that is needed. Not replicated.
 	load load
 	// labels and due find timers for readers; due is nil while none needs it. Not replicated.
-	labels labelIndex
+	labels hashindex.Multi
 	due    *dueIndex
 	// cleanModulus is the last modulus of owns for which no timer of another shard was found. Not replicated.
 	cleanModulus uint32
@@ -59,9 +60,9 @@ type state struct {
 
 	// seed makes the places in the indexes unpredictable for clients; nothing that is replicated depends on it.
 	seed       maphash.Seed
-	byKey      index // slots
-	byFinished index // sequences
-	byRequest  index // sequences
+	byKey      hashindex.Index // slots
+	byFinished hashindex.Index // sequences
+	byRequest  hashindex.Index // sequences
 	order      order
 
 	// scratch is a buffer, attributes one of headers and labels.
@@ -187,7 +188,7 @@ func (s *state) look(t *target) {
 
 func (s *state) lookInTable(t *target) {
 	namespace, id := t.namespace, t.id
-	for slot, at, ok := s.byKey.first(t.hash); ok; slot, at, ok = s.byKey.next(t.hash, at) {
+	for slot, at, ok := s.byKey.First(t.hash); ok; slot, at, ok = s.byKey.Next(t.hash, at) {
 		where := s.table.where(slot)
 		in := s.table.inner(where)
 		if string(blobID(in)) == id && s.table.profiles[blobProfile(in)].namespace == namespace {
@@ -209,7 +210,7 @@ func (s *state) findFinished(t *target) (uint64, bool) {
 	if s.finished.live == 0 {
 		return 0, false
 	}
-	for ref, at, ok := s.byFinished.first(t.hash); ok; ref, at, ok = s.byFinished.next(t.hash, at) {
+	for ref, at, ok := s.byFinished.First(t.hash); ok; ref, at, ok = s.byFinished.Next(t.hash, at) {
 		seq := s.finished.sequence(ref)
 		if namespace, id, _ := s.finishedTexts(seq); string(id) == t.id && string(namespace) == t.namespace {
 			return seq, true
@@ -232,7 +233,7 @@ func (s *state) expired(at int64) bool { return s.clock-at > s.retention }
 func (s *state) insert(t *target, r *record, c *body) {
 	t.slot = s.table.alloc()
 	s.write(t.slot, r, c)
-	s.byKey.put(t.hash, t.slot)
+	s.byKey.Put(t.hash, t.slot)
 	s.order.put(t.slot)
 }
 
@@ -245,7 +246,7 @@ func (s *state) replace(t *target, r *record, c *body) {
 // remove frees the target's slot.
 func (s *state) remove(t *target) {
 	s.order.remove(t.slot)
-	s.byKey.remove(t.hash, t.slot)
+	s.byKey.Remove(t.hash, t.slot)
 	s.table.free(t.slot)
 	s.give(t.record.where)
 }
@@ -341,14 +342,14 @@ func (s *state) finish(t *target, how State, firing bool, l life) {
 func (s *state) keepFinished(hash uint64, it *finishedItem) {
 	s.scratch = it.append(s.scratch[:0])
 	seq := s.finished.push(s.scratch)
-	s.byFinished.put(hash, uint32(seq))
+	s.byFinished.Put(hash, uint32(seq))
 	s.sum += s.finishedSum(seq, it)
 }
 
 // forget drops a finished timer.
 func (s *state) forget(seq uint64) {
 	it := s.finishedAt(seq)
-	s.byFinished.remove(s.hash(it.namespace, it.id), uint32(seq))
+	s.byFinished.Remove(s.hash(it.namespace, it.id), uint32(seq))
 	s.sum -= s.finishedSum(seq, &it)
 	s.finished.drop(seq)
 }
@@ -356,7 +357,7 @@ func (s *state) forget(seq uint64) {
 // findRequest returns a remembered write within the retention.
 func (s *state) findRequest(key requestKey) (requestItem, bool) {
 	place := key.place()
-	for ref, at, ok := s.byRequest.first(place); ok; ref, at, ok = s.byRequest.next(place, at) {
+	for ref, at, ok := s.byRequest.First(place); ok; ref, at, ok = s.byRequest.Next(place, at) {
 		seq := s.requests.sequence(ref)
 		if b := s.requests.at(seq); requestKeyOf(b) != key {
 			continue
@@ -387,14 +388,14 @@ func (s *state) remember(it *requestItem) {
 func (s *state) keepRequest(it *requestItem) {
 	s.scratch = it.append(s.scratch[:0])
 	seq := s.requests.push(s.scratch)
-	s.byRequest.put(it.key.place(), uint32(seq))
+	s.byRequest.Put(it.key.place(), uint32(seq))
 	s.sum += s.requestSum(seq, it)
 }
 
 func (s *state) forgetRequest() {
 	seq := s.requests.first
 	it := requestOf(s.requests.at(seq))
-	s.byRequest.remove(it.key.place(), uint32(seq))
+	s.byRequest.Remove(it.key.place(), uint32(seq))
 	s.sum -= s.requestSum(seq, &it)
 	s.requests.drop(seq)
 }
