@@ -27,7 +27,7 @@ func (sm *machine) readAhead(e *entry) {
 		sum += s.readRequestsAhead(cmds, uint64(requests))
 	}
 	ends := 0
-	if s.finished.live > 0 {
+	if s.finished.Len() > 0 {
 		for i := range cmds {
 			sum += s.byFinished.Prefetch(cmds[i].hash)
 		}
@@ -69,8 +69,8 @@ func (s *state) readRequestsAhead(cmds []command, n uint64) (sum uint64) {
 		}
 	}
 	w := &s.requests
-	for seq := w.first; seq+w.limit <= w.last+n && seq <= w.last; seq++ {
-		sum += s.byRequest.Prefetch(requestKeyOf(w.at(seq)).place())
+	for seq := w.First(); seq+w.Limit() <= w.Last()+n && seq <= w.Last(); seq++ {
+		sum += s.byRequest.Prefetch(requestKeyOf(w.At(seq)).place())
 	}
 	return sum
 }
@@ -78,8 +78,8 @@ func (s *state) readRequestsAhead(cmds []command, n uint64) (sum uint64) {
 // readFinishedAhead loads the places of what so many timers that end push out of the window.
 func (s *state) readFinishedAhead(n uint64) (sum uint64) {
 	w := &s.finished
-	for seq := w.first; w.live > 0 && seq+w.limit <= w.last+n && seq <= w.last; seq++ {
-		if !w.isGap(seq) {
+	for seq := w.First(); w.Len() > 0 && seq+w.Limit() <= w.Last()+n && seq <= w.Last(); seq++ {
+		if !w.IsGap(seq) {
 			namespace, id, _ := s.finishedTexts(seq)
 			sum += s.byFinished.Prefetch(s.hash(wire.AsText(namespace), wire.AsText(id)))
 		}

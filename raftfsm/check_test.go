@@ -28,17 +28,14 @@ func (s *state) check() error {
 	if err := s.table.check(); err != nil {
 		return err
 	}
-	if err := s.finished.check(); err != nil {
-		return err
-	}
-	if err := s.requests.check(); err != nil {
-		return err
+	if s.finished.Over() || s.requests.Over() {
+		return fmt.Errorf("%d finished timers or %d requests are beyond their limit", s.finished.Len(), s.requests.Len())
 	}
 	if n := s.table.count(); s.byKey.Len() != n {
 		return fmt.Errorf("%d records, %d in the index", n, s.byKey.Len())
 	}
-	if s.byFinished.Len() != s.finished.live || s.byRequest.Len() != s.requests.len() {
-		return fmt.Errorf("%d finished and %d requests, %d and %d in the indexes", s.finished.live, s.requests.len(),
+	if s.byFinished.Len() != s.finished.Len() || s.byRequest.Len() != s.requests.Len() {
+		return fmt.Errorf("%d finished and %d requests, %d and %d in the indexes", s.finished.Len(), s.requests.Len(),
 			s.byFinished.Len(), s.byRequest.Len())
 	}
 	if err := s.checkCold(); err != nil {
@@ -198,7 +195,7 @@ func (s *state) checkEpochs(sum *uint64) error {
 
 func (s *state) checkFinished(sum *uint64) error {
 	at := int64(-1 << 63)
-	return s.finished.each(func(seq uint64, item []byte) error {
+	return s.finished.Each(func(seq uint64, item []byte) error {
 		it := finishedOf(item)
 		t := s.findInTable(it.namespace, it.id)
 		if got, ok := s.findFinished(&t); !ok || got != seq {
@@ -215,14 +212,14 @@ func (s *state) checkFinished(sum *uint64) error {
 
 func (s *state) checkRequests(sum *uint64) error {
 	at := int64(-1 << 63)
-	return s.requests.each(func(seq uint64, item []byte) error {
+	return s.requests.Each(func(seq uint64, item []byte) error {
 		it := requestOf(item)
 		place := it.key.place()
 		ref, cell, ok := s.byRequest.First(place)
 		for ok && ref != uint32(seq) {
 			ref, cell, ok = s.byRequest.Next(place, cell)
 		}
-		if !ok || s.requests.sequence(ref) != seq {
+		if !ok || s.requests.Sequence(ref) != seq {
 			return fmt.Errorf("request %d is not in the index", seq)
 		}
 		if it.at < at || it.at > s.clock {

@@ -261,8 +261,8 @@ func (sm *machine) takeMemories(m *logv1.Import) {
 	for _, end := range m.Finished {
 		end.FinishedMs = min(end.FinishedMs, s.clock)
 		s.keepFinished(sm.evict(end.Namespace, end.Id).hash, finishedFrom(end))
-		for s.finished.over() {
-			s.forget(s.finished.first)
+		for s.finished.Over() {
+			s.forget(s.finished.First())
 		}
 	}
 	for _, write := range m.Requests {

@@ -187,9 +187,9 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 		s.forget(seq)
 	}
 	s.keepFinished(t.hash, it)
-	s.keepReceipt(s.finished.last, standIn.extra.Retention)
-	for s.finished.over() {
-		s.forget(s.finished.first)
+	s.keepReceipt(s.finished.Last(), standIn.extra.Retention)
+	for s.finished.Over() {
+		s.forget(s.finished.First())
 	}
 }
 

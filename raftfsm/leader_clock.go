@@ -1,6 +1,10 @@
 package raftfsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
+)
 
 // Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
 // clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
@@ -52,25 +56,25 @@ func (s *state) advanceClock(clock int64) {
 // long as the rest.
 func (s *state) rewindWindows() {
 	finished, requests := s.finished, s.requests
-	s.finished, s.requests = newWindow(int(finished.limit)), newWindow(int(requests.limit))
-	_ = finished.each(func(seq uint64, item []byte) error {
+	s.finished, s.requests = recent.NewList(s.maxFinished), recent.NewList(s.maxRequests)
+	_ = finished.Each(func(seq uint64, item []byte) error {
 		it := finishedOf(item)
 		s.sum -= s.finishedSum(seq, &it)
 		l := it.known()
 		it.at = min(it.at, s.clock)
 		it.life = l.append(nil, it.at)
-		s.finished.skip(seq)
-		s.finished.push(it.append(nil))
+		s.finished.Skip(seq)
+		s.finished.Push(it.append(nil))
 		s.sum += s.finishedSum(seq, &it)
 		return nil
 	})
-	s.finished.skip(finished.last + 1)
-	s.requests.skip(requests.first)
-	_ = requests.each(func(seq uint64, item []byte) error {
+	s.finished.Skip(finished.Last() + 1)
+	s.requests.Skip(requests.First())
+	_ = requests.Each(func(seq uint64, item []byte) error {
 		it := requestOf(item)
 		s.sum -= s.requestSum(seq, &it)
 		it.at = min(it.at, s.clock)
-		s.requests.push(it.append(nil))
+		s.requests.Push(it.append(nil))
 		s.sum += s.requestSum(seq, &it)
 		return nil
 	})

@@ -202,7 +202,7 @@ func (f *FSM) SnapshotBytes() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.s
-	return s.table.heap.used - s.table.heap.dead + int64(s.finished.live*finishedBytes+s.requests.live*requestBytes)
+	return s.table.heap.used - s.table.heap.dead + int64(s.finished.Len()*finishedBytes+s.requests.Len()*requestBytes)
 }
 
 // HasExpired says whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
@@ -211,8 +211,8 @@ func (f *FSM) HasExpired(now int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.s
-	return s.finished.live > 0 && now-s.finishedAt(s.finished.first).at > s.retention ||
-		s.requests.live > 0 && now-requestOf(s.requests.at(s.requests.first)).at > s.retention ||
+	return s.finished.Len() > 0 && now-s.finishedAt(s.finished.First()).at > s.retention ||
+		s.requests.Len() > 0 && now-requestOf(s.requests.At(s.requests.First())).at > s.retention ||
 		s.receipts.count > 0 && now >= s.receipts.notBefore
 }
 

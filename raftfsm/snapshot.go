@@ -12,6 +12,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -72,7 +73,7 @@ type Snapshot struct {
 	released bool
 	// view is the table as it was.
 	view               view
-	finished, requests window
+	finished, requests recent.List
 	// cold has the timers outside the table. err is what Err returns.
 	cold *coldView
 	err  error
@@ -103,16 +104,16 @@ func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
 		f:        f,
 		hash:     s.digest(),
 		view:     s.table.share(),
-		finished: s.finished.share(),
-		requests: s.requests.share(),
+		finished: s.finished.Share(),
+		requests: s.requests.Share(),
 		cold:     takeCold(),
 	}
 	snap.cold.counters = s.cold.counters.share()
 	h := &snap.header
 	h.Cold = snap.cold.summary()
 	h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted = s.index, s.epoch, s.clock, s.epochClock, s.accepted
-	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.live), uint64(s.requests.live)
-	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.last, s.requests.last, s.level
+	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.Len()), uint64(s.requests.Len())
+	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.Last(), s.requests.Last(), s.level
 	if s.level > 0 {
 		h.Revision, h.Ownership = s.revision, s.ownership.message()
 	}
@@ -137,7 +138,7 @@ func (s *Snapshot) Release() {
 		s.cold.close()
 		s.stopNoting()
 		s.released = true
-		s.view, s.finished, s.requests = view{}, window{}, window{}
+		s.view, s.finished, s.requests = view{}, recent.List{}, recent.List{}
 	}
 }
 
@@ -245,13 +246,13 @@ func (s *Snapshot) writeMessages(w *snapshotWriter) error {
 			return err
 		}
 	}
-	err := s.finished.each(func(seq uint64, item []byte) error {
+	err := s.finished.Each(func(seq uint64, item []byte) error {
 		return w.message(kindFinished, finishedMessage(seq, finishedOf(item)))
 	})
 	if err != nil {
 		return err
 	}
-	return s.requests.each(func(_ uint64, item []byte) error { return w.message(kindRequest, requestMessage(requestOf(item))) })
+	return s.requests.Each(func(_ uint64, item []byte) error { return w.message(kindRequest, requestMessage(requestOf(item))) })
 }
 
 type vtMessage interface {

@@ -184,16 +184,16 @@ func (s *Snapshot) Changes(since *Snapshot, p Part) iter.Seq[*logv1.Import] {
 		if err := changedTimers(e, since, p); err != nil {
 			return err
 		}
-		for seq := max(s.finished.first, since.finished.last+1); seq <= s.finished.last; seq++ {
-			if s.finished.isGap(seq) {
+		for seq := max(s.finished.First(), since.finished.Last()+1); seq <= s.finished.Last(); seq++ {
+			if s.finished.IsGap(seq) {
 				continue
 			}
-			if it := finishedOf(s.finished.at(seq)); p.Has(it.namespace, it.id) {
+			if it := finishedOf(s.finished.At(seq)); p.Has(it.namespace, it.id) {
 				put(e, &e.Finished, finishedMessage(0, it))
 			}
 		}
-		for seq := max(s.requests.first, since.requests.last+1); seq <= s.requests.last; seq++ {
-			put(e, &e.Requests, requestMessage(requestOf(s.requests.at(seq))))
+		for seq := max(s.requests.First(), since.requests.Last()+1); seq <= s.requests.Last(); seq++ {
+			put(e, &e.Requests, requestMessage(requestOf(s.requests.At(seq))))
 		}
 		return nil
 	})

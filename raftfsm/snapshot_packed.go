@@ -114,7 +114,7 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 		return err
 	}
 	ends := run{w: w, kind: kindEnds}
-	err := s.finished.each(func(seq uint64, item []byte) error {
+	err := s.finished.Each(func(seq uint64, item []byte) error {
 		err := ends.begin(2*binary.MaxVarintLen64 + len(item))
 		ends.b = wire.AppendText(binary.AppendUvarint(ends.b, seq), wire.AsText(item))
 		return err
@@ -126,7 +126,7 @@ func (s *Snapshot) writePacked(w *snapshotWriter) error {
 		return err
 	}
 	writes := run{w: w, kind: kindWrites}
-	err = s.requests.each(func(_ uint64, item []byte) error {
+	err = s.requests.Each(func(_ uint64, item []byte) error {
 		err := writes.begin(binary.MaxVarintLen64 + len(item))
 		writes.b = wire.AppendText(writes.b, wire.AsText(item))
 		return err
@@ -241,10 +241,10 @@ func (d *restoring) timers(body []byte) error {
 // end takes over a finished timer.
 func (d *restoring) end(seq uint64, item []byte) error {
 	w, it := &d.s.finished, finishedOf(item)
-	if seq <= w.last || seq > d.header.FinishedSequence || w.live > 0 && seq-w.first > MaxWindow || it.revision > d.s.revision {
-		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", seq, w.last, ErrCorrupt)
+	if seq <= w.Last() || seq > d.header.FinishedSequence || w.Len() > 0 && seq-w.First() > MaxWindow || it.revision > d.s.revision {
+		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", seq, w.Last(), ErrCorrupt)
 	}
-	w.skip(seq)
+	w.Skip(seq)
 	d.s.keepFinished(d.s.hash(it.namespace, it.id), &it)
 	d.finished++
 	return nil

@@ -216,8 +216,7 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 	s.byKey.Reserve(int(min(h.Records, maxReserve)))
 	s.byFinished.Reserve(int(min(h.Finished, maxReserve)))
 	s.byRequest.Reserve(int(min(h.Requests, maxReserve)))
-	s.requests.last = h.RequestSequence - h.Requests
-	s.requests.first = s.requests.last + 1
+	s.requests.Skip(h.RequestSequence - h.Requests + 1)
 	return nil
 }
 
@@ -363,14 +362,14 @@ func (d *restoring) finish(m *logv1.Finished) error {
 	if err := checkFinished(m, s.revision); err != nil {
 		return err
 	}
-	if m.Sequence <= w.last || m.Sequence > d.header.FinishedSequence || w.live > 0 && m.Sequence-w.first > MaxWindow {
-		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", m.Sequence, w.last, ErrCorrupt)
+	if m.Sequence <= w.Last() || m.Sequence > d.header.FinishedSequence || w.Len() > 0 && m.Sequence-w.First() > MaxWindow {
+		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", m.Sequence, w.Last(), ErrCorrupt)
 	}
 	t := s.find(m.Namespace, m.Id)
 	if _, there := s.findFinished(&t); there || t.pending {
 		return fmt.Errorf("a timer is there twice: %w", ErrCorrupt)
 	}
-	w.skip(m.Sequence)
+	w.Skip(m.Sequence)
 	s.keepFinished(t.hash, finishedFrom(m))
 	d.finished++
 	return nil
@@ -394,20 +393,20 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 			d.records, d.finished, d.requests, ErrCorrupt)
 	}
 	w := &s.finished
-	if w.live > 0 && h.FinishedSequence-w.first > MaxWindow {
+	if w.Len() > 0 && h.FinishedSequence-w.First() > MaxWindow {
 		return fmt.Errorf("the finished window is too wide: %w", ErrCorrupt)
 	}
-	w.skip(h.FinishedSequence + 1)
+	w.Skip(h.FinishedSequence + 1)
 	if err := d.closeCold(); err != nil {
 		return err
 	}
 	if got := s.digest(); got != m.StateHash {
 		return fmt.Errorf("the state hash is %016x, the content gives %016x: %w", m.StateHash, got, ErrCorrupt)
 	}
-	for s.finished.over() {
-		s.forget(s.finished.first)
+	for s.finished.Over() {
+		s.forget(s.finished.First())
 	}
-	for s.requests.over() {
+	for s.requests.Over() {
 		s.forgetRequest()
 	}
 	return nil

@@ -116,21 +116,3 @@ func (t *table) checkProfiles(uses []uint32) error {
 	}
 	return nil
 }
-
-func (w *window) check() error {
-	live := 0
-	for seq := w.first; seq <= w.last; seq++ {
-		if !w.isGap(seq) {
-			live++
-		}
-	}
-	switch want := int(w.last>>windowBits-w.first>>windowBits) + 1; {
-	case live != w.live || w.over():
-		return fmt.Errorf("window %d..%d has %d items, counted %d, the limit is %d", w.first, w.last, live, w.live, w.limit)
-	case live == 0 && (w.first != w.last+1 || len(w.chunks) != 0):
-		return fmt.Errorf("window %d..%d is empty and has %d chunks", w.first, w.last, len(w.chunks))
-	case live > 0 && (w.isGap(w.first) || len(w.chunks) != want):
-		return fmt.Errorf("window %d..%d begins with a gap, or has %d chunks", w.first, w.last, len(w.chunks))
-	}
-	return nil
-}

@@ -78,7 +78,7 @@ func (s *state) epochSum(r *EpochStart) uint64 {
 func (s *state) digest() uint64 {
 	var buffer [96]byte
 	b := wire.AppendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
-		s.finished.last, s.requests.last, uint64(s.records()), uint64(s.finished.live))
+		s.finished.Last(), s.requests.Last(), uint64(s.records()), uint64(s.finished.Len()))
 	if s.level > 0 {
 		b = wire.AppendNumbers(b, uint64(s.level), s.revision)
 	}

@@ -55,7 +55,7 @@ func TestRepeatedRequestGetsItsFirstRefusal(t *testing.T) {
 			t.Errorf("%v: first %+v, then %+v; want code %d both times", c.request, first, again, c.code)
 		}
 		// A split carries it as a message.
-		kept := requestOf(w.f.s.requests.at(w.f.s.requests.last))
+		kept := requestOf(w.f.s.requests.At(w.f.s.requests.Last()))
 		if carried := requestFrom(requestMessage(kept)); *carried != kept {
 			t.Errorf("%+v arrives as %+v", kept, carried)
 		}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 )
 
 // A remembered write is packed: whatever its numbers are, and wherever in a chunk the window begins
@@ -18,39 +20,36 @@ func TestRequestsArePackedWithoutLoss(t *testing.T) {
 		}
 		return rng.Int64N(1 << rng.IntN(63))
 	}
-	for _, begin := range []uint64{0, 100, windowSize - 1} {
-		w := newWindow(3 * windowSize)
-		w.last, w.first = begin, begin+1
+	for _, begin := range []uint64{0, 100, recent.ChunkSize - 1} {
+		w := recent.NewList(3 * recent.ChunkSize)
+		w.Skip(begin + 1)
 		want := map[uint64]requestItem{}
-		var before window
+		var before recent.List
 		for n := range 5000 {
 			it := requestItem{
 				key: requestKey{rng.Uint64(), rng.Uint64()}, revision: uint64(number()), due: number(), at: number(),
 				answer: []uint32{0, 1, math.MaxUint32}[rng.IntN(3)],
 			}
-			want[w.push(it.append(nil))] = it
+			want[w.Push(it.append(nil))] = it
 			if n == 1300 {
-				before = w.share()
+				before = w.Share()
 			}
-			for w.over() {
-				w.drop(w.first)
-			}
-			if err := w.check(); err != nil {
-				t.Fatal(err)
+			for w.Over() {
+				w.Drop(w.First())
 			}
 		}
-		after := w.share()
-		for _, v := range []window{before, after} {
+		after := w.Share()
+		for _, v := range []recent.List{before, after} {
 			count := uint64(0)
-			_ = v.each(func(seq uint64, item []byte) error {
+			_ = v.Each(func(seq uint64, item []byte) error {
 				it := requestOf(item)
-				if count++; it != want[seq] || seq != v.first+count-1 {
+				if count++; it != want[seq] || seq != v.First()+count-1 {
 					t.Errorf("write %d is %+v, was %+v", seq, it, want[seq])
 				}
 				return nil
 			})
-			if count != v.last+1-v.first {
-				t.Errorf("%d writes in %d..%d", count, v.first, v.last)
+			if count != v.Last()+1-v.First() {
+				t.Errorf("%d writes in %d..%d", count, v.First(), v.Last())
 			}
 		}
 	}

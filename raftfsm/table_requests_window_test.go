@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 )
 
 // keyed is n schedules of one timer, each with a request ID of its own.
@@ -19,45 +20,6 @@ func keyed(first, n int) (cmds []*Command) {
 	return cmds
 }
 
-// The window empties its first chunk when that is forgotten. A view of before must still read it, at any number of chunks (the slice
-// grows by doubling: it may have room left or not).
-func TestViewKeepsForgottenChunks(t *testing.T) {
-	t.Parallel()
-	w := newWindow(3 * windowSize)
-	push := func(seq uint64) {
-		w.push((&requestItem{key: requestKey{seq, ^seq}, revision: seq, at: int64(seq)}).append(nil))
-	}
-	for seq := uint64(1); seq <= 12*windowSize; seq++ {
-		push(seq)
-		if !w.over() {
-			continue
-		}
-		if w.first&windowMask != windowMask {
-			w.drop(w.first)
-			continue
-		}
-		view, want := w.share(), w.first
-		w.drop(w.first) // forgets a chunk
-		count := 0
-		for _, c := range view.chunks {
-			if c.ends == nil {
-				t.Fatalf("a chunk of a view of %d..%d is gone", view.first, view.last)
-			}
-		}
-		_ = view.each(func(seq uint64, item []byte) error {
-			it := requestOf(item)
-			if count++; seq != want || it.key != (requestKey{want, ^want}) || it.revision != want || it.at != int64(want) {
-				t.Fatalf("write %d of the view is %+v, want %d", seq, it, want)
-			}
-			want++
-			return nil
-		})
-		if count != 3*windowSize+1 {
-			t.Fatalf("%d writes in the view", count)
-		}
-	}
-}
-
 // An entry has more keyed commands than are remembered: all that is in the window is pushed out, and what will be behind it is not
 // there to be read ahead, wherever the chunk ends.
 func TestEntryOfMoreWritesThanAreRemembered(t *testing.T) {
@@ -66,9 +28,9 @@ func TestEntryOfMoreWritesThanAreRemembered(t *testing.T) {
 	f, next := New(Options{MaxRequests: limit, MaxFinished: 10}), 0
 	// Entries of limit+1 end at 1024 less one, so the next would look into a chunk that is not there.
 	applyNext(t, f, keyed(next, limit))
-	for next = limit; next <= 2*windowSize+2*limit; next += limit + 1 {
-		if f.s.requests.last != uint64(next) {
-			t.Fatalf("%d writes, want %d", f.s.requests.last, next)
+	for next = limit; next <= 2*recent.ChunkSize+2*limit; next += limit + 1 {
+		if f.s.requests.Last() != uint64(next) {
+			t.Fatalf("%d writes, want %d", f.s.requests.Last(), next)
 		}
 		applyNext(t, f, keyed(next, limit+1))
 		if got := f.Stats().Requests; got != limit {
@@ -126,10 +88,10 @@ func TestRequestKeysNeverChange(t *testing.T) {
 	for i, x := range cases {
 		applyNext(t, f, []*Command{x.c})
 		w := &f.s.requests
-		if w.last != uint64(i+1) {
-			t.Fatalf("%s: %d writes are remembered, want %d", x.name, w.last, i+1)
+		if w.Last() != uint64(i+1) {
+			t.Fatalf("%s: %d writes are remembered, want %d", x.name, w.Last(), i+1)
 		}
-		if got := hex.EncodeToString(requestMessage(requestOf(w.at(w.last))).Key); got != x.want {
+		if got := hex.EncodeToString(requestMessage(requestOf(w.At(w.Last()))).Key); got != x.want {
 			t.Errorf("the key of %s is %s, want %s", x.name, got, x.want)
 		}
 		h := fnv.New128a()
@@ -146,12 +108,12 @@ func TestRequestsBeyond32Bits(t *testing.T) {
 	const limit = 40
 	for _, begin := range []uint64{0, 1<<31 - 20, 1<<32 - 2*limit, 1<<32 - 20, 1 << 32, 1<<32 + 500, 5<<32 - 20, 1<<52 + 1<<31} {
 		r := newReplica(t, Options{MaxRequests: limit})
-		r.f.s.requests.last, r.f.s.requests.first = begin, begin+1
+		r.f.s.requests.Skip(begin + 1)
 		for i := range 3 * limit {
 			result := r.apply(entryAt(1000, keyed(i, 1)...)).Results[0]
 			w := &r.f.s.requests
-			for seq := w.first; seq <= w.last; seq++ {
-				if got := w.sequence(uint32(seq)); got != seq {
+			for seq := w.First(); seq <= w.Last(); seq++ {
+				if got := w.Sequence(uint32(seq)); got != seq {
 					t.Fatalf("from %d on: sequence %d is found as %d", begin, seq, got)
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/internal/hashindex"
+	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 	"github.com/carillon-timers/carillon/wheel"
 )
 
@@ -56,7 +57,7 @@ type state struct {
 	// counts and indexes do not.
 	cold coldTier
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
-	finished, requests window
+	finished, requests recent.List
 
 	// seed makes the places in the indexes unpredictable for clients; nothing that is replicated depends on it.
 	seed       maphash.Seed
@@ -83,8 +84,8 @@ func newState(config stateConfig) *state {
 	s := &state{
 		stateConfig: config,
 		cold:        newColdTier(),
-		finished:    newWindow(config.maxFinished),
-		requests:    newWindow(config.maxRequests),
+		finished:    recent.NewList(config.maxFinished),
+		requests:    recent.NewList(config.maxRequests),
 		seed:        maphash.MakeSeed(),
 		unhealthy:   map[queueKey]QueueHealth{},
 		deadlines:   map[string]*deadlineHeap{},
@@ -207,11 +208,11 @@ func (s *state) unchanged(t *target) bool {
 
 // findFinished returns the sequence of a finished timer, also of one that is over its retention and not dropped yet.
 func (s *state) findFinished(t *target) (uint64, bool) {
-	if s.finished.live == 0 {
+	if s.finished.Len() == 0 {
 		return 0, false
 	}
 	for ref, at, ok := s.byFinished.First(t.hash); ok; ref, at, ok = s.byFinished.Next(t.hash, at) {
-		seq := s.finished.sequence(ref)
+		seq := s.finished.Sequence(ref)
 		if namespace, id, _ := s.finishedTexts(seq); string(id) == t.id && string(namespace) == t.namespace {
 			return seq, true
 		}
@@ -220,11 +221,11 @@ func (s *state) findFinished(t *target) (uint64, bool) {
 }
 
 func (s *state) finishedTexts(seq uint64) (namespace, id, queue []byte) {
-	namespace, id, queue, _ = finishedTexts(s.finished.at(seq))
+	namespace, id, queue, _ = finishedTexts(s.finished.At(seq))
 	return namespace, id, queue
 }
 
-func (s *state) finishedAt(seq uint64) finishedItem { return finishedOf(s.finished.at(seq)) }
+func (s *state) finishedAt(seq uint64) finishedItem { return finishedOf(s.finished.At(seq)) }
 
 // expired says that what happened at the time is over its retention by the last clock.
 func (s *state) expired(at int64) bool { return s.clock-at > s.retention }
@@ -331,17 +332,17 @@ func (s *state) finish(t *target, how State, firing bool, l life) {
 	}
 	s.keepFinished(t.hash, &it)
 	if keep := retentionOf(c.extra); keep != nil || s.receipts.count > 0 {
-		s.keepReceipt(s.finished.last, keep)
+		s.keepReceipt(s.finished.Last(), keep)
 	}
-	for s.finished.over() {
-		s.forget(s.finished.first)
+	for s.finished.Over() {
+		s.forget(s.finished.First())
 	}
 }
 
 // keepFinished puts a finished timer behind the last in the window, whatever the limit.
 func (s *state) keepFinished(hash uint64, it *finishedItem) {
 	s.scratch = it.append(s.scratch[:0])
-	seq := s.finished.push(s.scratch)
+	seq := s.finished.Push(s.scratch)
 	s.byFinished.Put(hash, uint32(seq))
 	s.sum += s.finishedSum(seq, it)
 }
@@ -351,18 +352,18 @@ func (s *state) forget(seq uint64) {
 	it := s.finishedAt(seq)
 	s.byFinished.Remove(s.hash(it.namespace, it.id), uint32(seq))
 	s.sum -= s.finishedSum(seq, &it)
-	s.finished.drop(seq)
+	s.finished.Drop(seq)
 }
 
 // findRequest returns a remembered write within the retention.
 func (s *state) findRequest(key requestKey) (requestItem, bool) {
 	place := key.place()
 	for ref, at, ok := s.byRequest.First(place); ok; ref, at, ok = s.byRequest.Next(place, at) {
-		seq := s.requests.sequence(ref)
-		if b := s.requests.at(seq); requestKeyOf(b) != key {
+		seq := s.requests.Sequence(ref)
+		if b := s.requests.At(seq); requestKeyOf(b) != key {
 			continue
 		}
-		if it := requestOf(s.requests.at(seq)); !s.expired(it.at) {
+		if it := requestOf(s.requests.At(seq)); !s.expired(it.at) {
 			return it, true
 		}
 	}
@@ -379,7 +380,7 @@ func (it *requestItem) result(kind resultKind) Result {
 // remember keeps the answer to a write.
 func (s *state) remember(it *requestItem) {
 	s.keepRequest(it)
-	for s.requests.over() {
+	for s.requests.Over() {
 		s.forgetRequest()
 	}
 }
@@ -387,17 +388,17 @@ func (s *state) remember(it *requestItem) {
 // keepRequest puts a write behind the last in the window, whatever the limit.
 func (s *state) keepRequest(it *requestItem) {
 	s.scratch = it.append(s.scratch[:0])
-	seq := s.requests.push(s.scratch)
+	seq := s.requests.Push(s.scratch)
 	s.byRequest.Put(it.key.place(), uint32(seq))
 	s.sum += s.requestSum(seq, it)
 }
 
 func (s *state) forgetRequest() {
-	seq := s.requests.first
-	it := requestOf(s.requests.at(seq))
+	seq := s.requests.First()
+	it := requestOf(s.requests.At(seq))
 	s.byRequest.Remove(it.key.place(), uint32(seq))
 	s.sum -= s.requestSum(seq, &it)
-	s.requests.drop(seq)
+	s.requests.Drop(seq)
 }
 
 // expireBase and expirePerCommand bound what one entry drops: more than one entry can add, so the windows shrink to
@@ -412,10 +413,10 @@ const (
 func (s *state) expire(commands int) {
 	quota := expireBase + expirePerCommand*commands
 	s.expireReceipts(quota)
-	for n := quota; n > 0 && s.finished.live > 0 && s.expired(s.finishedAt(s.finished.first).at); n-- {
-		s.forget(s.finished.first)
+	for n := quota; n > 0 && s.finished.Len() > 0 && s.expired(s.finishedAt(s.finished.First()).at); n-- {
+		s.forget(s.finished.First())
 	}
-	for n := quota; n > 0 && s.requests.live > 0 && s.expired(requestOf(s.requests.at(s.requests.first)).at); n-- {
+	for n := quota; n > 0 && s.requests.Len() > 0 && s.expired(requestOf(s.requests.At(s.requests.First())).at); n-- {
 		s.forgetRequest()
 	}
 }
