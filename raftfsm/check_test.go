@@ -2,10 +2,11 @@ package raftfsm
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // Check verifies every invariant of the state and of the notes beside it, and says what is wrong.
@@ -232,15 +233,15 @@ func (s *state) checkRequests(sum *uint64) error {
 }
 
 func (l *leader) check(s *state) error {
-	held, open := 0, 0
+	held := 0
 	var err error
-	l.flags.each(func(slot uint32, n slotFlags) {
+	l.flags.Each(func(slot uint32, n inflight.Flags) {
 		if s.table.where(slot) == 0 {
 			err = fmt.Errorf("slot %d is free and has a note", slot)
 		}
-		held += int(n & slotLockCount)
+		held += int(n & inflight.LockCount)
 	})
-	if err := cmp.Or(err, l.flags.check()); err != nil {
+	if err != nil {
 		return err
 	}
 	for key, n := range l.absent {
@@ -249,30 +250,8 @@ func (l *leader) check(s *state) error {
 		}
 		held += int(n)
 	}
-	for _, is := range l.locks.open {
-		if is {
-			open++
-		}
-	}
-	if held != open {
+	if open := l.locks.Open(); held != open {
 		return fmt.Errorf("%d holds on timers, %d open", held, open)
-	}
-	return nil
-}
-
-func (t *flagTable) check() error {
-	used := 0
-	for i := range t.cells {
-		c := &t.cells[i]
-		if c.flags == 0 {
-			continue
-		}
-		if used++; t.find(c.slot) != i {
-			return fmt.Errorf("the note of slot %d is in cell %d, its slot finds %d", c.slot, i, t.find(c.slot))
-		}
-	}
-	if used != t.used || used*4 > len(t.cells)*3 {
-		return fmt.Errorf("%d notes in %d cells, counted %d", used, len(t.cells), t.used)
 	}
 	return nil
 }

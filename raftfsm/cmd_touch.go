@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // A touch that is written makes the timer due a slack later than it asks. Touches that stay within that are only
@@ -58,7 +59,7 @@ func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 	due, answer := bounded(l.later(now, m.DelayMs), written.BoundMs)
 	switch {
 	case due < r.nextDue-written.SlackMs || due > r.nextDue,
-		due <= now && (l.flags.at(t.slot) != 0 || l.mayBeInFlight(l.s.epoch, t)),
+		due <= now && (l.flags.At(t.slot) != 0 || l.mayBeInFlight(l.s.epoch, t)),
 		l.wasDispatched(t.slot),
 		!m.Touch.KeepFirst && len(l.s.differences(r, &c, x, m)) > 0:
 		return nil
@@ -81,7 +82,7 @@ func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
 
 // outRevision is the one that this leader knows a consumer to have; 0 if none.
 func (l *leader) outRevision(t *target) uint64 {
-	if !t.pending || l.flags.at(t.slot)&slotInFlight == 0 {
+	if !t.pending || l.flags.At(t.slot)&inflight.InFlight == 0 {
 		return 0
 	}
 	return l.s.table.tokenRevision(&t.record)

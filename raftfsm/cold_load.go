@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // Every replica loads its cold timers well before they are due, so the wheel, the executor and a failover need not know
@@ -106,7 +107,7 @@ func (l *leader) waitsForLoader(slot uint32, r *record) bool {
 	switch {
 	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:
 		return false
-	case l.flags.at(slot)&slotInFlight != 0:
+	case l.flags.At(slot)&inflight.InFlight != 0:
 		return false
 	case l.o.Now != nil && r.nextDue > l.o.Now()+holdAheadMillis:
 		return false // it is asked about again before it fires

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // A spill has three steps, and Apply goes on beside all of them.
@@ -353,12 +354,12 @@ func (p *spill) isUnchanged(t *spilled) bool {
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
 	near := t.at.wake <= f.leader.readerNow(t.profile.namespace)+f.s.horizon/2
-	return !near && f.s.owns(&r) && f.leader.flags.at(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
+	return !near && f.s.owns(&r) && f.leader.flags.At(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
 }
 
 // needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
 func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
-	return l.flags.at(slot)&^slotLockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
+	return l.flags.At(slot)&^inflight.LockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
 }
 
 // compact gives back the slabs that the spill has left nearly empty.

@@ -263,7 +263,7 @@ func TestTouchesAppliesAndJobsMix(t *testing.T) {
 				w.send([]*Command{nack, complete(r.ID, r.Revision, r.Attempt, w.epoch)}[w.IntN(2)])
 			}
 		}
-		if w.land(0); w.f.leader.locks.head != len(w.f.leader.locks.open) {
+		if w.land(0); w.f.leader.locks.Open() > 0 {
 			t.Fatal("a hold is left")
 		}
 		s, err := w.f.Snapshot()

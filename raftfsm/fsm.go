@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"fmt"
 	"sync"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // Options shape a shard's state. Retention, MaxFinished and MaxRequests decide what a replica forgets, so they must be
@@ -125,7 +127,7 @@ func New(o Options) *FSM {
 	f := &FSM{o: o.withDefaults()}
 	f.liveState = liveState{s: f.newState(), onTestClock: o.TestClock != nil}
 	f.machine = machine{liveState: &f.liveState, observer: &f.leader}
-	f.leader = leader{liveState: &f.liveState, o: &f.o, absent: map[timerKey]slotFlags{}}
+	f.leader = leader{liveState: &f.liveState, o: &f.o, absent: map[timerKey]inflight.Flags{}}
 	f.reader = reader{liveState: &f.liveState, leader: &f.leader}
 	return f
 }

@@ -1,6 +1,10 @@
 package raftfsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
+)
 
 // Prepare makes commands ready for one log entry. Apply reads no clock and none of the leader's memory, so the leader
 // writes what it knows into the commands: a delay becomes a due time (rounded up, never early), Cancel and Pause learn
@@ -131,7 +135,7 @@ func (f *FSM) Follow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.leader.led = 0
-	f.leader.rearm(func(n slotFlags) slotFlags { return n &^ slotInFlight })
+	f.leader.rearm(func(n inflight.Flags) inflight.Flags { return n &^ inflight.InFlight })
 	f.push()
 }
 

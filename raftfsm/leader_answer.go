@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/carillon-timers/carillon/raftfsm/internal/inflight"
+
 // answer is FSM.Answer.
 func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 	l.prefetchForPrepare(cmds)
@@ -62,7 +64,7 @@ func (l *leader) yields(c *Command, now int64) bool {
 	if !t.pending || t.record.nextDue > now {
 		return false
 	}
-	written, flags := l.s.edit(&t).extra.Touched, l.flags.at(t.slot)
-	waitsAtBound := written.GetBoundMs() == t.record.nextDue && flags&slotInFlight == 0
-	return waitsAtBound && (flags&slotLockCount != 0 || now < written.GetAtMs()+yieldMillis)
+	written, flags := l.s.edit(&t).extra.Touched, l.flags.At(t.slot)
+	waitsAtBound := written.GetBoundMs() == t.record.nextDue && flags&inflight.InFlight == 0
+	return waitsAtBound && (flags&inflight.LockCount != 0 || now < written.GetAtMs()+yieldMillis)
 }

@@ -1,25 +1,28 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
+)
 
 // These methods make the leader the machine's observer, with unlockDelivery, releaseLocks and wasDispatched.
 
 // timerAdded gives the slot the locks that its timer had while it was absent.
 func (l *leader) timerAdded(slot uint32, key timerKey) {
-	locks := slotFlags(0)
+	locks := inflight.Flags(0)
 	if len(l.absent) > 0 {
 		locks = l.absent[key]
 		delete(l.absent, key)
 	}
-	l.flags.set(slot, locks)
+	l.flags.Set(slot, locks)
 }
 
 // timerRemoved keeps the locks of the timer, and forgets all else about its slot.
 func (l *leader) timerRemoved(slot uint32, key timerKey) {
-	if locks := l.flags.at(slot) & slotLockCount; locks > 0 {
+	if locks := l.flags.At(slot) & inflight.LockCount; locks > 0 {
 		l.absent[key.clone()] = locks
 	}
-	l.flags.set(slot, 0)
+	l.flags.Set(slot, 0)
 	delete(l.touches, slot)
 }
 
@@ -35,7 +38,7 @@ func (l *leader) timerEnded(slot uint32, how State) {
 func (l *leader) timerChanging(t target) { l.noteChangeInOverlap(&t) }
 
 // tokenEnded forgets that the timer was dispatched: nobody has been given its new revision.
-func (l *leader) tokenEnded(slot uint32) { l.flags.set(slot, l.flags.at(slot)&slotLockCount) }
+func (l *leader) tokenEnded(slot uint32) { l.flags.Set(slot, l.flags.At(slot)&inflight.LockCount) }
 
 func (l *leader) timerDeclared(slot uint32, revision uint64) {
 	*l.applied.of(slot) = recentApply{revision: revision}
@@ -57,7 +60,7 @@ func (l *leader) entryApplied(entryClock int64) {
 
 // stateReplaced forgets all flags, locks and unwritten touches. Any timer of the new state may be older than the epoch.
 func (l *leader) stateReplaced() {
-	l.flags = flagTable{}
+	l.flags = inflight.Table{}
 	l.forgetLocksAndTouches()
 	l.begun = l.s.revision
 	l.told = l.s.clock

@@ -8,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // prepare is FSM.Prepare.
@@ -174,7 +175,7 @@ func (l *leader) staleVerdict(epoch uint64, t *target, revision uint64, attempt 
 	if epoch == l.s.epoch && (!t.pending || l.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
 		return stale(t)
 	}
-	if t.pending && epoch == l.epoch && l.flags.at(t.slot)&slotInFlight != 0 {
+	if t.pending && epoch == l.epoch && l.flags.At(t.slot)&inflight.InFlight != 0 {
 		return &Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has been handed out"}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // What a leader computes for an apply (cmd_declare.go), and how it keeps applies and deliveries out of each other's
@@ -136,11 +137,11 @@ func (l *leader) applyYields(m *logv1.Schedule, now int64) bool {
 	if !t.pending || t.record.nextDue > now || l.s.table.profiles[t.record.profile].parked {
 		return false
 	}
-	flags, last := l.flags.at(t.slot), l.applied.of(t.slot)
+	flags, last := l.flags.At(t.slot), l.applied.of(t.slot)
 	switch {
-	case flags&slotInFlight != 0:
+	case flags&inflight.InFlight != 0:
 		return false
-	case flags&slotLockCount != 0:
+	case flags&inflight.LockCount != 0:
 		return true
 	case last.revision != t.record.revision:
 		return false

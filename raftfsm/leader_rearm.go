@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // The next run of a recurring timer is computed once, when the run before it is settled. Two things can outdate it: a
@@ -126,7 +127,7 @@ func (l *leader) collectOutdated(t *target, now int64, page *OutdatedPage) {
 	case r != nil && !l.ready(r):
 		page.Postponed = true
 	case !l.rearmEdit(e, now, func(tick, _ int64) int64 { return tick }):
-	case l.flags.at(t.slot)&(slotInFlight|slotLockCount) != 0:
+	case l.flags.At(t.slot)&(inflight.InFlight|inflight.LockCount) != 0:
 		page.Postponed = true
 	default:
 		page.Commands = append(page.Commands, &Command{Kind: &logv1.Command_Advance{Advance: &logv1.Advance{

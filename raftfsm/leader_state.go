@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // leader prepares commands, decides what is dispatched, and answers what needs no entry. It has the clock and the rules.
@@ -32,11 +34,11 @@ type leader struct {
 	// told is the clock of the last entry as it was written, reached how far that of the epoch before had come.
 	told, reached int64
 
-	flags flagTable
+	flags inflight.Table
 	// absent counts the locks on timers that are not in the table: a schedule is in flight, or an earlier command has
 	// removed the timer. A timer that is added takes its locks over.
-	absent map[timerKey]slotFlags
-	locks  lockNumbers
+	absent map[timerKey]inflight.Flags
+	locks  inflight.Locks
 	// touches are those that were not written, by slot.
 	touches map[uint32]unwrittenTouch
 	// followers has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
@@ -55,17 +57,6 @@ type leader struct {
 	slots  []uint32
 }
 
-// slotFlags has two flags about a slot's timer and, in the bits below them, the number of its delivery locks.
-type slotFlags uint32
-
-const (
-	// slotInFlight says that this revision was dispatched since Lead, or was taken over in flight from the previous
-	// leader. slotDispatched says that it was dispatched under this epoch, even if Follow was called since.
-	slotInFlight   slotFlags = 1 << 31
-	slotDispatched slotFlags = 1 << 30
-	slotLockCount  slotFlags = slotDispatched - 1
-)
-
 type timerKey struct{ namespace, id string }
 
 func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
@@ -75,42 +66,7 @@ func (k timerKey) clone() timerKey {
 	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
 }
 
-// lockNumbers numbers the delivery locks; a number is used once in the life of the process. Locks end roughly in order,
-// so it only keeps the range from the oldest open lock on.
-type lockNumbers struct {
-	// last is the last number given.
-	last uint64
-	// open[i] is about the number last-len(open)+1+i; those before head have ended.
-	open []bool
-	head int
-}
-
-func (h *lockNumbers) take() uint64 {
-	if h.head > 1024 && h.head*2 > len(h.open) {
-		h.open = h.open[:copy(h.open, h.open[h.head:])]
-		h.head = 0
-	}
-	h.open = append(h.open, true)
-	h.last++
-	return h.last
-}
-
-// end closes a lock and says whether it was open.
-func (h *lockNumbers) end(number uint64) bool {
-	i := number - (h.last - uint64(len(h.open)) + 1) // wraps if it is older than the span
-	if i >= uint64(len(h.open)) || !h.open[i] {
-		return false
-	}
-	h.open[i] = false
-	for h.head < len(h.open) && !h.open[h.head] {
-		h.head++
-	}
-	return true
-}
-
-func (h *lockNumbers) endAll() { h.open, h.head = h.open[:0], 0 }
-
-func (l *leader) wasDispatched(slot uint32) bool { return l.flags.at(slot)&slotDispatched != 0 }
+func (l *leader) wasDispatched(slot uint32) bool { return l.flags.At(slot)&inflight.Dispatched != 0 }
 
 // lockDelivery locks a timer's delivery for a command that is proposed under the epoch, and returns the lock's number.
 // It returns 0 if the epoch is over, since the command will change nothing.
@@ -119,22 +75,22 @@ func (l *leader) lockDelivery(epoch uint64, t *target) uint64 {
 	case epoch != l.epoch:
 		return 0
 	case t.pending:
-		l.flags.set(t.slot, l.flags.at(t.slot)+1)
+		l.flags.Set(t.slot, l.flags.At(t.slot)+1)
 	default:
 		l.absent[t.key().clone()]++
 	}
-	return l.locks.take()
+	return l.locks.Begin()
 }
 
 // unlockDelivery ends a lock of an epoch. It says whether the target is pending and has no lock left.
 func (l *leader) unlockDelivery(epoch, number uint64, t target) bool {
-	if epoch != l.epoch || !l.locks.end(number) {
+	if epoch != l.epoch || !l.locks.End(number) {
 		return false
 	}
 	if t.pending {
-		n := l.flags.at(t.slot) - 1
-		l.flags.set(t.slot, n)
-		return n&slotLockCount == 0
+		n := l.flags.At(t.slot) - 1
+		l.flags.Set(t.slot, n)
+		return n&inflight.LockCount == 0
 	}
 	key := t.key()
 	if n := l.absent[key]; n > 1 {
@@ -154,8 +110,8 @@ func (l *leader) markInFlight(tokens []Token) {
 			continue
 		}
 		if l.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
-			l.flags.set(t.slot, l.flags.at(t.slot)|slotInFlight)
-			l.flags.setDispatchedAt(t.slot, k.DispatchedAt)
+			l.flags.Set(t.slot, l.flags.At(t.slot)|inflight.InFlight)
+			l.flags.SetDispatchedAt(t.slot, k.DispatchedAt)
 		}
 	}
 }
@@ -165,7 +121,7 @@ func (l *leader) enter(epoch uint64) {
 	if epoch == l.epoch {
 		return
 	}
-	l.rearm(func(slotFlags) slotFlags { return 0 })
+	l.rearm(func(inflight.Flags) inflight.Flags { return 0 })
 	l.forgetLocksAndTouches()
 	l.epoch = epoch
 }
@@ -173,26 +129,26 @@ func (l *leader) enter(epoch uint64) {
 // forgetLocksAndTouches forgets all that is remembered of slots beside their flags.
 func (l *leader) forgetLocksAndTouches() {
 	clear(l.absent)
-	l.locks.endAll()
+	l.locks.EndAll()
 	l.touches = nil
 	l.followers = nil
 }
 
 // rearm changes the flags of all slots, and arms those that were in flight or locked in the order of (NextDue,
 // Accepted).
-func (l *leader) rearm(change func(slotFlags) slotFlags) {
+func (l *leader) rearm(change func(inflight.Flags) inflight.Flags) {
 	type noted struct {
 		slot   uint32
-		flags  slotFlags
+		flags  inflight.Flags
 		record record
 	}
 	var slots []noted
-	l.flags.each(func(slot uint32, n slotFlags) { slots = append(slots, noted{slot, n, l.s.table.at(slot)}) })
+	l.flags.Each(func(slot uint32, n inflight.Flags) { slots = append(slots, noted{slot, n, l.s.table.at(slot)}) })
 	slices.SortFunc(slots, func(a, b noted) int { return compareDue(&a.record, &b.record) })
 	for i := range slots {
 		t := &slots[i]
-		l.flags.set(t.slot, change(t.flags))
-		if t.flags&(slotInFlight|slotLockCount) != 0 {
+		l.flags.Set(t.slot, change(t.flags))
+		if t.flags&(inflight.InFlight|inflight.LockCount) != 0 {
 			l.arm(t.slot, &t.record)
 		}
 	}
@@ -214,7 +170,7 @@ func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
 			out = append(out, DueInfo{Ref: Ref{Slot: slot}})
 			continue
 		}
-		n, p := l.flags.at(slot), &l.s.table.profiles[r.profile]
+		n, p := l.flags.At(slot), &l.s.table.profiles[r.profile]
 		out = append(out, DueInfo{
 			Ref:        Ref{Slot: slot, Revision: r.revision, Accepted: r.accepted},
 			OK:         !p.parked && !l.s.ownership.Closed && l.s.owns(&r),
@@ -223,8 +179,8 @@ func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
 			NextDue:    r.nextDue,
 			Attempt:    r.attempt,
 			Lease:      p.retry.Lease,
-			Dispatched: n&slotInFlight != 0,
-			Locked:     n&slotLockCount != 0,
+			Dispatched: n&inflight.InFlight != 0,
+			Locked:     n&inflight.LockCount != 0,
 		})
 		info := &out[len(out)-1]
 		if info.OK && l.s.cold.timers > 0 && l.waitsForLoader(slot, &r) {
@@ -260,9 +216,9 @@ func (l *leader) dispatch(epoch uint64, now int64, refs []Ref, out []Decision) [
 	}
 	for _, ref := range refs {
 		r := l.s.table.at(ref.Slot)
-		n := l.flags.at(ref.Slot)
+		n := l.flags.At(ref.Slot)
 		same := r.where != 0 && l.s.table.tokenRevision(&r) == ref.Revision && r.accepted == ref.Accepted
-		if !leads || !same || n&(slotInFlight|slotLockCount) != 0 {
+		if !leads || !same || n&(inflight.InFlight|inflight.LockCount) != 0 {
 			out = append(out, Decision{})
 			continue
 		}
@@ -272,8 +228,8 @@ func (l *leader) dispatch(epoch uint64, now int64, refs []Ref, out []Decision) [
 			continue
 		}
 		if verdict == Deliver {
-			l.flags.set(ref.Slot, n|slotInFlight|slotDispatched)
-			l.flags.setDispatchedAt(ref.Slot, now)
+			l.flags.Set(ref.Slot, n|inflight.InFlight|inflight.Dispatched)
+			l.flags.SetDispatchedAt(ref.Slot, now)
 		}
 		out = append(out, Decision{Record: l.s.table.deliverable(&r), Verdict: verdict})
 	}

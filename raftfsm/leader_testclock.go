@@ -73,7 +73,7 @@ func (l *leader) scanTestClock(namespace string, opens func(queue string) int64,
 		g := t.header(&r)
 		expiry := cmp.Or(g.Expiry, maxDueMillis)
 		due := min(max(l.trueDue(slot, &r, g), opens(p.queue)), expiry)
-		if due <= now && l.flags.at(slot) == 0 {
+		if due <= now && l.flags.At(slot) == 0 {
 			l.arm(slot, &r)
 		}
 		if g.Spawns {

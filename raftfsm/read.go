@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -93,7 +94,7 @@ func (s *state) letterOf(namespace, id string, revision uint64) *Record {
 func (rd *reader) pending(slot uint32, r *record) Status {
 	st := Status{Record: rd.s.table.build(r), State: rd.stateOf(slot, r)}
 	if st.State == Firing {
-		st.DispatchedAt = rd.leader.flags.dispatchedAt(slot)
+		st.DispatchedAt = rd.leader.flags.DispatchedAt(slot)
 		if rd.leader.wasDispatched(slot) { // else under an epoch before
 			st.DispatchEpoch = rd.leader.epoch
 		}
@@ -121,7 +122,7 @@ func (rd *reader) stateOf(slot uint32, r *record) State {
 		return Dead
 	case p.parked:
 		return Paused
-	case rd.leader.flags.at(slot)&slotInFlight != 0:
+	case rd.leader.flags.At(slot)&inflight.InFlight != 0:
 		return Firing
 	}
 	return Pending

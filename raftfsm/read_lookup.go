@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // A survey asks the table's counters and indexes under the lock, at the instant of its views. What they cannot tell it
@@ -74,7 +75,7 @@ func (s *survey) planLookup() (l lookup) {
 	f, filter := s.f, s.query.Filter
 	profiles, ok := f.s.table.profilesOf(s.namespace, filter.GetQueue())
 	looksAtFlights := wantsState(filter, Pending) != wantsState(filter, Firing)
-	if !ok || !f.s.ownsAll() || looksAtFlights && f.leader.flags.used > MaxScan {
+	if !ok || !f.s.ownsAll() || looksAtFlights && f.leader.flags.Len() > MaxScan {
 		return lookup{way: lookAtAll}
 	}
 	l.profiles = slices.DeleteFunc(profiles, func(n uint32) bool {
@@ -221,7 +222,7 @@ func (s *survey) correctForFlights(l *lookup) {
 		return
 	}
 	fits := f.reader.choice(s.query)
-	f.leader.flags.each(func(slot uint32, _ slotFlags) {
+	f.leader.flags.Each(func(slot uint32, _ inflight.Flags) {
 		r := table.at(slot)
 		switch {
 		case f.reader.stateOf(slot, &r) != Firing || table.namespace(&r) != s.namespace:
