@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
@@ -152,33 +151,8 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 
 // checkLoad verifies the counts by the second, if there are any.
 func (s *state) checkLoad() error {
-	if s.load.seconds == nil {
-		return nil
-	}
-	seconds, minutes := map[int64]uint32{}, map[int64]loadMinute{}
-	s.table.each(func(r *record) {
-		if !s.table.profiles[r.profile].parked {
-			seconds[secondOf(r.nextDue)]++
-		}
-	})
-	for at := range seconds {
-		m := minutes[at>>loadBits]
-		m.used++
-		minutes[at>>loadBits] = m
-	}
-	for at, m := range s.load.minutes {
-		for second := at << loadBits; m.least > 0 && second < (at+1)<<loadBits; second++ {
-			if seconds[second] < m.least {
-				return fmt.Errorf("second %d has %d timers, its minute says %d", second, seconds[second], m.least)
-			}
-		}
-		if m.used != minutes[at].used {
-			return fmt.Errorf("minute %d has %d seconds in use, counted %d", at, minutes[at].used, m.used)
-		}
-	}
-	if !maps.Equal(seconds, s.load.seconds) || len(minutes) != len(s.load.minutes) {
-		return fmt.Errorf("%d seconds in %d minutes have timers, counted %d in %d",
-			len(seconds), len(minutes), len(s.load.seconds), len(s.load.minutes))
+	if s.load != nil && !s.load.Equal(s.countLoad()) {
+		return errors.New("the counts by the second are not those of the table")
 	}
 	return nil
 }

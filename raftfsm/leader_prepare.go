@@ -23,7 +23,7 @@ func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int6
 	for i, c := range cmds {
 		rejected[i] = l.prepareCommand(epoch, c)
 	}
-	l.s.load.forgetPlaced()
+	l.forgetPlaced()
 	return l.clock, rejected
 }
 

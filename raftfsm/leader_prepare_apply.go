@@ -62,7 +62,7 @@ func (l *leader) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
 		return 0
 	}
 	tick := e.extra.Repeat.TickMs
-	return l.s.place(tick, x.WindowMs, x.ExpiryMs, t.hashOf(t.record.revision)) - tick
+	return l.place(tick, x.WindowMs, x.ExpiryMs, t.hashOf(t.record.revision)) - tick
 }
 
 // nextByRule is when the rule of an apply is due next, on the timer's grid if that stays; 0 if never. A rule that comes

@@ -32,7 +32,7 @@ func (l *leader) prepareSettings(c *logv1.Schedule) *Result {
 	}
 	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-l.now <= MaxAheadMillis+1 {
 		t := target{namespace: space(c.Namespace), id: c.Id}
-		c.DueMs = l.s.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(l.s.index))
+		c.DueMs = l.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(l.s.index))
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (l *leader) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
 	}
 	n := &logv1.Next{TickMs: due, DueMs: due}
 	if due > l.now {
-		n.DueMs = l.s.place(due, e.extra.WindowMs, e.extra.ExpiryMs, t.hashOf(t.record.revision))
+		n.DueMs = l.place(due, e.extra.WindowMs, e.extra.ExpiryMs, t.hashOf(t.record.revision))
 	}
 	return n
 }
@@ -290,4 +290,31 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 	}
 	c.Hold = l.lockDelivery(epoch, &t)
 	return nil
+}
+
+// place is a due time from tick on, at most window later and before the expiry (0 for none), in the second with the
+// fewest timers. It counts for the other commands of the same Prepare.
+func (l *leader) place(tick, window, expiry int64, salt uint64) int64 {
+	last := min(tick+window, maxDueMillis)
+	if expiry != 0 {
+		last = min(last, expiry-1)
+	}
+	if last <= tick {
+		return tick
+	}
+	if l.s.load == nil {
+		l.s.load = l.s.countLoad()
+	}
+	due := l.s.load.Place(tick, last, salt)
+	l.s.load.Add(due, 1)
+	l.placed = append(l.placed, due)
+	return due
+}
+
+// forgetPlaced is called when a Prepare is over: what becomes of its due times is for Apply to say.
+func (l *leader) forgetPlaced() {
+	for _, due := range l.placed {
+		l.s.load.Add(due, -1)
+	}
+	l.placed = l.placed[:0]
 }

@@ -177,7 +177,7 @@ func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
 	if r := e.extra.Repeat; r != nil && !l.ready(r) {
 		return nil
 	}
-	place := func(first, last int64) int64 { return l.s.place(first, last-first, 0, t.hashOf(t.record.revision)) }
+	place := func(first, last int64) int64 { return l.place(first, last-first, 0, t.hashOf(t.record.revision)) }
 	if !l.rearmEdit(e, l.now, place) {
 		return nil
 	}

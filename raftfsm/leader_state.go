@@ -43,8 +43,9 @@ type leader struct {
 	touches map[uint32]unwrittenTouch
 	// followers has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
 	followers map[uint32][]uint32
-	// spawns is what one call of Prepare has let become timers.
+	// spawns is what one call of Prepare has let become timers, and placed the due times that it has placed in windows.
 	spawns spawns
+	placed []int64
 	// applied is what the leader remembers of recent applies.
 	applied recentApplies
 	// returned are deliveries that came back lately.

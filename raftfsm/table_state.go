@@ -8,6 +8,7 @@ import (
 
 	"github.com/carillon-timers/carillon/raftfsm/internal/hashindex"
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
+	"github.com/carillon-timers/carillon/raftfsm/internal/spread"
 	"github.com/carillon-timers/carillon/wheel"
 )
 
@@ -44,8 +45,9 @@ type state struct {
 	deadlines map[string]*deadlineHeap
 	// epochs are the last ones. The slice is replaced, never written: readers share it.
 	epochs []EpochStart
-	// load counts the armed timers by the second, once that is needed. Not replicated.
-	load load
+	// load counts the armed timers by the second, so that the leader can fill a window evenly. It is nil until the first
+	// timer with a window asks. Not replicated.
+	load *spread.Load
 	// labels and due find timers for readers; due is nil while none needs it. Not replicated.
 	labels hashindex.Multi
 	due    *dueIndex
@@ -269,7 +271,7 @@ func (s *state) tally(r *record, c *body) {
 
 // count counts a timer by what its profile says, and keeps the indexes of readers. There is nothing to do for most.
 func (s *state) count(r *record, c *body, n int) {
-	if p := &s.table.profiles[r.profile]; p.extra || r.attempt > 0 || s.load.seconds != nil {
+	if p := &s.table.profiles[r.profile]; p.extra || r.attempt > 0 || s.load != nil {
 		s.countRare(p, r, n)
 	}
 	if len(c.labels) > 0 {
@@ -283,7 +285,9 @@ func (s *state) count(r *record, c *body, n int) {
 func (s *state) countRare(p *profile, r *record, n int) {
 	switch {
 	case !p.parked:
-		s.load.add(r.nextDue, n)
+		if s.load != nil {
+			s.load.Add(r.nextDue, n)
+		}
 		s.countHealth(p, r, int64(n))
 	case p.isDeadLetter():
 		s.dead += n
@@ -295,6 +299,17 @@ func (s *state) countRare(p *profile, r *record, n int) {
 	default:
 		s.paused += n
 	}
+}
+
+// countLoad counts the armed timers by the second.
+func (s *state) countLoad() *spread.Load {
+	counts := spread.NewLoad()
+	s.table.each(func(r *record) {
+		if !s.table.profiles[r.profile].parked {
+			counts.Add(r.nextDue, 1)
+		}
+	})
+	return counts
 }
 
 // give takes the timer at a place that is in no slot any more out of all counts.
