@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/errorgroup"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -105,7 +106,7 @@ func (s *timeScan) consider(in *reader, slot uint32, r *record) {
 	}
 	ms, name := s.positionOf(in, slot, r)
 	if s.query.ByTime.GetGroupErrors() {
-		s.page.Groups.Add(errorGroupOf(t.body(r).lastError), 1, ms)
+		s.page.Groups.Add(errorgroup.Of(t.body(r).lastError), 1, ms)
 	}
 	position := logv1.ListPosition{Ms: ms, Name: name}
 	if after := s.query.ByTime.GetAfter(); after != nil && s.query.Compare(&position, after) <= 0 {

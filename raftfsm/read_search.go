@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/errorgroup"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -48,7 +49,7 @@ func (rd *reader) letterFilter(q *logv1.Filter, prefix string) func(slot uint32,
 		id, _ := c.death()
 		return strings.HasPrefix(id, prefix) &&
 			(search.finds(id) || search.finds(c.lastError)) &&
-			(q.ErrorGroup == "" || errorGroupOf(c.lastError) == q.ErrorGroup)
+			(q.ErrorGroup == "" || errorgroup.Of(c.lastError) == q.ErrorGroup)
 	}
 }
 
