@@ -230,15 +230,15 @@ func (p *spill) write() error {
 	records := make([]cold.Change, 0, len(p.tombstones)) // each timer has one
 	summaries := make([]cold.Change, 0, len(p.tombstones))
 	var tagged, recurring []cold.Change
-	var buffer changeBuffer
+	var buffer cold.Buffer
 	for i := range p.timers {
 		t := &p.timers[i]
-		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
-		records = append(records, cold.Change{Key: key, Value: buffer.add(t.appendValue)})
-		summary := buffer.add(t.appendSummary)
-		summaries = append(summaries, cold.Change{Key: buffer.key(summaryPrefix, t.name), Value: summary})
+		key := buffer.Add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
+		records = append(records, cold.Change{Key: key, Value: buffer.Add(t.appendValue)})
+		summary := buffer.Add(t.appendSummary)
+		summaries = append(summaries, cold.Change{Key: buffer.Key(summaryPrefix, t.name), Value: summary})
 		if t.recurs() {
-			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name), Value: summary})
+			recurring = append(recurring, cold.Change{Key: buffer.Key(recurringPrefix, t.name), Value: summary})
 		}
 		if i%moveStep == 0 {
 			p.progress.Rest()
@@ -252,17 +252,17 @@ func (p *spill) write() error {
 		if t.planned {
 			continue
 		}
-		key := buffer.add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
+		key := buffer.Add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
 		records = append(records, cold.Change{Key: key})
-		summaries = append(summaries, cold.Change{Key: buffer.key(summaryPrefix, t.name)})
+		summaries = append(summaries, cold.Change{Key: buffer.Key(summaryPrefix, t.name)})
 		if t.recurs {
-			recurring = append(recurring, cold.Change{Key: buffer.key(recurringPrefix, t.name)})
+			recurring = append(recurring, cold.Change{Key: buffer.Key(recurringPrefix, t.name)})
 		}
 	}
 	rest := func() { p.progress.Rest() }
 	runs := [][]cold.Change{records, summaries, tagged, recurring}
 	for i, run := range runs {
-		runs[i] = sortChanges(run, rest)
+		runs[i] = cold.Sort(run, rest)
 	}
 	return store.Write(rest, runs...)
 }

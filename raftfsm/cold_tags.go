@@ -30,7 +30,7 @@ const (
 	uncountedLabelTimers = 64
 )
 
-// tagValue is the value of each key of a tag. It is not empty, so that sortChanges tells it from a deletion.
+// tagValue is the value of each key of a tag. It is not empty, so that Sort tells it from a deletion.
 var tagValue = []byte{0}
 
 func (l label) tag() uint64 { return xxhash.Sum64(l) }
@@ -96,9 +96,9 @@ func appendTagKey(b []byte, tag, name string) []byte {
 }
 
 // appendTagChanges sets the keys of a tombstone's tags if it is planned, and else deletes them.
-func appendTagChanges(changes []cold.Change, t *tombstone, buffer *changeBuffer) []cold.Change {
+func appendTagChanges(changes []cold.Change, t *tombstone, buffer *cold.Buffer) []cold.Change {
 	for tag := range t.tags.each() {
-		change := cold.Change{Key: buffer.add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
+		change := cold.Change{Key: buffer.Add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
 		if t.planned {
 			change.Value = tagValue
 		}

@@ -1,4 +1,4 @@
-package raftfsm
+package cold
 
 import (
 	"maps"
@@ -6,19 +6,17 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-
-	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
 // Keys of zeros and ones repeat, begin with each other, and agree in their first eight bytes.
-func TestSortChangesAgreesWithAMap(t *testing.T) {
+func TestSortAgreesWithAMap(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		var changes []cold.Change
+		var changes []Change
 		values := map[string][]byte{}
 		for range rng.IntN(1 << rng.IntN(10)) {
-			change := cold.Change{Key: []byte("idefault")}
+			change := Change{Key: []byte("idefault")}
 			for range rng.IntN(12) {
 				change.Key = append(change.Key, byte(rng.IntN(4)/3))
 			}
@@ -30,11 +28,11 @@ func TestSortChangesAgreesWithAMap(t *testing.T) {
 			}
 			changes = append(changes, change)
 		}
-		want := []cold.Change{}
+		want := []Change{}
 		for _, key := range slices.Sorted(maps.Keys(values)) {
-			want = append(want, cold.Change{Key: []byte(key), Value: values[key]})
+			want = append(want, Change{Key: []byte(key), Value: values[key]})
 		}
-		if got := sortChanges(changes, func() {}); !reflect.DeepEqual(got, want) {
+		if got := Sort(changes, func() {}); !reflect.DeepEqual(got, want) {
 			t.Fatalf("seed %d: got %v, want %v", seed, got, want)
 		}
 	}

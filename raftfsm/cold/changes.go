@@ -1,42 +1,40 @@
-package raftfsm
+package cold
 
 import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
 	"slices"
-
-	"github.com/carillon-timers/carillon/raftfsm/cold"
 )
 
-// This file puts together the changes that a spill writes to the store.
+// Buffer holds the keys and values of a write in few allocations.
+type Buffer struct{ free []byte }
 
-// changeBuffer holds the keys and values of a write in few allocations.
-type changeBuffer struct{ free []byte }
+const bufferBytes = 256 << 10
 
-const changeBufferBytes = 256 << 10
-
-func (c *changeBuffer) add(appendTo func([]byte) []byte) []byte {
-	if cap(c.free) < changeBufferBytes/64 {
-		c.free = make([]byte, 0, changeBufferBytes)
+// Add returns the bytes that appendTo appends. They stay good.
+func (c *Buffer) Add(appendTo func([]byte) []byte) []byte {
+	if cap(c.free) < bufferBytes/64 {
+		c.free = make([]byte, 0, bufferBytes)
 	}
 	b := appendTo(c.free)
 	c.free = b[len(b):]
 	return slices.Clip(b)
 }
 
-func (c *changeBuffer) key(prefix, name string) []byte {
-	return c.add(func(b []byte) []byte { return append(append(b, prefix...), name...) })
+// Key is add for a prefix and a name.
+func (c *Buffer) Key(prefix, name string) []byte {
+	return c.Add(func(b []byte) []byte { return append(append(b, prefix...), name...) })
 }
 
 // comparisonsBetweenRests take about 100 µs.
 const comparisonsBetweenRests = 4096
 
-// sortChanges returns changes in the order of their keys. Where a key is both set and deleted, it is set.
+// Sort returns changes in the order of their keys. Where a key is both set and deleted, it is set.
 //
 // The keys lie all over memory, so each comparison of two would wait for it. What is sorted instead is the first eight
 // bytes of each key that not all keys share. Those decide nearly every comparison.
-func sortChanges(changes []cold.Change, rest func()) []cold.Change {
+func Sort(changes []Change, rest func()) []Change {
 	type entry struct {
 		head  uint64
 		index int
@@ -60,7 +58,7 @@ func sortChanges(changes []cold.Change, rest func()) []cold.Change {
 		first, second := &changes[a.index], &changes[b.index]
 		return cmp.Or(bytes.Compare(first.Key, second.Key), len(second.Value)-len(first.Value))
 	})
-	sorted := make([]cold.Change, 0, len(changes))
+	sorted := make([]Change, 0, len(changes))
 	for i, e := range entries {
 		if i%comparisonsBetweenRests == 0 {
 			rest()
@@ -75,7 +73,7 @@ func sortChanges(changes []cold.Change, rest func()) []cold.Change {
 }
 
 // sharedKeyBytes is the length of the prefix that all keys have.
-func sharedKeyBytes(changes []cold.Change) int {
+func sharedKeyBytes(changes []Change) int {
 	if len(changes) == 0 {
 		return 0
 	}
