@@ -40,10 +40,7 @@ type command struct {
 
 // read reads a log entry in its envelope.
 func (e *entry) read(b []byte) error {
-	if err := checkEnvelope(b); err != nil {
-		return err
-	}
-	if err := decodeBody(&e.Entry, e.UnmarshalVTUnsafe, b[entryHeader:]); err != nil {
+	if err := decodeEntry(&e.Entry, e.UnmarshalVTUnsafe, b); err != nil {
 		return err
 	}
 	e.commands = commandsOf(e.Commands, e.commands)

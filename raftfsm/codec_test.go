@@ -17,6 +17,11 @@ import (
 
 func (b writeBuffer) reader() *bytes.Reader { return bytes.NewReader(b) }
 
+// The envelope of an entry is a released format, so it is spelled out here.
+const entryMagic, entryVersion, entryType, entryHeader = 0xCA, 1, 1, 8
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 // envelope puts a body into an envelope as a newer version could.
 func envelope(version, kind byte, body []byte) []byte {
 	b := append([]byte{entryMagic, version, kind, 0, 0, 0, 0, 0}, body...)

@@ -5,31 +5,25 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"runtime"
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
-// A snapshot is a magic, the format version (little endian, 32 bits) and chunks. A chunk is its length, CRC32C, and so
-// many bytes of messages; the checksum goes over the chunk's length and bytes and all chunks before it, so that none
-// can be lost or moved. A message is a kind, its length as a uvarint, and a message of carillonlog.v1. The order is
-// fixed: header, records by (next due, accepted), finished timers and requests by sequence, trailer; then the file
-// ends. So equal states give equal bytes, whatever slots they use, and a reader arms its wheel in order without
-// sorting. That is version 1, which is written at level 0. In version 2 header and trailer are the same, and what grows
-// with the timers lies as in the table: see snapshot_packed.go.
+// A snapshot is a series of messages of carillonlog.v1, in the chunks of package framing. The order is fixed: header,
+// records by (next due, accepted), finished timers and requests by sequence, trailer; then the file ends. So equal states
+// give equal bytes, whatever slots they use, and a reader arms its wheel in order without sorting. That is version 1,
+// which is written at level 0. In version 2 header and trailer are the same, and what grows with the timers lies as in
+// the table: see snapshot_packed.go.
 const (
-	snapshotMagic   = "CARISNAP"
 	snapshotVersion = 1
 	packedVersion   = 2
-	// snapshotChunk is where a chunk ends; maxSnapshotChunk is what a reader accepts.
-	snapshotChunk    = 256 << 10
-	maxSnapshotChunk = snapshotChunk + 2*MaxPayloadBytes
 )
 
 // Kinds of message in a snapshot. Those behind kindTrailer are of version 2, which begins with
@@ -176,12 +170,8 @@ func (s *Snapshot) sorted(rest func()) (items []dueItem, used []bool) {
 	return items, used
 }
 
-const (
-	// sortStep is how many times timers are compared at a stretch.
-	sortStep = 16384
-	// writeStep is how many messages are written at a stretch, some 0.3 ms.
-	writeStep = 256
-)
+// sortStep is how many times timers are compared at a stretch.
+const sortStep = 16384
 
 // sortInSteps sorts, and rests every now and then: a sort of 300,000 timers in one piece keeps timers that fall due
 // waiting for a processor.
@@ -209,121 +199,61 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.isReleased() {
 		return 0, errReleased
 	}
-	sw := snapshotWriter{w: w, chunk: make([]byte, chunkHeader, snapshotChunk+chunkHeader)}
-	version, content, end := uint32(snapshotVersion), s.writeMessages, kindTrailer
-	if s.header.Level > 0 {
-		version, content, end = packedVersion, s.writePacked, kindEnd
+	rest := runtime.Gosched
+	if pace, ok := w.(Pace); ok {
+		rest = func() { pace.Rest() }
 	}
-	sw.write(binary.LittleEndian.AppendUint32([]byte(snapshotMagic), version))
-	if err := sw.message(kindHeader, &s.header); err != nil {
-		return sw.written, err
+	version := uint32(packedVersion)
+	if s.header.Level == 0 {
+		version = snapshotVersion
 	}
-	if err := s.cold.write(&sw); err != nil {
-		return sw.written, err
+	out := framing.NewWriter(w, version, rest)
+	err := s.write(out, version)
+	return out.Written(), err
+}
+
+func (s *Snapshot) write(w *framing.Writer, version uint32) error {
+	content, end := s.writePacked, kindEnd
+	if version == snapshotVersion {
+		content, end = s.writeMessages, kindTrailer
 	}
-	if err := content(&sw); err != nil {
-		return sw.written, err
+	if err := w.Message(kindHeader, &s.header); err != nil {
+		return err
+	}
+	if err := s.cold.write(w); err != nil {
+		return err
+	}
+	if err := content(w); err != nil {
+		return err
 	}
 	trailer := logv1.SnapshotTrailer{
 		Messages:  s.header.Records + s.header.Finished + s.header.Requests,
 		StateHash: s.hash,
 	}
-	if err := sw.message(end, &trailer); err != nil {
-		return sw.written, err
+	if err := w.Message(end, &trailer); err != nil {
+		return err
 	}
-	sw.flush()
-	return sw.written, sw.err
+	return w.Flush()
 }
 
 // writeMessages writes what lies between header and trailer in version 1.
-func (s *Snapshot) writeMessages(w *snapshotWriter) error {
+func (s *Snapshot) writeMessages(w *framing.Writer) error {
 	var m recordMessage
-	items, _ := s.sorted(w.rest)
+	items, _ := s.sorted(w.Rest)
 	for _, item := range items {
 		r := record{where: item.where}
 		r.read(s.view.inner(r.where))
-		if err := w.message(kindRecord, m.of(&s.view, &r)); err != nil {
+		if err := w.Message(kindRecord, m.of(&s.view, &r)); err != nil {
 			return err
 		}
 	}
 	err := s.finished.Each(func(seq uint64, item []byte) error {
-		return w.message(kindFinished, finishedMessage(seq, finishedOf(item)))
+		return w.Message(kindFinished, finishedMessage(seq, finishedOf(item)))
 	})
 	if err != nil {
 		return err
 	}
-	return s.requests.Each(func(_ uint64, item []byte) error { return w.message(kindRequest, requestMessage(requestOf(item))) })
-}
-
-type vtMessage interface {
-	SizeVT() int
-	MarshalToSizedBufferVT(b []byte) (int, error)
-}
-
-const chunkHeader = 8
-
-// snapshotWriter fills chunks and writes each as one piece.
-type snapshotWriter struct {
-	w        io.Writer
-	chunk    []byte // begins with room for its header
-	checksum uint32
-	written  int64
-	messages int
-	err      error
-}
-
-// rest lets others run between two steps of the work, as the writer sees fit.
-func (w *snapshotWriter) rest() {
-	if pace, ok := w.w.(Pace); ok {
-		pace.Rest()
-	} else {
-		runtime.Gosched()
-	}
-}
-
-func (w *snapshotWriter) write(b []byte) {
-	if w.err != nil {
-		return
-	}
-	n, err := w.w.Write(b)
-	w.written += int64(n)
-	if err != nil {
-		w.err = fmt.Errorf("write snapshot: %w", err)
-	}
-}
-
-func (w *snapshotWriter) flush() {
-	binary.LittleEndian.PutUint32(w.chunk, uint32(len(w.chunk)-chunkHeader))
-	w.checksum = chunkChecksum(w.checksum, w.chunk)
-	binary.LittleEndian.PutUint32(w.chunk[4:], w.checksum)
-	w.write(w.chunk)
-	w.chunk = w.chunk[:chunkHeader]
-}
-
-func chunkChecksum(before uint32, chunk []byte) uint32 {
-	return crc32.Update(crc32.Update(before, castagnoli, chunk[:4]), castagnoli, chunk[chunkHeader:])
-}
-
-func (w *snapshotWriter) message(kind byte, m vtMessage) error {
-	w.messages++
-	if w.messages%writeStep == 0 {
-		w.rest()
-	}
-	if _, err := m.MarshalToSizedBufferVT(w.buffer(kind, m.SizeVT())); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
-	return w.err
-}
-
-// buffer is where the bytes of a message go.
-func (w *snapshotWriter) buffer(kind byte, size int) []byte {
-	if len(w.chunk) > chunkHeader && len(w.chunk)+size > snapshotChunk {
-		w.flush()
-	}
-	w.chunk = binary.AppendUvarint(append(w.chunk, kind), uint64(size))
-	start := len(w.chunk)
-	w.chunk = slices.Grow(w.chunk, size)[:start+size]
-	return w.chunk[start:]
+	return s.requests.Each(func(_ uint64, item []byte) error { return w.Message(kindRequest, requestMessage(requestOf(item))) })
 }
 
 // recordMessage is the message of one record after the other, without allocating one for each.

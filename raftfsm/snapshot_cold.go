@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -93,10 +93,10 @@ func (v *coldView) summary() *logv1.ColdSummary {
 	}
 }
 
-func (v *coldView) write(w *snapshotWriter) error {
+func (v *coldView) write(w *framing.Writer) error {
 	for _, key := range slices.SortedFunc(maps.Keys(v.queues), queueKey.compare) {
 		counts := v.queues[key]
-		err := w.message(kindColdQueue, &logv1.ColdQueue{
+		err := w.Message(kindColdQueue, &logv1.ColdQueue{
 			Namespace:      key.namespace,
 			Queue:          key.queue,
 			Timers:         counts.timers,
@@ -113,14 +113,14 @@ func (v *coldView) write(w *snapshotWriter) error {
 			return err
 		}
 	}
-	tombstones := run{w: w, kind: kindTombstones}
+	tombstones := w.NewRun(kindTombstones, maxSlab)
 	for _, t := range v.tombstones {
-		if err := tombstones.begin(positionBytes + 5 + len(t.name) + len(t.tags)); err != nil {
+		if err := tombstones.Reserve(positionBytes + 5 + len(t.name) + len(t.tags)); err != nil {
 			return err
 		}
-		tombstones.b = t.append(tombstones.b)
+		tombstones.Items = t.append(tombstones.Items)
 	}
-	return tombstones.flush()
+	return tombstones.Flush()
 }
 
 func (t *tombstone) append(b []byte) []byte {
@@ -222,12 +222,11 @@ func (s *state) openCheckpoint(from io.Reader, stores cold.Stores) (err error) {
 // InspectCold gives the cold timers of a snapshot as records, in the order in which they wake. The store is one that was
 // opened from the snapshot's checkpoint.
 func InspectCold(snapshot io.Reader, store cold.Store, visit func(proto.Message) error) error {
-	d := &restoring{in: bufio.NewReaderSize(snapshot, 64<<10)}
-	err := d.magic()
+	in, err := framing.NewReader(snapshot, packedVersion)
 	hidden := map[string]bool{}
 	for kind := kindHeader; err == nil && rank(kind) <= rank(kindTombstones); {
 		var body []byte
-		kind, body, err = d.next()
+		kind, body, err = in.Next()
 		if err == nil && kind == kindTombstones {
 			err = eachTombstone(body, func(t tombstone) { hidden[t.name] = true })
 		}

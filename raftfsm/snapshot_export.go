@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
@@ -57,7 +58,7 @@ func (e *exporter) flush() {
 	e.Import, e.bytes, e.reads = &logv1.Import{Revision: e.Revision}, 0, 0
 }
 
-func put[M vtMessage](e *exporter, list *[]M, m M) {
+func put[M framing.Message](e *exporter, list *[]M, m M) {
 	*list = append(*list, m)
 	e.bytes += m.SizeVT()
 	if e.bytes >= ImportBytes || e.reads >= maxFetchBytes {

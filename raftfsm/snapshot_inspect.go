@@ -1,26 +1,26 @@
 package raftfsm
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 )
 
 // InspectSnapshot gives what lies in a snapshot as messages, in order: the header, the counts of cold timers, records,
 // finished timers, remembered writes, the trailer. Checksums are checked; what a message says is not, nor whether this
 // version knows all of its fields.
 func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
-	d := &restoring{in: bufio.NewReaderSize(r, 64<<10)}
-	if err := d.magic(); err != nil {
+	in, err := framing.NewReader(r, packedVersion)
+	if err != nil {
 		return err
 	}
 	var v view
 	for {
-		kind, body, err := d.next()
+		kind, body, err := in.Next()
 		if err == nil && kind >= kindProfile && kind < kindEnd {
 			err = readable(kind, func() error { return v.messagesOf(kind, body, visit) })
 			if err == nil {
@@ -49,7 +49,7 @@ func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
 // message is one of a snapshot.
 type message interface {
 	proto.Message
-	vtMessage
+	framing.Message
 	UnmarshalVT(b []byte) error
 	HasUnknown() bool
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -67,78 +68,57 @@ func profileOf(b []byte) profile {
 	return p
 }
 
-// run collects what is written as one message.
-type run struct {
-	w    *snapshotWriter
-	kind byte
-	b    []byte
-}
+// writeStep is how many timers are written at a stretch, some 0.3 ms.
+const writeStep = 256
 
-// begin makes room for one more item.
-func (r *run) begin(size int) error {
-	if len(r.b) > 0 && len(r.b)+size > maxSlab {
-		return r.flush()
-	}
-	return nil
-}
-
-func (r *run) flush() error {
-	if len(r.b) > 0 {
-		copy(r.w.buffer(r.kind, len(r.b)), r.b)
-		r.b = r.b[:0]
-		r.w.rest()
-	}
-	return r.w.err
-}
-
-func (s *Snapshot) writePacked(w *snapshotWriter) error {
-	items, used := s.sorted(w.rest)
+func (s *Snapshot) writePacked(w *framing.Writer) error {
+	items, used := s.sorted(w.Rest)
 	numbers := s.writeProfiles(w, used)
-	timers := run{w: w, kind: kindTimers}
+	timers := w.NewRun(kindTimers, maxSlab)
 	for i, item := range items {
 		in := s.view.inner(item.where)
 		head := in[:2+int(in[1])]
 		profile, rest := wire.CutUvarint(in[len(head):])
 		number := uint64(numbers[profile])
 		size := len(head) + wire.UvarintLen(number) + len(rest)
-		if err := timers.begin(blobSize(size)); err != nil {
+		if err := timers.Reserve(blobSize(size)); err != nil {
 			return err
 		}
-		b := binary.AppendUvarint(binary.LittleEndian.AppendUint32(timers.b, uint32(i)), uint64(size))
-		timers.b = append(binary.AppendUvarint(append(b, head...), number), rest...)
+		b := binary.AppendUvarint(binary.LittleEndian.AppendUint32(timers.Items, uint32(i)), uint64(size))
+		timers.Items = append(binary.AppendUvarint(append(b, head...), number), rest...)
 		if i%writeStep == 0 {
-			w.rest()
+			w.Rest()
 		}
 	}
-	if err := timers.flush(); err != nil {
+	if err := timers.Flush(); err != nil {
 		return err
 	}
-	ends := run{w: w, kind: kindEnds}
+	ends := w.NewRun(kindEnds, maxSlab)
 	err := s.finished.Each(func(seq uint64, item []byte) error {
-		err := ends.begin(2*binary.MaxVarintLen64 + len(item))
-		ends.b = wire.AppendText(binary.AppendUvarint(ends.b, seq), wire.AsText(item))
+		err := ends.Reserve(2*binary.MaxVarintLen64 + len(item))
+		ends.Items = wire.AppendText(binary.AppendUvarint(ends.Items, seq), wire.AsText(item))
 		return err
 	})
 	if err == nil {
-		err = ends.flush()
+		err = ends.Flush()
 	}
 	if err != nil {
 		return err
 	}
-	writes := run{w: w, kind: kindWrites}
+	writes := w.NewRun(kindWrites, maxSlab)
 	err = s.requests.Each(func(_ uint64, item []byte) error {
-		err := writes.begin(binary.MaxVarintLen64 + len(item))
-		writes.b = wire.AppendText(writes.b, wire.AsText(item))
+		err := writes.Reserve(binary.MaxVarintLen64 + len(item))
+		writes.Items = wire.AppendText(writes.Items, wire.AsText(item))
 		return err
 	})
 	if err == nil {
-		err = writes.flush()
+		err = writes.Flush()
 	}
 	return err
 }
 
 // writeProfiles writes those that are used, and returns the numbers under which they are known from there on.
-func (s *Snapshot) writeProfiles(w *snapshotWriter, used []bool) (numbers []uint32) {
+func (s *Snapshot) writeProfiles(w *framing.Writer, used []bool) (numbers []uint32) {
 	type packed struct {
 		number int
 		bytes  []byte
@@ -153,7 +133,7 @@ func (s *Snapshot) writeProfiles(w *snapshotWriter, used []bool) (numbers []uint
 	numbers = make([]uint32, len(used))
 	for i, p := range all {
 		numbers[p.number] = uint32(i)
-		copy(w.buffer(kindProfile, len(p.bytes)), p.bytes)
+		_ = w.Bytes(kindProfile, p.bytes) // the next write returns the same error
 	}
 	return numbers
 }

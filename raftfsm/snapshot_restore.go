@@ -1,16 +1,15 @@
 package raftfsm
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 )
 
 // Restore replaces the state by that of a snapshot, and pushes Reset and an Arm for each timer in the order of
@@ -51,13 +50,9 @@ const maxReserve = 1 << 22
 
 // restoring is a snapshot on its way in.
 type restoring struct {
-	in       *bufio.Reader
-	checksum uint32
-	chunk    []byte // buffer
-	rest     []byte // what is left of the chunk
-	o        *Options
-	s        *state
-	header   *logv1.SnapshotHeader
+	o      *Options
+	s      *state
+	header *logv1.SnapshotHeader
 	// last is the record before.
 	last record
 	// records, finished and requests count what was read.
@@ -66,16 +61,13 @@ type restoring struct {
 
 // readSnapshot fills an empty state.
 func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
-	d := &restoring{in: bufio.NewReaderSize(r, 64<<10), o: o, s: empty}
-	if err := d.magic(); err != nil {
+	in, err := framing.NewReader(r, packedVersion)
+	if err != nil {
 		return nil, err
 	}
-	kind := byte(0)
-	for kind != kindTrailer && kind != kindEnd {
-		before := kind
-		var body []byte
-		var err error
-		kind, body, err = d.next()
+	d := &restoring{o: o, s: empty}
+	for before := byte(0); before != kindTrailer && before != kindEnd; {
+		kind, body, err := in.Next()
 		if err != nil {
 			return nil, err
 		}
@@ -85,78 +77,9 @@ func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
 		if err := d.message(kind, body); err != nil {
 			return nil, err
 		}
+		before = kind
 	}
-	if _, err := d.in.ReadByte(); len(d.rest) > 0 || err == nil {
-		return nil, fmt.Errorf("bytes behind the trailer: %w", ErrCorrupt)
-	} else if !errors.Is(err, io.EOF) {
-		return nil, readError("the end", err)
-	}
-	return d.s, nil
-}
-
-// magic reads what every snapshot begins with.
-func (d *restoring) magic() error {
-	var head [len(snapshotMagic) + 4]byte
-	if _, err := io.ReadFull(d.in, head[:]); err != nil {
-		return readError("the magic", err)
-	}
-	if string(head[:len(snapshotMagic)]) != snapshotMagic {
-		return fmt.Errorf("the magic is %q: %w", head[:len(snapshotMagic)], ErrCorrupt)
-	}
-	if v := binary.LittleEndian.Uint32(head[len(snapshotMagic):]); v != snapshotVersion && v != packedVersion {
-		return fmt.Errorf("snapshot format version %d: %w", v, ErrUnsupported)
-	}
-	return nil
-}
-
-func readError(what string, err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("cut short in %s: %w", what, ErrCorrupt)
-	}
-	return fmt.Errorf("read %s: %w", what, err)
-}
-
-// next returns the next message, from the next chunk if this one is used up.
-func (d *restoring) next() (kind byte, body []byte, err error) {
-	if len(d.rest) == 0 {
-		if err := d.nextChunk(); err != nil {
-			return 0, nil, err
-		}
-	}
-	kind = d.rest[0]
-	size, n := binary.Uvarint(d.rest[1:])
-	if n <= 0 || size > uint64(len(d.rest)-1-n) {
-		return 0, nil, fmt.Errorf("a message is longer than its chunk: %w", ErrCorrupt)
-	}
-	body = d.rest[1+n : 1+n+int(size)]
-	d.rest = d.rest[1+n+int(size):]
-	return kind, body, nil
-}
-
-func (d *restoring) nextChunk() error {
-	var head [chunkHeader]byte
-	if _, err := io.ReadFull(d.in, head[:]); err != nil {
-		return readError("a chunk header", err)
-	}
-	size := int(binary.LittleEndian.Uint32(head[:]))
-	if size == 0 || size > maxSnapshotChunk {
-		return fmt.Errorf("a chunk of %d bytes: %w", size, ErrCorrupt)
-	}
-	if need := chunkHeader + size; cap(d.chunk) < need {
-		d.chunk = make([]byte, need)
-	} else {
-		d.chunk = d.chunk[:need]
-	}
-	copy(d.chunk, head[:])
-	if _, err := io.ReadFull(d.in, d.chunk[chunkHeader:]); err != nil {
-		return readError("a chunk", err)
-	}
-	d.checksum = chunkChecksum(d.checksum, d.chunk)
-	if want := binary.LittleEndian.Uint32(head[4:]); d.checksum != want {
-		return fmt.Errorf("a chunk's checksum is %08x, its bytes give %08x: %w", want, d.checksum, ErrCorrupt)
-	}
-	d.rest = d.chunk[chunkHeader:]
-	return nil
+	return d.s, in.End()
 }
 
 func (d *restoring) message(kind byte, body []byte) error {
@@ -234,7 +157,7 @@ func CheckRecord(m *logv1.Record, revision uint64) error {
 			return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
 		}
 	}
-	if size := m.SizeVT(); size > maxSnapshotChunk-snapshotChunk {
+	if size := m.SizeVT(); size > framing.MaxMessageBytes {
 		return fmt.Errorf("a record of %d bytes: %w", size, ErrCorrupt)
 	}
 	return nil

@@ -5,12 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 )
 
 // sample is a replica with a little of everything.
@@ -115,7 +117,7 @@ func TestSnapshotRules(t *testing.T) {
 	end := func(id string, sequence uint64) *logv1.Finished {
 		return &logv1.Finished{Namespace: "default", Id: id, Queue: "q", State: 3, Revision: 1, Sequence: sequence}
 	}
-	cases := map[string][]vtMessage{
+	cases := map[string][]framing.Message{
 		"not in order":         {rec("a", 2, 1), rec("b", 1, 2)},
 		"same place":           {rec("a", 1, 2), rec("b", 1, 2)},
 		"twice":                {rec("a", 1, 1), rec("a", 2, 2)},
@@ -149,11 +151,10 @@ func TestSnapshotRules(t *testing.T) {
 	}
 }
 
-func handmade(t testing.TB, h *logv1.SnapshotHeader, messages []vtMessage) []byte {
+func handmade(t testing.TB, h *logv1.SnapshotHeader, messages []framing.Message) []byte {
 	var b bytes.Buffer
-	w := snapshotWriter{w: &b, chunk: make([]byte, chunkHeader)}
-	w.write(binary.LittleEndian.AppendUint32([]byte(snapshotMagic), snapshotVersion))
-	all := append([]vtMessage{h}, messages...)
+	w := framing.NewWriter(&b, snapshotVersion, func() {})
+	all := append([]framing.Message{h}, messages...)
 	for _, m := range append(all, &logv1.SnapshotTrailer{Messages: uint64(len(messages))}) {
 		kind := kindRequest
 		switch m.(type) {
@@ -166,11 +167,13 @@ func handmade(t testing.TB, h *logv1.SnapshotHeader, messages []vtMessage) []byt
 		case *logv1.SnapshotTrailer:
 			kind = kindTrailer
 		}
-		if err := w.message(kind, m); err != nil {
+		if err := w.Message(kind, m); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.flush()
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
 	return b.Bytes()
 }
 
@@ -219,9 +222,9 @@ func FuzzRestore(f *testing.F) {
 			t.Fatal("a snapshot without its magic was accepted")
 		}
 		// The same as the content of one chunk with a right checksum.
-		file := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), snapshotVersion)
+		file := binary.LittleEndian.AppendUint32([]byte("CARISNAP"), snapshotVersion)
 		chunk := append(binary.LittleEndian.AppendUint64(nil, uint64(len(b))), b...)
-		binary.LittleEndian.PutUint32(chunk[4:], chunkChecksum(0, chunk))
+		binary.LittleEndian.PutUint32(chunk[4:], crc32.Update(crc32.Checksum(chunk[:4], castagnoli), castagnoli, b))
 		if err := fsm.Restore(bytes.NewReader(append(file, chunk...))); err != nil {
 			return
 		}
