@@ -32,6 +32,9 @@ var shared = []string{"wheel/backoff", "wheel/minheap", "shard/disk", "shard/raf
 // cli is the parent of the command's packages.
 const cli = "cmd/carillon/internal/"
 
+// fsmParts is the parent of raftfsm's containers and codecs.
+const fsmParts = "raftfsm/internal/"
+
 // mayImport lists, for each of our packages, the packages of ours that it may import. Imports only go down.
 var mayImport = map[string][]string{
 	// The command: shared packages first, then one for each family of commands. None of those imports another.
@@ -190,7 +193,18 @@ var mayImport = map[string][]string{
 	"shard/recur":           {"proto/input"}, // "@every 1d"
 	"shard/ring":            {"proto/carillon/v1"},
 	"shard/executor":        {"shard/histogram", "raftfsm", "wheel", "wheel/mpsc", "proto/carillonlog/v1"},
-	"raftfsm":               {"raftfsm/cold", "wheel", "proto/carillonlog/v1"},
+	"raftfsm": {
+		"raftfsm/cold", "wheel", "proto/carillonlog/v1",
+		fsmParts + "errorgroup", fsmParts + "framing", fsmParts + "hashindex", fsmParts + "inflight", fsmParts + "recent",
+		fsmParts + "spread", fsmParts + "wire",
+	},
+	fsmParts + "errorgroup": {},
+	fsmParts + "framing":    {},
+	fsmParts + "hashindex":  {},
+	fsmParts + "inflight":   {},
+	fsmParts + "recent":     {},
+	fsmParts + "spread":     {},
+	fsmParts + "wire":       {"proto/carillonlog/v1"},
 	"raftfsm/cold":          {},
 	"raftfsm/cold/coldtest": {"raftfsm/cold"},
 	"wheel":                 {},
