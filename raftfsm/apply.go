@@ -6,43 +6,57 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Apply applies the log entry at the index and pushes the ops that follow from it. An error means that this replica
-// must stop: the entry is damaged, from a newer version, or out of order (it wraps ErrCorrupt or ErrUnsupported).
-// Nothing of it is applied, and every later call returns the same error. The same holds if a cold timer cannot be read,
-// but then a part of the entry may be applied.
-func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.poison != nil {
-		return Applied{}, f.poison
-	}
-	r := f.takeBuffers()
-	defer f.returnBuffers(r)
-	e := &r.in
-	err := e.read(data)
-	if err == nil {
-		err = f.o.knownLevel(e.Level)
-	}
-	if err != nil {
-		return Applied{}, f.fail("apply entry %d: %w", index, err)
-	}
-	if index <= f.s.index {
-		return Applied{}, f.fail("apply entry %d: entry %d has been applied: %w", index, f.s.index, ErrCorrupt)
-	}
-	defer f.giveBack(f.fetchForApply(e.commands))
-	var a Applied
-	if f.poison == nil {
-		a = f.machine.applyEntry(index, e)
-	}
-	if f.poison != nil {
-		f.ops = f.ops[:0]
-		return Applied{}, f.poison
-	}
-	if !a.Stale {
-		f.leader.entryApplied(e.ClockMs)
-	}
-	f.push()
-	return a, nil
+// machine applies entries, on every replica. It has the state and nothing else to go by: no Options, and so no clock
+// and no rules, and none of the leader's memory. Guarded by FSM.mu.
+type machine struct {
+	*liveState
+	observer observer
+	// buried counts the dead letters of the entry that is being applied, looked those that were looked at.
+	buried uint32
+	looked int
+}
+
+// observer is the machine's only way to the leader. It is told what commands do, so that the leader can keep its memory
+// of deliveries in step with the table. Its methods take targets by value, since a pointer would move each to the heap.
+type observer interface {
+	// timerAdded and timerRemoved follow a timer into and out of its slot.
+	timerAdded(slot uint32, key timerKey)
+	timerRemoved(slot uint32, key timerKey)
+	// timerEnded follows timerRemoved if the timer has finished.
+	timerEnded(slot uint32, how State)
+	// timerChanging comes before a timer gets a new revision, and tokenEnded before that unless its token stays valid.
+	timerChanging(t target)
+	tokenEnded(slot uint32)
+	// timerDeclared follows an apply that has changed a timer.
+	timerDeclared(slot uint32, revision uint64)
+	// deliveryReturned is for a delivery that has come back without having failed. created and due are the timer's.
+	deliveryReturned(key timerKey, created, due int64, m *logv1.Retry)
+	// releaseLocks ends the delivery locks of a command that has not ended them with unlockDelivery.
+	releaseLocks(epoch uint64, c *command)
+	// epochOpening comes before the state has the new epoch, and stateReplaced after a restore or a fence has replaced it.
+	epochOpening(entryClock int64)
+	stateReplaced()
+
+	// These four feed metrics.
+	attemptFailed(queue queueKey, dead bool)
+	runsSkipped(skipped *logv1.Skipped)
+	noticeRaised(kind NoticeKind)
+	letterDropped()
+
+	// Only two methods answer, and differently on each replica. The first answer may reach the wheel, and the second
+	// the caller that waits (Result.inFlight). Neither may reach the state.
+
+	// unlockDelivery ends the delivery lock of a command, and says whether the timer is pending and has no lock left.
+	unlockDelivery(epoch, lock uint64, t target) bool
+	// wasDispatched says that this replica has dispatched the timer's present revision under the present epoch.
+	wasDispatched(slot uint32) bool
+}
+
+// setState replaces the state.
+func (sm *machine) setState(s *state) {
+	sm.s.cold.closeStore()
+	sm.s = s
+	sm.observer.stateReplaced()
 }
 
 // applyEntry is Apply of a sound entry.
@@ -84,13 +98,6 @@ func (sm *machine) applyEntry(index uint64, e *entry) Applied {
 	}
 	sm.s.table.compact()
 	return a
-}
-
-// openEpoch begins an epoch. entryClock is that of the entry, as its leader wrote it.
-func (sm *machine) openEpoch(epoch uint64, entryClock int64) {
-	sm.observer.epochOpening(entryClock)
-	sm.s.epoch = epoch
-	sm.s.epochClock = sm.s.clock
 }
 
 // applyCommand applies one command; the result is zero before.
@@ -173,17 +180,49 @@ func (sm *machine) applyFound(epoch uint64, c *command) Result {
 	return r
 }
 
-// releaseLocks ends the delivery locks of a command and of its parts, and arms the slots that have no lock left.
-func (l *leader) releaseLocks(epoch uint64, c *command) {
-	for i := range c.parts {
-		l.releaseLocks(epoch, &c.parts[i])
+// once runs a write with a request ID only if it is not remembered, and remembers its answer.
+func (sm *machine) once(c *command, write func() Result) Result {
+	var r Result
+	if sm.s.again(c, &r) {
+		return r
 	}
-	if c.lock == 0 {
+	r = write()
+	sm.s.keep(c, &r)
+	return r
+}
+
+// again answers a write that is remembered.
+func (s *state) again(c *command, r *Result) bool {
+	if len(c.requestID) == 0 {
+		return false
+	}
+	it, ok := s.findRequest(c.request)
+	if ok {
+		*r = it.result(c.resultKind())
+	}
+	return ok
+}
+
+// keep remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
+// must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
+func (s *state) keep(c *command, r *Result) {
+	if len(c.requestID) == 0 || r.Code == StaleEpoch {
 		return
 	}
-	defer l.s.giveBack(l.s.borrow())
-	t := l.s.find(c.namespace, c.id)
-	if l.unlockDelivery(epoch, c.lock, t) {
-		l.armUnchanged(&t)
+	it := requestItem{key: c.request, revision: r.Revision, at: s.clock}
+	it.due, it.answer = r.pack(c.resultKind())
+	if s.level >= refusalsLevel {
+		it.code, it.detail = r.Code, r.Detail
+	} else if r.Code != OK {
+		return
 	}
+	s.remember(&it)
+}
+
+// remembers says that a write has been applied before.
+func (s *state) remembers(c *command) (ok bool) {
+	if len(c.requestID) > 0 {
+		_, ok = s.findRequest(c.requestKey())
+	}
+	return ok
 }

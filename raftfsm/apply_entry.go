@@ -1,10 +1,46 @@
 package raftfsm
 
 import (
+	"fmt"
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
+
+// EncodeEntry appends the entry in its envelope to b.
+func EncodeEntry(e *logv1.Entry, b []byte) []byte { return framing.AppendEntry(b, e) }
+
+// DecodeEntry reads what EncodeEntry wrote. The error wraps ErrCorrupt or ErrUnsupported and names what is wrong.
+func DecodeEntry(b []byte) (*logv1.Entry, error) {
+	e := &logv1.Entry{}
+	if err := decodeEntry(e, e.UnmarshalVT, b); err != nil {
+		return nil, err
+	}
+	return e, nil
+}
+
+// decodeEntry reads an entry by one of its methods, and refuses what this version does not know.
+func decodeEntry(e *logv1.Entry, unmarshal func([]byte) error, b []byte) error {
+	body, err := framing.EntryBody(b)
+	if err != nil {
+		return err
+	}
+	if err := unmarshal(body); err != nil {
+		return fmt.Errorf("log entry body: %w: %w", err, ErrCorrupt)
+	}
+	unknown := e.HasUnknown()
+	for i, c := range e.Commands {
+		if c.Kind == nil || unknown && c.HasUnknown() {
+			return fmt.Errorf("command %d of %d is of an unknown kind or has an unknown field: %w", i, len(e.Commands), ErrUnsupported)
+		}
+	}
+	if unknown {
+		return fmt.Errorf("log entry has an unknown field: %w", ErrUnsupported)
+	}
+	return nil
+}
 
 // entry is a log entry as Apply sees it. It is used again for the next one, and its texts and bytes are those of the
 // log's own buffer: they are good until Apply returns, and whoever keeps one copies it.
@@ -126,4 +162,146 @@ func (c *command) of(m *logv1.Command) {
 	if m, ok := c.message.(interface{ GetHold() uint64 }); ok {
 		c.lock = m.GetHold()
 	}
+}
+
+// commandsIn counts the commands of an entry with those in batches.
+func (e *entry) commandsIn() int {
+	n := len(e.commands)
+	for i := range e.commands {
+		n += len(e.commands[i].parts)
+	}
+	return n
+}
+
+// requestParts are the kind and the names in the key of a command; those of a kind that has no request ID mean nothing.
+func (c *command) requestParts() (kind byte, namespace, id string) {
+	namespace, id = c.namespace, c.id
+	switch m := c.message.(type) {
+	case *logv1.Schedule:
+		kind = requestSchedule
+	case *logv1.Cancel:
+		kind = requestCancel
+	case *logv1.Reschedule:
+		kind = requestReschedule
+		if m.Now {
+			kind = requestFireNow
+		}
+	case *logv1.Pause:
+		kind = requestPause
+	case *logv1.Resume:
+		kind = requestResume
+	case *logv1.Redrive:
+		kind, namespace, id = requestRedrive, deadLetterNamespace(namespace), ""
+	case *logv1.Purge:
+		kind, namespace, id = requestPurge, deadLetterNamespace(namespace), ""
+	}
+	return kind, namespace, id
+}
+
+// requestKey is the key of a command with a request ID.
+func (c *command) requestKey() requestKey {
+	kind, namespace, id := c.requestParts()
+	h := requestKey{0x6c62272e07bb0142, 0x62b821756295c58d}
+	h.over(string([]byte{kind}))
+	h.over(namespace)
+	h.over("\x00")
+	h.over(id)
+	h.over("\x00")
+	h.over(wire.AsText(c.requestID))
+	return h
+}
+
+// resultKind is resultKindOf for a command that is being applied.
+func (c *command) resultKind() resultKind {
+	switch c.message.(type) {
+	case *logv1.Redrive, *logv1.Purge:
+		return countResult
+	case *logv1.Import:
+		return importResult
+	case *logv1.Atomic:
+		return atomicResult
+	}
+	return timerResult
+}
+
+// What a command looks at was most likely looked at by nobody for long, so it is in no cache. The functions here load
+// what the commands of an entry need before the first is applied, in loops that are short, so that the processor waits
+// for many cache lines at once; one command after the other, it would wait for each.
+
+// readAhead finds the places of all timers and requests in the indexes, and loads what lies there.
+func (sm *machine) readAhead(e *entry) {
+	s, sum, cmds, requests := sm.s, uint64(0), e.commands, 0
+	for i := range cmds {
+		c := &cmds[i]
+		c.hash = s.hash(c.namespace, c.id)
+		if len(c.requestID) > 0 {
+			c.request = c.requestKey()
+			requests++
+		}
+	}
+	for i := range cmds {
+		sum += s.byKey.Prefetch(cmds[i].hash)
+	}
+	if requests > 0 {
+		sum += s.readRequestsAhead(cmds, uint64(requests))
+	}
+	ends := 0
+	if s.finished.Len() > 0 {
+		for i := range cmds {
+			sum += s.byFinished.Prefetch(cmds[i].hash)
+		}
+	}
+	for i := range cmds {
+		c := &cmds[i]
+		c.guess, c.guessed = s.byKey.Guess(c.hash)
+		if c.guessed {
+			ends++
+		}
+	}
+	if ends > 0 {
+		sum += sm.readTimersAhead(cmds, ends)
+	}
+	sm.touched = sum
+}
+
+// readTimersAhead loads the timers that there may be, and the places of what so many ends push out of the window.
+func (sm *machine) readTimersAhead(cmds []command, ends int) (sum uint64) {
+	s := sm.s
+	for i := range cmds {
+		if c := &cmds[i]; c.guessed {
+			sum += uint64(s.table.where(c.guess))
+		}
+	}
+	for i := range cmds {
+		if c := &cmds[i]; c.guessed {
+			sum += s.table.touchAll(s.table.where(c.guess))
+		}
+	}
+	return sum + s.readFinishedAhead(uint64(ends))
+}
+
+// readRequestsAhead loads the places of the requests, and those of what so many push out of the window.
+func (s *state) readRequestsAhead(cmds []command, n uint64) (sum uint64) {
+	for i := range cmds {
+		if c := &cmds[i]; len(c.requestID) > 0 {
+			sum += s.byRequest.Prefetch(c.request.place())
+		}
+	}
+	w := &s.requests
+	for seq := w.First(); seq+w.Limit() <= w.Last()+n && seq <= w.Last(); seq++ {
+		sum += s.byRequest.Prefetch(requestKeyOf(w.At(seq)).place())
+	}
+	return sum
+}
+
+// readFinishedAhead loads the places of what so many timers that end push out of the window.
+func (s *state) readFinishedAhead(n uint64) (sum uint64) {
+	w := &s.finished
+	for seq := w.First(); w.Len() > 0 && seq+w.Limit() <= w.Last()+n && seq <= w.Last(); seq++ {
+		if !w.IsGap(seq) {
+			namespace, id, _ := s.finishedTexts(seq)
+			sum += s.byFinished.Prefetch(s.hash(wire.AsText(namespace), wire.AsText(id)))
+		}
+	}
+	return sum
 }

@@ -117,14 +117,114 @@ func (s *state) placeForRun(parent *target, run *logv1.Event) (t target, free bo
 	}
 }
 
-// addLike adds a timer that shares the target, policy, and content type of another. It is due at the time of its body.
-func (sm *machine) addLike(t *target, like *edit, b *body, x *logv1.Extra, due int64) Result {
-	s := sm.s
-	p := s.table.profiles[like.record.profile]
-	p.namespace = t.namespace
-	p.mark(x)
-	s.accepted++
-	r := record{nextDue: due, accepted: s.accepted, revision: s.revise(), profile: s.table.intern(s.seed, &p)}
-	sm.add(t, &r, b)
-	return Result{Revision: r.revision, Due: r.nextDue}
+// skip notes the due times of a recurring timer that are not fired.
+func (sm *machine) skip(t *target, e *edit, n *logv1.Next) {
+	sm.recordSkippedRuns(t, e, n)
+	k := n.GetSkipped()
+	if k == nil {
+		return
+	}
+	sum := e.extra.Repeat.GetSkipped()
+	e.extra.Repeat.Skipped = &logv1.Skipped{
+		Overlap: sum.GetOverlap() + k.Overlap, Misfire: sum.GetMisfire() + k.Misfire, Merged: sum.GetMerged() + k.Merged,
+		Late: sum.GetLate() + k.Late, LastMs: sm.s.now(),
+	}
+	sm.observer.runsSkipped(k)
+}
+
+func (sm *machine) correct(t *target, e *edit, n *logv1.Next) Result {
+	if r := validNext(n); r != nil {
+		return *r
+	}
+	e.record.nextDue, e.body.due = n.DueMs, n.DueMs
+	if e.extra.Local != nil {
+		e.extra.Local.DueMs = n.DueMs
+	}
+	return sm.put(t, e)
+}
+
+// stands says that the due time of a recurring timer, as it stands, is nothing to catch up with: it is to come, or has
+// been decided about.
+func (e *edit) stands(now int64) bool {
+	r := e.extra.Repeat
+	return e.body.due < r.TickMs || e.body.due > now || inBacklog(r, r.TickMs)
+}
+
+// inBacklog says that a due time was missed and is to be fired all the same. A backlog of 0 is none: it does not reach
+// back before 1970.
+func inBacklog(r *logv1.Repeat, due int64) bool { return r.BacklogMs != 0 && due <= r.BacklogMs }
+
+// onTimeMillis is how late a due time may be under misfire none, unless it has a bound of its own. It is that of
+// shard/recur.
+const onTimeMillis = 1000
+
+// lateLimit is how late a run may be taken up, in milliseconds; 0 means any lateness.
+func lateLimit(r *logv1.Repeat) int64 {
+	if r.MaxLateMs == 0 && r.Misfire == misfireNone {
+		return onTimeMillis
+	}
+	return r.MaxLateMs
+}
+
+// applyRearm gives a timer the times that the leader has computed.
+func (sm *machine) applyRearm(t *target, m *logv1.Rearm) Result {
+	e := sm.s.edit(t)
+	if refused := sm.s.takeRearm(t, e, m); refused != nil {
+		return *refused
+	}
+	return sm.put(t, e)
+}
+
+// takeRearm writes the leader's times into the edit of a target. It changes nothing if they are for another revision.
+func (s *state) takeRearm(t *target, e *edit, m *logv1.Rearm) (refused *Result) {
+	if m.Revision != t.record.revision || (m.Repeat == nil) != (e.extra.Repeat == nil) {
+		return stale(t)
+	}
+	if r := validNext(&logv1.Next{TickMs: m.DueMs, DueMs: m.NextDueMs}); r != nil {
+		return r
+	}
+	run, busy := e.event(), e.extra.Repeat != nil && e.isBusy()
+	e.extra.Repeat, e.extra.LeftMs = m.Repeat, m.LeftMs
+	e.body.due, e.record.nextDue = m.DueMs, m.NextDueMs
+	if busy {
+		s.keepEvent(e, run)
+	}
+	if failure := e.lastFailure(); failure != nil {
+		failure.AtMs = min(failure.AtMs, s.now()) // so the back-off is corrected only once
+	}
+	return nil
+}
+
+// armedAt marks a run as the first that the rule has after an instant.
+func armedAt(tick, after int64) *logv1.Armed {
+	return &logv1.Armed{TickMs: tick, AfterMs: min(after, tick-1)}
+}
+
+// markArmed is called before a recurring timer moves on to a tick that the leader has computed by the rule. After a run
+// fired by hand the tick stays, and so does its mark.
+func (s *state) markArmed(r *logv1.Repeat, tick int64) {
+	if s.level >= recurringLevel && tick != r.TickMs {
+		r.Armed = armedAt(tick, max(s.now(), r.TickMs))
+	}
+}
+
+// markResumed is called when a frozen timer has been resumed. Its next run is the client's choice, so it is never moved
+// to a run of the rule. But it was counted from the leader's clock, and must be counted again if that clock was ahead.
+func (s *state) markResumed(r *logv1.Repeat) {
+	if s.level >= recurringLevel {
+		r.Armed = resumedAt(r.TickMs, s.now())
+	}
+}
+
+// resumedAt marks a run as the one that a frozen timer got when it was resumed at an instant.
+func resumedAt(tick, now int64) *logv1.Armed {
+	return &logv1.Armed{TickMs: tick, AfterMs: now, ChosenMs: tick}
+}
+
+// armedOf is the mark of the next run; nil if a client has moved that run.
+func armedOf(r *logv1.Repeat) *logv1.Armed {
+	if r.Armed == nil || r.Armed.TickMs != r.TickMs {
+		return nil
+	}
+	return r.Armed
 }

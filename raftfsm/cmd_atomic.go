@@ -112,12 +112,3 @@ func (sm *machine) checkPart(c *command) (remembered, refused *Result) {
 	}
 	return nil, nil
 }
-
-// commandsIn counts the commands of an entry with those in batches.
-func (e *entry) commandsIn() int {
-	n := len(e.commands)
-	for i := range e.commands {
-		n += len(e.commands[i].parts)
-	}
-	return n
-}

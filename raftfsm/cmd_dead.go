@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -229,4 +231,58 @@ func (sm *machine) bury(t *target, e *edit, event *logv1.Event, reason uint32, c
 	letter := s.find(p.namespace, key)
 	s.insert(&letter, &r, &b)
 	sm.boundRunLetters(t.namespace, x.Dead)
+}
+
+// purge is a Purge of dead letters or of receipts.
+func (sm *machine) purge(c *command, m *logv1.Purge) Result {
+	if !m.Receipts {
+		return sm.eachLetter(c, m, sm.purgeOne)
+	}
+	dropped := 0
+	for _, namespace := range slices.Sorted(maps.Keys(sm.s.receipts.of)) {
+		if TenantOf(namespace) == c.namespace {
+			n, _ := sm.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
+			dropped += n
+		}
+	}
+	return Result{Revision: sm.s.revision, Count: int64(dropped)}
+}
+
+// A recurring timer whose runs all fail leaves a dead letter with each run, for ever, until a quota or the memory
+// refuses all new timers. So from feature level 4 on each further letter takes the place of the oldest. Dead letters of
+// other timers are never dropped.
+
+// MaxRunLetters is how many dead letters a recurring timer keeps.
+const MaxRunLetters = 100
+
+// runLettersLevel is the feature level from which they are bounded.
+const runLettersLevel = 4
+
+// boundRunLetters drops the oldest dead letter of a recurring timer that has just got one too many.
+func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
+	s := sm.s
+	series, ok := seriesOf(deadLetterNamespace(namespace), newest)
+	if !ok || s.level < runLettersLevel || len(s.runLetters[series]) <= MaxRunLetters {
+		return
+	}
+	if series.children && !s.hasParent(namespace, series.id) {
+		return
+	}
+	oldest := s.find(series.namespace, s.runLetters[series][0])
+	s.remove(&oldest)
+	sm.observer.letterDropped()
+}
+
+// hasParent says whether there is a recurring timer whose runs have IDs that begin so (childID).
+func (s *state) hasParent(namespace, prefix string) bool {
+	for _, id := range []string{prefix, strings.TrimSuffix(strings.TrimPrefix(prefix, "{"), "}")} {
+		parent := s.find(namespace, id)
+		if !parent.pending || s.edit(&parent).extra.Repeat.GetOverlap() != overlapAllow {
+			continue
+		}
+		if child, _ := childID(id, 0); child == prefix+"@0" {
+			return true
+		}
+	}
+	return false
 }

@@ -3,10 +3,7 @@ package raftfsm
 import (
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
-
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A restore and a split both fill a shard with timers through its log, and meanwhile no timer may have two owners. So
@@ -30,72 +27,6 @@ const (
 	// them as gone.
 	FenceCut
 )
-
-// Ownership says which timers a shard answers for. The zero value is all that are sent to it.
-type Ownership struct {
-	// Modulus is set by a split: the shard owns the timers whose hash leaves its number. The cluster had so many Shards
-	// after that.
-	Modulus, Shards uint32
-	// Closed says that it is being filled, Adopting that a split does so.
-	Closed, Adopting bool
-	// copy numbers the attempt to fill it, sequence the last Import of that.
-	copy, sequence uint64
-}
-
-func ownershipOf(m *logv1.Ownership) Ownership {
-	return Ownership{m.GetModulus(), m.GetShards(), m.GetClosed(), m.GetAdopting(), m.GetCopy(), m.GetSequence()}
-}
-
-func (o Ownership) message() *logv1.Ownership {
-	if o == (Ownership{}) {
-		return nil
-	}
-	return &logv1.Ownership{
-		Modulus:  o.Modulus,
-		Shards:   o.Shards,
-		Closed:   o.Closed,
-		Adopting: o.Adopting,
-		Copy:     o.copy,
-		Sequence: o.sequence,
-	}
-}
-
-// Ownership is that after the last entry.
-func (f *FSM) Ownership() Ownership {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.ownership
-}
-
-// Part is the timers whose hash leaves Shard when it is divided by Modulus; all if that is 0.
-type Part struct{ Shard, Modulus uint32 }
-
-// Has says whether a timer is one of them. The hash is carillonv1.KeyHash, which this package may not import.
-func (p Part) Has(namespace, id string) bool {
-	if p.Modulus == 0 {
-		return true
-	}
-	var buffer [320]byte
-	key := append(append(append(buffer[:0], space(namespace)...), 0), hashTag(id)...)
-	return xxhash.Sum64(key)%uint64(p.Modulus) == uint64(p.Shard)
-}
-
-func (p Part) contains(v *view, r *record) bool {
-	if p.Modulus == 0 {
-		return true
-	}
-	id := wire.AsText(v.id(r))
-	if v.profiles[r.profile].isDeadLetter() {
-		id = v.timerOfLetter(r)
-	}
-	return p.Has(TenantOf(v.namespace(r)), id)
-}
-
-// part is the timers that the shard owns.
-func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.Modulus} }
-
-// owns says that a record has not gone to another shard.
-func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
 
 // refuseFenced refuses a command that is not this shard's to apply.
 func (s *state) refuseFenced(c *command) *Result {
@@ -190,7 +121,7 @@ func (sm *machine) open(m *logv1.Gate) Result {
 	s.table.each(func(r *record) { items = append(items, dueItem{r.nextDue, r.accepted, r.where}) })
 	slices.SortFunc(items, byDue)
 	for _, item := range items {
-		slot := blobSlot(s.table.slabs[item.where.slab()][item.where.offset():])
+		slot := s.table.slotOf(&record{where: item.where})
 		r := s.table.at(slot)
 		sm.arm(slot, &r)
 	}

@@ -17,46 +17,6 @@ const WholeQueue = ""
 // keyUseLevel is the feature level of KeyUse.
 const keyUseLevel = 4
 
-// KeyUse makes the command that records a timer's delivery for a key at an instant, for a rate with the given gap
-// between deliveries; both are milliseconds. It returns nil while the shard's feature level has no such command.
-func (f *FSM) KeyUse(r *Record, key string, at, gap int64) *Command {
-	if f.Level() < keyUseLevel {
-		return nil
-	}
-	queue := r.Queue
-	if key == WholeQueue {
-		queue, key = "", PublicQueue(queue)
-	}
-	return &Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{
-		Namespace: r.Namespace,
-		Queue:     queue,
-		Key:       key,
-		AtMs:      at,
-		UntilMs:   at + gap + f.o.ClocksApart,
-	}}}
-}
-
-// KeyUsedAt is when a delivery last began for the key of the timer in a slot, in Unix milliseconds; 0 if none is
-// recorded.
-func (f *FSM) KeyUsedAt(slot uint32) int64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	table := &f.s.table
-	timer := table.at(slot)
-	if timer.where == 0 {
-		return 0
-	}
-	p, timerBody := &table.profiles[timer.profile], table.body(&timer)
-	return f.s.keyUsedAt(p.namespace, p.queue, timerBody.more().GetKey())
-}
-
-// QueueUsedAt is KeyUsedAt for the rate of a whole queue.
-func (f *FSM) QueueUsedAt(namespace, queue string) int64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.keyUsedAt(namespace, "", PublicQueue(queue))
-}
-
 func (s *state) keyUsedAt(namespace, queue, key string) int64 {
 	use := s.find(keyUseNamespace(namespace, queue), key)
 	if !use.pending {

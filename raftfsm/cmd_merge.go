@@ -173,19 +173,22 @@ func (s *state) rememberGone(namespace, id string, letter *edit) {
 	}
 }
 
-// hasLetter says whether one of the dead letters of a timer matches.
-func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) bool) bool {
-	if s.dead == 0 {
-		return false
+// dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.
+func (s *state) dropReceipt(t *target) {
+	if s.level >= recoveryLevel && s.receipts.count > 0 {
+		s.dropAside(receiptNamespace(t.namespace), t.id)
 	}
-	namespace = deadLetterNamespace(namespace)
-	for slot := range s.letters.All(s.hash(namespace, id)) {
-		r := s.table.at(slot)
-		letter := s.table.body(&r)
-		dead := letter.more().GetDead()
-		if s.table.namespace(&r) == namespace && dead.GetId() == id && match(&letter, dead) {
-			return true
-		}
-	}
-	return false
+}
+
+// EarliestDue is the first instant at which a timer of a backup may have been delivered by the cluster that it comes
+// from. The backup of a touched timer may hold a due time that is late by the slack.
+func EarliestDue(r *logv1.Record) int64 {
+	return r.NextDueMs - r.Timer.Extra.GetTouched().GetSlackMs()
+}
+
+// PauseRecord pauses a timer of a backup, at an instant in Unix milliseconds.
+func PauseRecord(r *logv1.Record, at int64) {
+	x := r.Timer.Extra
+	x.Paused, x.PausedMs = true, at
+	endRevision(x)
 }

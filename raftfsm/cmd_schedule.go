@@ -1,11 +1,9 @@
 package raftfsm
 
 import (
-	"strconv"
-	"strings"
+	"cmp"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Values of Schedule.if_exists.
@@ -14,47 +12,6 @@ const (
 	ifExistsReplace = 1
 	ifExistsKeep    = 2
 )
-
-// once runs a write with a request ID only if it is not remembered, and remembers its answer.
-func (sm *machine) once(c *command, write func() Result) Result {
-	var r Result
-	if sm.s.again(c, &r) {
-		return r
-	}
-	r = write()
-	sm.s.keep(c, &r)
-	return r
-}
-
-// again answers a write that is remembered.
-func (s *state) again(c *command, r *Result) bool {
-	if len(c.requestID) == 0 {
-		return false
-	}
-	it, ok := s.findRequest(c.request)
-	if ok {
-		*r = it.result(c.resultKind())
-	}
-	return ok
-}
-
-// keep remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
-// must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
-func (s *state) keep(c *command, r *Result) {
-	if len(c.requestID) == 0 || r.Code == StaleEpoch {
-		return
-	}
-	it := requestItem{key: c.request, revision: r.Revision, at: s.clock}
-	it.due, it.answer = r.pack(c.resultKind())
-	if s.level >= refusalsLevel {
-		it.code, it.detail = r.Code, r.Detail
-	} else if r.Code != OK {
-		return
-	}
-	s.remember(&it)
-}
-
-func revisionText(revision uint64) string { return strconv.FormatUint(revision, 10) }
 
 // schedule writes its result where it stays: a Result is long, and this is the command that comes most.
 func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
@@ -109,16 +66,6 @@ func (sm *machine) create(t *target, c *command, m *logv1.Schedule) uint64 {
 	return r.revision
 }
 
-// reportInFlight says in the answer to a change by a client that a delivery of the timer as it is before is, or may be,
-// under way. Firing is what all replicas know of that, and keep with the answer. A delivery can have begun since
-// Prepare: the caller that waits is told.
-func (sm *machine) reportInFlight(t *target, firing bool, r *Result) {
-	r.inFlight = sm.observer.wasDispatched(t.slot)
-	if sm.s.level > 0 && (firing || sm.s.table.profiles[t.record.profile].parked && sm.s.edit(t).extra.OutRevision != 0) {
-		r.Answer = AnswerFiring
-	}
-}
-
 // scheduleDecided is the result of a schedule that changes nothing; nil if it does.
 func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 	old := &t.record
@@ -137,31 +84,6 @@ func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 	return nil
 }
 
-// add puts a new timer in the target's place, also in that of one that finished. Its profile has been counted.
-func (sm *machine) add(t *target, r *record, c *body) {
-	if seq, ok := sm.s.findFinished(t); ok {
-		sm.s.forget(seq)
-	}
-	sm.s.insert(t, r, c)
-	sm.observer.timerAdded(t.slot, t.key())
-	sm.arm(t.slot, r)
-}
-
-// change puts a changed timer in the target's place. Its profile has been counted. A delivery of the timer as it was no
-// longer counts.
-func (sm *machine) change(t *target, r *record, c *body) Result {
-	sm.observer.tokenEnded(t.slot)
-	return sm.rewrite(t, r, c)
-}
-
-// rewrite is the part of change that leaves a delivery in flight alone.
-func (sm *machine) rewrite(t *target, r *record, c *body) Result {
-	sm.observer.timerChanging(*t)
-	sm.s.replace(t, r, c)
-	sm.arm(t.slot, r)
-	return Result{Revision: r.revision, Due: r.nextDue}
-}
-
 // recordOf fills in the two parts of a new timer.
 func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	s := sm.s
@@ -171,195 +93,157 @@ func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	b.headers, b.labels = s.pairsOf(m)
 }
 
-// profileOf counts one more use of what the timer shares with others.
-func (s *state) profileOf(namespace string, m *logv1.Schedule) uint32 {
-	p := profile{namespace: namespace, queue: m.Queue, contentType: m.ContentType, retry: policyOf(m.Retry)}
-	if m.Extra != nil {
-		p.mark(m.Extra)
-	}
-	return s.table.intern(s.seed, &p)
+// A schedule that is repeated is prepared anew, so its due time may now lie after its expiry or its end. It must get
+// its first answer all the same.
+
+// outlivedLevel is the feature level from which it does.
+const outlivedLevel = 4
+
+// outlived says that a prepared schedule has no due time before its expiry or its end.
+func outlived(m *logv1.Schedule) bool {
+	expiry, r := m.Extra.GetExpiryMs(), m.Extra.GetRepeat()
+	return m.First || expiry != 0 && expiry <= m.DueMs || r.GetHasEnd() && r.EndMs < r.TickMs
 }
 
-// pairsOf is the headers and labels of a timer as they lie in a blob, good until the next call.
-func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
-	b := wire.AppendPairs(s.attributes[:0], m.Headers)
-	n := len(b)
-	b = wire.AppendPairs(b, m.Labels)
-	s.attributes = b
-	return b[:n], b[n:]
-}
-
-func (sm *machine) cancel(t *target, c *command, m *logv1.Cancel) Result {
-	if r := validKey(t.namespace, t.id); r != nil {
-		return *r
-	}
-	if r := validRequestID(c.requestID); r != nil {
-		return *r
-	}
-	dispatched := t.pending && sm.observer.wasDispatched(t.slot)
-	r := sm.once(c, func() Result { return sm.cancelNow(t, m) })
-	// Only a released delivery lock lets a timer be dispatched between Prepare and here. The caller that waits is told;
-	// what is remembered is what all replicas know.
-	if dispatched && r.Code == OK && !sm.s.unchanged(t) {
-		r.Answer = AnswerFiring
-	}
-	return r
-}
-
-func (sm *machine) cancelNow(t *target, m *logv1.Cancel) Result {
-	s := sm.s
-	if r := s.cancelDecided(t, m); r != nil {
-		if !t.pending {
-			s.void(t, s.revision+1)
+// refuseSchedule is validSchedule for a schedule that may be a repetition. If it returns nil for one that is outlived,
+// the answer is remembered.
+func (s *state) refuseSchedule(c *command, m *logv1.Schedule) *Result {
+	refused := s.validSchedule(c, m)
+	if refused != nil && s.level >= outlivedLevel && outlived(m) && len(c.requestID) > 0 {
+		if _, ok := s.findRequest(c.requestKey()); ok {
+			return nil
 		}
-		return *r
 	}
-	var e *edit
-	firing := m.Firing
-	if s.table.profiles[t.record.profile].extra {
-		e = s.edit(t)
-		firing = firing || e.extra.OutRevision != 0
-		sm.recordCancel(t, e)
-	}
-	r := sm.end(t, e, Cancelled, firing, life{})
-	r.Answer = AnswerCancelled
-	if firing {
-		r.Answer = AnswerFiring
-	}
-	return r
+	return refused
 }
 
-// cancelDecided is the result of a cancel that changes nothing; nil if it does.
-func (s *state) cancelDecided(t *target, m *logv1.Cancel) *Result {
-	if t.pending {
-		return t.record.expect(m.ExpectedRevision)
-	}
-	it := s.knownEnd(t)
+// An exported timer is more than its settings: it may be paused or frozen, have a touch's bound, have its place in a
+// window, back off, have counted runs, and be amid a run whose deduplication key a consumer knows. No series of ordinary
+// commands rebuilds all of that, and the timer could fire between two of them. A Schedule therefore carries the state
+// (logv1.Imported), and the timer is created with it.
+
+// validImported checks the state that a schedule carries.
+func (s *state) validImported(m *logv1.Schedule) *Result {
+	in, repeat := m.Imported, m.Extra.GetRepeat()
 	switch {
-	case it == nil:
-		return &Result{Code: NotFound}
-	case it.state == Dead || it.state == Expired:
-		r := s.notPending(t)
-		return &r
-	}
-	return &Result{Revision: it.revision, Answer: it.answer()}
-}
-
-// expect refuses a revision that is not the record's; 0 is any.
-func (r *record) expect(revision uint64) *Result {
-	if revision == 0 || revision == r.revision {
+	case m.Touch != nil || m.Apply != nil:
+		return invalid("imported", "not in a touch or an apply")
+	case in.Frozen && !in.Paused, !in.Frozen && in.LeftMs != 0, in.LeftMs < 0, in.LeftMs > MaxAheadMillis+1:
+		return invalid("imported.time_left", "%d ms; 0 to %d are allowed, for a paused timer", in.LeftMs, int64(MaxAheadMillis))
+	case in.BoundMs != 0 && (repeat != nil || in.BoundMs < minDueMillis || in.BoundMs > maxDueMillis):
+		return invalid("imported.bound", "%d; the years 1 to 9999 are allowed, for a timer that fires once", in.BoundMs)
+	case in.Fired < 0 || in.DeadRuns < 0 || in.DeadRuns > in.Fired, repeat.GetMaxCount() > 0 && in.Fired >= repeat.MaxCount:
+		return invalid("imported.fired", "%d runs, %d of them dead; fewer than max_count are allowed", in.Fired, in.DeadRuns)
+	case in.Backoff && repeat == nil:
+		return invalid("imported.backoff", "only with a repeat")
+	case len(in.Event.GetId()) > MaxIDBytes:
+		return invalid("imported.origin.id", "%d bytes; at most %d are allowed", len(in.Event.Id), MaxIDBytes)
+	case !in.Placed:
 		return nil
+	case in.TickMs < minDueMillis || in.TickMs > maxDueMillis:
+		return invalid("imported.rule_due", "%d is not in the years 1 to 9999", in.TickMs)
 	}
-	return &Result{Code: RevisionMismatch, Revision: r.revision, Detail: revisionText(r.revision)}
+	return s.validDue(in.DueMs, false)
 }
 
-// notPending is the answer to a change of a timer that is not there, or finished.
-func (s *state) notPending(t *target) Result {
-	it := s.knownEnd(t)
-	if it == nil {
-		return Result{Code: NotFound}
+// takeImported writes the state that a schedule carries into the timer that it is about to create.
+func (s *state) takeImported(m *logv1.Schedule) {
+	in := m.Imported
+	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
+	x := m.Extra
+	if in.Placed {
+		m.DueMs = in.DueMs
 	}
-	return Result{Code: NotPending, Revision: it.revision, State: it.state, Detail: it.state.String()}
-}
-
-// end takes a pending timer out of the table. Of its life the caller knows the last delivery; a plain timer has no
-// edit.
-func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Result {
-	if l.unanswered {
-		sm.s.leaveStandIn(t, e)
+	if in.Paused {
+		x.Paused, x.PausedMs = true, s.now()
+		x.Frozen, x.LeftMs = in.Frozen, in.LeftMs
 	}
-	if how != Dead { // it has the revision of its letter
-		sm.s.revise()
+	if in.BoundMs != 0 {
+		x.Touched = &logv1.Touched{BoundMs: in.BoundMs, AtMs: s.now(), FirstMs: s.now()}
 	}
-	if e != nil {
-		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
-		l.deadRuns, l.health, l.firstCreated = e.extra.Repeat.GetDeadRuns(), e.extra.Health, e.extra.FirstCreatedMs
+	if x.Repeat != nil {
+		s.takeImportedRuns(x.Repeat, in)
 	}
-	sm.s.finish(t, how, firing, l)
-	sm.s.remove(t)
-	sm.s.void(t, sm.s.revision)
-	sm.observer.timerRemoved(t.slot, t.key())
-	sm.disarm(t.slot)
-	sm.observer.timerEnded(t.slot, how)
-	return Result{Revision: sm.s.revision}
-}
-
-// knownEndLevel is the feature level from which changes find an ended timer by its receipt or dead letter. From that
-// level on refusals are remembered, so all replicas must give the same one.
-const knownEndLevel = 4
-
-// knownEnd says how a timer that is not pending has ended; nil if that is forgotten. It looks where Get looks, so that
-// a cancel never says "not found" of a timer that Get shows.
-func (s *state) knownEnd(t *target) *finishedItem {
-	if s.level < knownEndLevel {
-		return s.finishedItem(t)
-	}
-	it := s.finishedOrReceipt(t)
-	if it != nil || s.dead == 0 {
-		return it
-	}
-	letter := s.newestLetter(t.namespace, t.id)
-	if letter == nil {
-		return nil
-	}
-	return &finishedItem{state: Dead, revision: letter.Revision}
-}
-
-// finishedOrReceipt is finishedItem that also looks among the receipts.
-func (s *state) finishedOrReceipt(t *target) *finishedItem {
-	it := s.finishedItem(t)
-	if it == nil && s.receipts.count > 0 {
-		return s.receipt(t.namespace, t.id)
-	}
-	return it
-}
-
-// finishedItem returns a finished timer within the retention.
-func (s *state) finishedItem(t *target) *finishedItem {
-	seq, ok := s.findFinished(t)
-	if !ok {
-		return nil
-	}
-	it := s.finishedAt(seq)
-	if s.expired(it.at) {
-		return nil
-	}
-	return &it
-}
-
-// answer is that of a Cancel that comes after the end.
-func (it *finishedItem) answer() uint32 {
-	switch {
-	case it.state == Fired:
-		return AnswerFired
-	case it.firing:
-		return AnswerFiring
-	}
-	return AnswerCancelled
-}
-
-// forged is the answer to a token of an epoch that has not been.
-func forged(t *target, tokenEpoch, epoch uint64) *Result {
-	return &Result{
-		Code:     StaleToken,
-		Revision: t.record.revision,
-		Detail:   "its epoch " + revisionText(tokenEpoch) + " has not been, it is " + revisionText(epoch),
+	if run := in.Event; run != nil {
+		run.Id = cmp.Or(run.Id, m.Id)
+		x.Event = storedEvent(run, ownEvent(m.Id, s.now(), m.DueMs, x.Repeat))
 	}
 }
 
-func stale(t *target) *Result {
+// takeImportedRuns is the part of takeImported for a recurring timer.
+func (s *state) takeImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
+	if in.Placed {
+		r.TickMs = in.TickMs
+	}
+	r.Fired, r.DeadRuns = in.Fired, in.DeadRuns
+	r.ImportedBackoff = in.Backoff
+	if in.Skipped != nil {
+		r.Skipped = in.Skipped
+		r.Skipped.LastMs = s.now()
+	}
+}
+
+// A touch that is written makes the timer due a slack later than it asks. Touches that stay within that are only
+// remembered by the leader, which fires by the last of them (leader_correct.go). Whoever has just the log, be it a new
+// leader or a backup, fires late by the slack at most, and never early.
+
+// bounded is the due time that a touch gets, and its answer.
+func bounded(due, bound int64) (int64, uint32) {
+	if bound != 0 && due >= bound {
+		return bound, AnswerAtBound
+	}
+	return due, AnswerMoved
+}
+
+// touch applies one that is written.
+func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	if !t.pending {
-		return &Result{Code: StaleToken, Detail: "no such timer is pending"}
+		if end := sm.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
+			return sm.touchFirst(t, c, m, AnswerFiredBefore)
+		}
+		return sm.touchFirst(t, c, m, AnswerMade)
 	}
-	r := &t.record
-	return &Result{
-		Code:     StaleToken,
-		Revision: r.revision,
-		Detail:   "revision " + revisionText(r.revision) + ", attempt " + revisionText(uint64(r.attempt)),
+	e := sm.s.edit(t)
+	switch {
+	case e.extra.Repeat != nil:
+		return *invalid("id", "the timer repeats; only one that fires once can be touched")
+	case m.OutRevision == sm.s.table.tokenRevision(&t.record):
+		return sm.touchFirst(t, c, m, AnswerFiredBefore)
+	case !m.Touch.KeepFirst:
+		sm.s.adopt(e, m)
+	case e.extra.ExpiryMs != 0:
+		return *invalid("keep_first", "the timer has an expiry, which a touch cannot keep")
 	}
+	written, due, answer := touched(m, e.extra.Touched)
+	if t.record.attempt > 0 { // what has failed comes with the next firing
+		written, due, _ = touched(m, nil)
+		answer = AnswerFiredBefore
+		e.renew()
+	}
+	if e.extra.Paused {
+		written.SlackMs = 0
+	}
+	e.extra.Touched, e.extra.Local, e.extra.Event, e.extra.OutRevision = written, nil, nil, 0
+	sm.s.accept(e, due+written.SlackMs)
+	sm.s.keepLeft(e)
+	return Result{Revision: sm.put(t, e).Revision, Due: due, Answer: answer}
 }
 
-// cutError cuts a text to so many bytes of valid UTF-8.
-func cutError(text string, most int) string {
-	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+// touchFirst makes the timer.
+func (sm *machine) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
+	written, due, _ := touched(m, nil)
+	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
+	m.Extra.Touched, m.DueMs = written, due+written.SlackMs
+	return Result{Revision: sm.create(t, c, m), Due: due, Answer: answer}
+}
+
+// touched is what is kept of a touch; before is that of the one before it, or nil.
+func touched(m *logv1.Schedule, before *logv1.Touched) (written *logv1.Touched, due int64, answer uint32) {
+	bound, first := before.GetBoundMs(), cmp.Or(before.GetFirstMs(), m.Touch.AtMs)
+	if bound == 0 && m.Touch.MaxWaitMs > 0 {
+		bound = first + m.Touch.MaxWaitMs
+	}
+	due, answer = bounded(m.DueMs, bound)
+	latest, _ := bounded(due+m.Touch.SlackMs, bound)
+	return &logv1.Touched{BoundMs: bound, SlackMs: latest - due, AtMs: m.Touch.AtMs, FirstMs: first}, due, answer
 }

@@ -19,12 +19,6 @@ import (
 // answersLevel is the feature level from which that holds. Below it, a run that was sent counts as a success.
 const answersLevel = 5
 
-// KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
-func (r *Record) KeepsHealth() bool {
-	x := r.Extra
-	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil
-}
-
 // recordSent is called when an at-most-once run is completed.
 func (sm *machine) recordSent(t *target, e *edit, m *logv1.Complete) {
 	run := e.attemptedRun(runSent, sm.s.now(), sm.s.now(), "")

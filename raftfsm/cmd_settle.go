@@ -1,68 +1,10 @@
 package raftfsm
 
-import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+import (
+	"strconv"
 
-// edit is a pending timer that a command is about to change.
-type edit struct {
-	record record
-	body   body
-	// extra is what few timers have, for the command to change. It is never nil.
-	extra *logv1.Extra
-	// profile is what it shares with others.
-	profile profile
-}
-
-func (s *state) edit(t *target) *edit {
-	e := &edit{record: t.record, body: s.table.body(&t.record), profile: s.table.profiles[t.record.profile]}
-	e.extra = e.body.more()
-	if e.extra == nil {
-		e.extra = &logv1.Extra{}
-	}
-	endRevision(e.extra)
-	return e
-}
-
-// put writes the edited timer in the target's place, under a new revision.
-func (sm *machine) put(t *target, e *edit) Result {
-	sm.s.seal(e)
-	return sm.change(t, &e.record, &e.body)
-}
-
-// putUnderToken is put for a timer that may be ready or in flight, and stays so: its token stays valid.
-func (sm *machine) putUnderToken(t *target, e *edit) (revision uint64) {
-	e.extra.TokenRevision = sm.s.table.tokenRevision(&t.record)
-	sm.s.seal(e)
-	return sm.rewrite(t, &e.record, &e.body).Revision
-}
-
-// seal ends an edit: the timer gets a new revision, and its record and body are ready to be written.
-func (s *state) seal(e *edit) {
-	e.record.revision = s.revise()
-	e.body.extra = encodeExtra(e.extra)
-	e.profile.mark(e.extra)
-	e.record.profile = s.table.intern(s.seed, &e.profile)
-}
-
-// accept gives the timer a new due time, and a new place in the order of acceptance.
-func (s *state) accept(e *edit, due int64) {
-	s.accepted++
-	e.record.accepted, e.record.nextDue, e.body.due = s.accepted, due, due
-}
-
-// renew forgets the failed attempts.
-func (e *edit) renew() {
-	e.record.attempt, e.body.lastError, e.extra.Failures = 0, "", nil
-	if r := e.extra.Repeat; r != nil {
-		r.ImportedBackoff = false
-	}
-}
-
-// keepLeft notes how much time is left of a timer that is frozen.
-func (s *state) keepLeft(e *edit) {
-	if e.extra.Frozen {
-		e.extra.LeftMs = max(0, e.record.nextDue-s.now())
-	}
-}
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
 
 func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 	if r := sm.s.delivered(t, m); r != nil {
@@ -248,3 +190,26 @@ func (s *state) undelivered(t *target, revision uint64, attempt uint32) *Result 
 	}
 	return nil
 }
+
+// forged is the answer to a token of an epoch that has not been.
+func forged(t *target, tokenEpoch, epoch uint64) *Result {
+	return &Result{
+		Code:     StaleToken,
+		Revision: t.record.revision,
+		Detail:   "its epoch " + revisionText(tokenEpoch) + " has not been, it is " + revisionText(epoch),
+	}
+}
+
+func stale(t *target) *Result {
+	if !t.pending {
+		return &Result{Code: StaleToken, Detail: "no such timer is pending"}
+	}
+	r := &t.record
+	return &Result{
+		Code:     StaleToken,
+		Revision: r.revision,
+		Detail:   "revision " + revisionText(r.revision) + ", attempt " + revisionText(uint64(r.attempt)),
+	}
+}
+
+func revisionText(revision uint64) string { return strconv.FormatUint(revision, 10) }

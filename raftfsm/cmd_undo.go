@@ -85,14 +85,6 @@ func (s *state) copyAt(t *target, revision uint64) (found target) {
 	return found
 }
 
-// refile makes an edited record ready for the place of a target.
-func (s *state) refile(t *target, e *edit, revision uint64) {
-	s.accepted++
-	e.body.id, e.body.extra, e.profile.namespace = t.id, encodeExtra(e.extra), t.namespace
-	e.profile.mark(e.extra)
-	e.record.accepted, e.record.revision, e.record.profile = s.accepted, revision, s.table.intern(s.seed, &e.profile)
-}
-
 // refreshLevel is the feature level from which refreshPauseCopy has an effect.
 const refreshLevel = 4
 
@@ -170,15 +162,6 @@ func (sm *machine) keepHealth(t *target, kept *edit) {
 		sm.recordResume(t, kept)
 	}
 	sm.recordReturn(t, kept)
-}
-
-// revisionMayBeInFlight says that a consumer may have the target's present revision. Unlike mayBeInFlight it is not
-// about earlier ones: a paused timer is never dispatched, and an at-most-once timer gets a new revision before it is.
-func (l *leader) revisionMayBeInFlight(epoch uint64, t *target) bool {
-	if l.s.table.profiles[t.record.profile].parked || l.s.table.header(&t.record).AtMostOnce {
-		return false
-	}
-	return l.mayBeInFlight(epoch, t)
 }
 
 // undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again

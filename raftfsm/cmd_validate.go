@@ -1,36 +1,20 @@
 package raftfsm
 
 import (
-	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 )
-
-// minDueMillis is the start of the year 1, the earliest instant that a protobuf timestamp can hold.
-const minDueMillis = -62_135_596_800_000
-
-// maxDueMillis is the end of the year 9999, the latest instant that one can hold.
-const maxDueMillis = 253_402_300_799_999
 
 // What a client can send is checked before it is proposed. These checks are the last line: they depend on the log
 // alone, so all replicas refuse the same, and they keep what is in the table within the sizes that its indexes assume.
 
 // A check returns the result of a command that it refuses, and nil if there is nothing against it.
-
-func invalid(field, format string, args ...any) *Result {
-	return &Result{Code: Invalid, Detail: field + ": " + fmt.Sprintf(format, args...)}
-}
-
-func space(namespace string) string {
-	if namespace == "" {
-		return DefaultNamespace
-	}
-	return namespace
-}
 
 func validName(field, text string, limit int) *Result {
 	if len(text) == 0 || len(text) > limit {
@@ -157,14 +141,168 @@ func validRetry(p *logv1.RetryPolicy) *Result {
 	return nil
 }
 
-// policyOf fills what is not set with the defaults. The defaults are part of the log's meaning: entries without a value
-// are in old logs, so the constants never change.
-func policyOf(p *logv1.RetryPolicy) RetryPolicy {
-	return RetryPolicy{
-		Lease:          cmp.Or(p.GetLeaseMs(), DefaultLeaseMillis),
-		InitialBackoff: cmp.Or(p.GetInitialBackoffMs(), DefaultInitialBackoffMillis),
-		MaxBackoff:     cmp.Or(p.GetMaxBackoffMs(), DefaultMaxBackoffMillis),
-		Multiplier:     cmp.Or(p.GetMultiplier(), DefaultMultiplier),
-		MaxAttempts:    p.GetMaxAttempts(),
+// validTarget checks the name of a queue, which is a WebhookQueue if there is a webhook.
+func validTarget(queue, webhook string) *Result {
+	if webhook == "" {
+		return validName("queue", queue, MaxQueueBytes)
 	}
+	if len(webhook) > MaxWebhookBytes || !utf8.ValidString(webhook) {
+		return invalid("webhook", "%d bytes; at most %d of UTF-8 are allowed", len(webhook), MaxWebhookBytes)
+	}
+	if len(queue) > MaxQueueBytes {
+		return invalid("webhook", "scheme, host and port have %d bytes; at most %d are allowed", len(PublicQueue(queue)), MaxOriginBytes)
+	}
+	if !IsWebhookQueue(queue) {
+		return invalid("webhook", "its queue does not begin with NUL")
+	}
+	return validName("webhook", PublicQueue(queue), MaxQueueBytes)
+}
+
+// validExtra checks the client's part of what few timers have, in a schedule.
+func (s *state) validExtra(m *logv1.Schedule) *Result {
+	x, ended := m.Extra, m.Apply.GetEnded() // a schedule that has ended has no due time to check
+	switch {
+	case x.Paused || x.Frozen || x.LeftMs != 0 || x.PausedMs != 0,
+		x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.Event != nil,
+		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0,
+		x.FirstCreatedMs != 0 || x.Sent != nil || x.AwaitsAnswer || x.GoneLetters != nil:
+		return invalid("extra", "it has fields that a schedule cannot set")
+	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs && !ended:
+		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)
+	case x.ExpiryMs-s.now() > MaxAheadMillis+1:
+		return invalid("expiry", "more than %d ms ahead", int64(MaxAheadMillis))
+	case x.WindowMs < 0 || x.WindowMs > MaxWindowMillis:
+		return invalid("window", "%d ms; 0 to %d are allowed", x.WindowMs, MaxWindowMillis)
+	case x.Receipt != nil || x.Retention.GetMs() < 0 || x.Retention.GetMs() > MaxRetentionMillis:
+		return invalid("retention", "%d ms; 0 to %d are allowed, and no receipt", x.Retention.GetMs(), MaxRetentionMillis)
+	case len(x.Key) > MaxKeyBytes:
+		return invalid("key", "%d bytes; at most %d are allowed", len(x.Key), MaxKeyBytes)
+	case x.Priority > MaxPriority:
+		return invalid("priority", "%d; 0 to %d are allowed", x.Priority, MaxPriority)
+	case x.AtMostOnce && m.Retry.GetMaxAttempts() > 1:
+		return invalid("retry.max_attempts", "%d; an at-most-once timer has 1", m.Retry.MaxAttempts)
+	}
+	if r := validReporting(m); r != nil {
+		return r
+	}
+	if x.Repeat == nil {
+		return nil
+	}
+	if r := validRule(m.Id, x.Repeat); r != nil {
+		return r
+	}
+	r := x.Repeat
+	switch {
+	case r.Fired != 0 || r.BacklogMs != 0 || r.ImportedBackoff || r.FireAfterwards:
+		return invalid("repeat", "it has fields that a schedule cannot set")
+	case r.TickMs < minDueMillis || r.TickMs > m.DueMs:
+		return invalid("repeat", "its due time %d is after %d, or before the year 1", r.TickMs, m.DueMs)
+	case r.HasEnd && r.EndMs < r.TickMs && !ended:
+		return invalid("repeat.end", "%d is before the first due time %d", r.EndMs, r.TickMs)
+	}
+	return nil
+}
+
+// validRule checks what does not change of a recurring timer. That a cron expression and a zone can be read is the
+// leader's to check.
+func validRule(id string, r *logv1.Repeat) *Result {
+	switch {
+	case r.Cron == "" && r.Period == "" && (r.EveryMs < 1 || r.EveryMs > MaxAheadMillis):
+		return invalid("repeat.every", "%d ms; 1 to %d are allowed", r.EveryMs, int64(MaxAheadMillis))
+	case r.Cron != "" && r.EveryMs != 0:
+		return invalid("repeat.cron", "not together with every")
+	case len(r.Cron) > MaxCronBytes || !utf8.ValidString(r.Cron):
+		return invalid("repeat.cron", "%d bytes; at most %d are allowed", len(r.Cron), MaxCronBytes)
+	case len(r.Zone) > MaxCronBytes || !utf8.ValidString(r.Zone):
+		return invalid("repeat.zone", "%d bytes; at most %d are allowed", len(r.Zone), MaxCronBytes)
+	case len(r.Except) > MaxExceptBytes:
+		return invalid("repeat.except", "%d bytes; at most %d are allowed", len(r.Except), MaxExceptBytes)
+	case r.FixedDelay && r.EveryMs == 0:
+		return invalid("repeat.fixed_delay", "only with every")
+	case r.StartMs < minDueMillis-MaxAheadMillis || r.StartMs > maxDueMillis:
+		return invalid("repeat.start", "%d is not in the years 1 to 9999", r.StartMs)
+	case r.HasEnd && (r.EndMs < minDueMillis || r.EndMs > maxDueMillis):
+		return invalid("repeat.end", "%d is not in the years 1 to 9999", r.EndMs)
+	case r.MaxCount < 0:
+		return invalid("repeat.max_count", "%d; at least 0 is allowed", r.MaxCount)
+	case r.Misfire < misfireOne || r.Misfire > misfireAll:
+		return invalid("repeat.misfire", "%d is not a policy", r.Misfire)
+	case r.MaxCatchUp > MaxCatchUp:
+		return invalid("repeat.max_catch_up", "%d; 0 to %d are allowed", r.MaxCatchUp, MaxCatchUp)
+	case r.MaxLateMs < 0 || r.MaxLateMs > MaxAheadMillis:
+		return invalid("repeat.max_lateness", "%d ms; 0 to %d are allowed", r.MaxLateMs, int64(MaxAheadMillis))
+	case r.Overlap < overlapSkip || r.Overlap > overlapAllow:
+		return invalid("repeat.overlap", "%d is not a policy", r.Overlap)
+	case r.Overlap == overlapAllow && r.FixedDelay:
+		return invalid("repeat.overlap", "allow needs a fixed rate")
+	}
+	if r.Overlap == overlapAllow {
+		if _, r := childID(id, maxDueMillis); r != nil {
+			return r
+		}
+	}
+	return nil
+}
+
+// validNext checks where a recurring timer is to go on.
+func validNext(n *logv1.Next) *Result {
+	for _, at := range [...]int64{n.TickMs, n.DueMs, n.BacklogMs} {
+		if at < minDueMillis || at > maxDueMillis {
+			return invalid("next", "%d is not in the years 1 to 9999", at)
+		}
+	}
+	return nil
+}
+
+// CheckRecord refuses a record that no state of that revision can have; the error wraps ErrCorrupt.
+func CheckRecord(m *logv1.Record, revision uint64) error {
+	c := m.Timer
+	if c == nil || m.Revision > revision || m.Accepted == 0 {
+		return fmt.Errorf("a record lacks its timer, or is younger than the snapshot: %w", ErrCorrupt)
+	}
+	if r := validStored(c); r != nil {
+		return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
+	}
+	if r := c.Extra.GetRepeat(); r != nil {
+		if r := validRule(c.Id, r); r != nil {
+			return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
+		}
+	}
+	if size := m.SizeVT(); size > framing.MaxMessageBytes {
+		return fmt.Errorf("a record of %d bytes: %w", size, ErrCorrupt)
+	}
+	return nil
+}
+
+// validStored checks what the indexes assume of a record.
+func validStored(c *logv1.Schedule) *Result {
+	tenant := TenantOf(c.Namespace)
+	switch kind := kindOf(c.Namespace); {
+	case tenant == "":
+		return invalid("namespace", "empty")
+	case kind != kindOfExtra(c.Extra), kind == deadLetterRecord && c.Namespace != deadLetterNamespace(tenant):
+		return invalid("namespace", "%q is not for this kind of record", c.Namespace)
+	}
+	if end := c.Extra.GetReceipt(); end != nil && (end.Namespace != tenant || checkFinished(end, end.Revision) != nil) {
+		return invalid("namespace", "not that of a receipt")
+	}
+	if r := validKey(tenant, c.Id); r != nil {
+		return r
+	}
+	if len(c.Queue) > MaxQueueBytes {
+		return invalid("queue", "%d bytes", len(c.Queue))
+	}
+	return validName("queue", PublicQueue(c.Queue), MaxQueueBytes)
+}
+
+func checkFinished(m *logv1.Finished, revision uint64) error {
+	key := &logv1.Schedule{Namespace: m.Namespace, Id: m.Id, Queue: m.Queue}
+	if r := validStored(key); r != nil {
+		return fmt.Errorf("a finished timer with %s: %w", r.Detail, ErrCorrupt)
+	}
+	state := State(m.State)
+	if !slices.Contains([]State{Fired, Cancelled, Dead, Expired}, state) || m.State > math.MaxUint8 || m.Revision > revision {
+		return fmt.Errorf("a finished timer of state %d and revision %d: %w", m.State, m.Revision, ErrCorrupt)
+	}
+	return nil
 }

@@ -1,7 +1,9 @@
 package raftfsm
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/cold"
@@ -25,38 +27,6 @@ const (
 	// divided, and a follower may have timers on disk that its leader has in memory.
 	maxFetchBytes = 1 << 20
 )
-
-// recentNames is a set that forgets: it has at least the last recentNamesKept names, and at most twice as many.
-type recentNames struct{ young, old map[string]struct{} }
-
-const recentNamesKept = 2 * MaxEntryCommands
-
-func (r *recentNames) has(name string) bool {
-	_, young := r.young[name]
-	_, old := r.old[name]
-	return young || old
-}
-
-func (r *recentNames) add(name string) {
-	if len(r.young) >= recentNamesKept {
-		r.young, r.old = r.old, r.young
-		clear(r.young)
-	}
-	if r.young == nil {
-		r.young = map[string]struct{}{}
-	}
-	r.young[name] = struct{}{}
-}
-
-// mayHave says that only the store can tell whether a timer that is not in the table exists.
-func (c *coldTier) mayHave(namespace, id string) bool {
-	if c.namespaces[namespace] == nil || c.store == nil {
-		return false
-	}
-	c.key = append(append(append(append(c.key[:0], summaryPrefix...), namespace...), 0), id...)
-	name := nameInKey(c.key)
-	return c.store.MayHave(c.key) && !c.absent.has(name) && c.hidden[name] == 0
-}
 
 // faultIn looks for a timer in the store, under the lock. It says whether the table may have the timer now.
 func (f *FSM) faultIn(namespace, id string) bool {
@@ -163,28 +133,6 @@ func readForFetch(store cold.View, names []string) ([]*coldRecord, error) {
 	return found, nil
 }
 
-// loan stands for the timers that are brought in from some point on, while the lock is held without a break. Each has
-// a tombstone, so it is the number of tombstones at that point.
-type loan int
-
-// lender brings cold timers into the table for a look, and takes them back. The FSM does that (cold_fetch.go).
-type lender interface {
-	// faultIn looks for a timer in the store. It says whether the table may have the timer now.
-	faultIn(namespace, id string) bool
-	// giveBack ends a loan.
-	giveBack(since loan)
-}
-
-// borrow begins a loan.
-func (s *state) borrow() loan { return loan(len(s.cold.tombstones)) }
-
-// giveBack ends a loan. No target of a timer that was lent and has not changed is good afterwards.
-func (s *state) giveBack(since loan) {
-	if int(since) < len(s.cold.tombstones) {
-		s.lender.giveBack(since)
-	}
-}
-
 // giveBack ends a loan. A timer that is as it was leaves the table and loses its tombstone, so nothing is written. No
 // target of such a timer is good afterwards.
 func (f *FSM) giveBack(since loan) {
@@ -211,9 +159,7 @@ func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	s.countFar(&t.record, -1)
 	f.takeOut(t.slot, &timer, hidden.sum)
 	s.cold.reveal(hidden.name)
-	for _, snapshot := range s.cold.watchers {
-		snapshot.forgetMove(hidden.name)
-	}
+	s.cold.forgetMove(hidden.name)
 	return true
 }
 
@@ -294,4 +240,44 @@ func (f *FSM) ReadSizes(cmds []*Command) []int {
 // freesTimer says that the content of a timer which exists is not in memory after a command, whatever its outcome.
 func freesTimer(cmd *Command) bool {
 	return cmd.GetJob() == "" && (cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
+}
+
+// bringIn moves a visible timer from the store into the table, and returns its record there. The sums and the usage of
+// the state count both tiers, so they stay. Called with mu held.
+func (f *FSM) bringIn(c *coldRecord) record {
+	s := f.s
+	r := c.record
+	r.profile = s.table.intern(s.seed, &c.profile)
+	slot := s.table.alloc()
+	s.table.set(slot, &r, &c.body)
+	s.byKey.Put(s.hash(c.profile.namespace, c.body.id), slot)
+	s.order.put(slot)
+	s.count(&r, &c.body, 1)
+	sum := c.sum(&s.scratch)
+	s.cold.count(c, sum, -1)
+	s.cold.noteMove(c.name)
+	s.cold.hide(tombstone{
+		name:     strings.Clone(c.name),
+		at:       c.at,
+		tags:     c.tags(),
+		recurs:   c.recurs(),
+		revision: r.revision,
+		sum:      sum,
+	})
+	f.leader.timerAdded(slot, c.key())
+	f.arm(slot, &r)
+	return r
+}
+
+// failCold stops the replica after the store of a state has failed. Nothing depends on a store that was replaced
+// meanwhile. It returns the error for the caller. Called with mu held.
+func (f *FSM) failCold(s *state, err error) error {
+	err = fmt.Errorf("shard %d: read far timers: %w", f.o.Shard, err)
+	if f.s == s && f.poison == nil {
+		f.poison = err
+		if f.o.Cold.Failed != nil {
+			f.o.Cold.Failed(err)
+		}
+	}
+	return err
 }

@@ -64,7 +64,7 @@ func TestCallsKeepNoColdTimerThatTheyDoNotChange(t *testing.T) {
 		if *most > maxFetchBytes+2*largePayload || stats.TableBytes > 0 || stats.FarBytes > 0 || stats.Timers != c.left {
 			t.Errorf("%s: the table had %d bytes, and is left with %+v", name, *most, stats)
 		}
-		if moves := len(copied.moved); moves != timers-c.left || len(g.f.leader.absent) > 0 {
+		if moves := len(copied.moved.names); moves != timers-c.left || len(g.f.leader.absent) > 0 {
 			t.Errorf("%s: a split is told of %d moves, and %d locks are left", name, moves, len(g.f.leader.absent))
 		}
 		copied.Release()

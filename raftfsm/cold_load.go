@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
-	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // Every replica loads its cold timers well before they are due, so the wheel, the executor and a failover need not know
@@ -13,12 +12,8 @@ import (
 // short. Timers that are in memory and come later than a cold one of their queue then wait for it, so that deliveries
 // stay in order.
 
-const (
-	// loadStepBytes bounds what one call of Load reads, beside moveStep.
-	loadStepBytes = 1 << 20
-	// holdAheadMillis is how far the executor's clock may be ahead of Options.Now when it finds a timer due.
-	holdAheadMillis = 1000
-)
+// loadStepBytes bounds what one call of Load reads, beside moveStep.
+const loadStepBytes = 1 << 20
 
 // Load brings the first cold timers that wake before an instant into the table: as many as are worth one turn of the
 // lock. It returns their number, and whether there may be more. It must not run beside itself.
@@ -98,28 +93,3 @@ func (f *FSM) moveNext(to position) {
 		}
 	}
 }
-
-// waitsForLoader says that a cold timer of its queue may come before the timer in a slot, and has the slot armed again
-// when that is over.
-func (l *leader) waitsForLoader(slot uint32, r *record) bool {
-	c, p := &l.s.cold, &l.s.table.profiles[r.profile]
-	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
-	switch {
-	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:
-		return false
-	case l.flags.At(slot)&inflight.InFlight != 0:
-		return false
-	case l.o.Now != nil && r.nextDue > l.o.Now()+holdAheadMillis:
-		return false // it is asked about again before it fires
-	}
-	c.held.Push(positioned[uint32]{at: at, item: slot})
-	return true
-}
-
-// positioned is an item of a heap in the order of positions.
-type positioned[T any] struct {
-	at   position
-	item T
-}
-
-func (p positioned[T]) Less(other positioned[T]) bool { return p.at.before(other.at) }

@@ -69,7 +69,7 @@ func TestLeftoversNoteNoMoves(t *testing.T) {
 	for batch := range snapshot.Leftovers(Part{Shard: 1, Modulus: 2}) {
 		g.must(OK, &Command{Kind: &logv1.Command_Import{Import: batch}})
 	}
-	if left := g.f.ColdStats().Timers; left == 20 || len(snapshot.moved) > 0 {
-		t.Errorf("%d of 20 timers are left, and the snapshot keeps %d names", left, len(snapshot.moved))
+	if left := g.f.ColdStats().Timers; left == 20 || len(snapshot.moved.names) > 0 {
+		t.Errorf("%d of 20 timers are left, and the snapshot keeps %d names", left, len(snapshot.moved.names))
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/carillon-timers/carillon/raftfsm/cold"
-	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // A spill has three steps, and Apply goes on beside all of them.
@@ -99,13 +98,6 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 	return moved, nil
 }
 
-// locked runs a function under the lock.
-func (f *FSM) locked(do func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	do()
-}
-
 // inSteps calls do for the numbers below n, moveStep of them under the lock at a time. It ends early if the state has
 // been replaced.
 func (p *spill) inSteps(n int, do func(i int)) {
@@ -168,16 +160,6 @@ func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
 	return p.f.leader.hasUnwrittenTouch(slot, r, &c)
-}
-
-// hasUnwrittenTouch says that the leader knows of a touch that the record does not have, or is about to write one.
-func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
-	touch, ok := l.touches[slot]
-	if !ok {
-		return false
-	}
-	written := c.more().GetTouched()
-	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
 // isWorthwhile corrects the estimate of far timers by what was found, and says whether the spill is to go on. A store
@@ -357,11 +339,6 @@ func (f *FSM) mayLeave(t *spilled) bool {
 	return !near && f.s.owns(&r) && f.leader.flags.At(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
 }
 
-// needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
-func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
-	return l.flags.At(slot)&^inflight.LockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
-}
-
 // compact gives back the slabs that the spill has left nearly empty.
 func (p *spill) compact() {
 	for more := true; more; p.progress.Rest() {
@@ -373,4 +350,34 @@ func (p *spill) compact() {
 			more = table.heap.used < before
 		})
 	}
+}
+
+// takeOut is the reverse of bringIn, for a timer that the store has. Called with mu held.
+func (f *FSM) takeOut(slot uint32, c *coldRecord, sum uint64) {
+	s := f.s
+	r := s.table.at(slot)
+	s.count(&r, &c.body, -1)
+	s.order.remove(slot)
+	s.byKey.Remove(s.hash(c.profile.namespace, c.body.id), slot)
+	s.table.free(slot)
+	s.table.kill(r.where)
+	s.table.forgo(r.profile)
+	s.cold.count(c, sum, 1)
+	if c.at.before(s.cold.next) {
+		s.cold.next = c.at
+	}
+	f.leader.timerRemoved(slot, c.key())
+	f.disarm(slot)
+}
+
+// appendTagChanges sets the keys of a tombstone's tags if it is planned, and else deletes them.
+func appendTagChanges(changes []cold.Change, t *tombstone, buffer *cold.Buffer) []cold.Change {
+	for tag := range t.tags.each() {
+		change := cold.Change{Key: buffer.Add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
+		if t.planned {
+			change.Value = tagValue
+		}
+		changes = append(changes, change)
+	}
+	return changes
 }

@@ -1,83 +1,12 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
-
-// Options shape a shard's state. Retention, MaxFinished and MaxRequests decide what a replica forgets, so they must be
-// equal on all replicas of a shard; Hash shows it if they are not.
-type Options struct {
-	// Shard is the number of the shard; it names the replica in errors.
-	Shard uint32
-	// Retention is how long finished timers and writes with a request ID are remembered, in milliseconds of the
-	// entries' clock; default DefaultRetentionMillis.
-	Retention int64
-	// MaxFinished bounds the finished timers, default DefaultMaxFinished; MaxRequests the remembered writes, default
-	// DefaultMaxRequests. Both are at most MaxWindow; beyond them the oldest are forgotten.
-	MaxFinished, MaxRequests int
-	// Feed takes the ops; nil drops them.
-	Feed Feed
-	// Repeats computes due times while this replica leads; without it Prepare refuses timers that repeat.
-	Repeats Repeats
-	// Rules is asked about calendars that are not loaded yet, and when timers are re-armed; may be nil.
-	Rules Rules
-	// AdmitRuns says whether runs of a recurring timer may become timers now (leader_prepare_runs.go). It is called
-	// under the table's lock. May be nil: all may.
-	AdmitRuns func(RunRequest) bool
-	// ClocksApart is how far the clock of the leader before may have been ahead of this one's, in milliseconds; default
-	// DefaultApartMillis.
-	ClocksApart int64
-	// LeaderLease is how long the leader before may go on dispatching after this one was elected, in milliseconds.
-	LeaderLease int64
-	// Skips counts what is dropped while this replica leads; may be nil.
-	Skips *Skips
-	// Notices counts those that are created while this replica leads; may be nil.
-	Notices *NoticeCounts
-	// Failed is told of each attempt that fails while this replica leads, under the table's lock; may be nil.
-	Failed func(namespace, queue string, dead bool)
-	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (leader_testclock.go); else
-	// nil.
-	TestClock func(namespace string) int64
-	// Now is the node's clock in Unix milliseconds, for readers alone (read_due.go); nil means the clock of the last
-	// entry.
-	Now func() int64
-	// Cold lets far timers leave memory (cold_state.go).
-	Cold ColdOptions
-	// newest is NewestLevel; tests play older versions.
-	newest uint32
-}
-
-// Defaults and limits of Options.
-const (
-	DefaultRetentionMillis = 600_000
-	DefaultApartMillis     = 500
-	DefaultMaxFinished     = 65_536
-	DefaultMaxRequests     = 131_072
-	MaxWindow              = 1 << 20
-)
-
-func (o Options) withDefaults() Options {
-	if o.Retention <= 0 {
-		o.Retention = DefaultRetentionMillis
-	}
-	if o.ClocksApart <= 0 {
-		o.ClocksApart = DefaultApartMillis
-	}
-	if o.MaxFinished <= 0 {
-		o.MaxFinished = DefaultMaxFinished
-	}
-	if o.MaxRequests <= 0 {
-		o.MaxRequests = DefaultMaxRequests
-	}
-	o.MaxFinished, o.MaxRequests = min(o.MaxFinished, MaxWindow), min(o.MaxRequests, MaxWindow)
-	if o.newest == 0 {
-		o.newest = NewestLevel
-	}
-	return o
-}
 
 // FSM is the replicated state of one shard. It has the lock and the public methods, and divides their work among three
 // roles, each of which sees only those before it.
@@ -164,4 +93,71 @@ func (f *FSM) push() {
 func (f *FSM) fail(format string, args ...any) error {
 	f.poison = fmt.Errorf("shard %d: "+format, append([]any{f.o.Shard}, args...)...)
 	return f.poison
+}
+
+// Apply applies the log entry at the index and pushes the ops that follow from it. An error means that this replica
+// must stop: the entry is damaged, from a newer version, or out of order (it wraps ErrCorrupt or ErrUnsupported).
+// Nothing of it is applied, and every later call returns the same error. The same holds if a cold timer cannot be read,
+// but then a part of the entry may be applied.
+func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.poison != nil {
+		return Applied{}, f.poison
+	}
+	r := f.takeBuffers()
+	defer f.returnBuffers(r)
+	e := &r.in
+	err := e.read(data)
+	if err == nil {
+		err = f.o.knownLevel(e.Level)
+	}
+	if err != nil {
+		return Applied{}, f.fail("apply entry %d: %w", index, err)
+	}
+	if index <= f.s.index {
+		return Applied{}, f.fail("apply entry %d: entry %d has been applied: %w", index, f.s.index, ErrCorrupt)
+	}
+	defer f.giveBack(f.fetchForApply(e.commands))
+	var a Applied
+	if f.poison == nil {
+		a = f.machine.applyEntry(index, e)
+	}
+	if f.poison != nil {
+		f.ops = f.ops[:0]
+		return Applied{}, f.poison
+	}
+	if !a.Stale {
+		f.leader.entryApplied(e.ClockMs)
+	}
+	f.push()
+	return a, nil
+}
+
+// locked runs a function under the lock.
+func (f *FSM) locked(do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	do()
+}
+
+// Err is the error that has stopped the replica; nil while it runs. What Get, List and UsageOf have said is true only if
+// Err is nil afterwards.
+func (f *FSM) Err() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.poison
+}
+
+var errClosed = errors.New("the replica is closed")
+
+// Close gives up the store. A replica that had one stops.
+func (f *FSM) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.s.cold.store != nil && f.poison == nil {
+		f.poison = fmt.Errorf("shard %d: %w", f.o.Shard, errClosed)
+	}
+	f.s.cold.closeStore()
+	f.closed = true
 }

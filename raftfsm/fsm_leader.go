@@ -3,7 +3,9 @@ package raftfsm
 import (
 	"slices"
 
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // Prepare makes commands ready for one log entry. Apply reads no clock and none of the leader's memory, so the leader
@@ -226,4 +228,105 @@ func (f *FSM) MayWait(lease int64, answers []*Command) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.leader.mayWait(lease, answers)
+}
+
+// Record returns the timer in a slot; nil if the slot is free.
+func (f *FSM) Record(slot uint32) *Record {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if r := f.s.table.at(slot); r.where != 0 {
+		return f.s.table.deliverable(&r)
+	}
+	return nil
+}
+
+// Locate appends one Ref for each token to out: where the timer lies, if it is still at the delivery that the token is
+// of. Else the Ref's Revision is 0.
+func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := range tokens {
+		k := &tokens[i]
+		t := f.s.find(space(k.Namespace), k.ID)
+		ref := Ref{}
+		if t.pending && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
+			ref = Ref{Slot: t.slot, Revision: k.Revision, Accepted: t.record.accepted}
+		}
+		out = append(out, ref)
+	}
+	return out
+}
+
+// Key is that of the timer in a slot.
+func (f *FSM) Key(slot uint32) (key Key) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if r := f.s.table.at(slot); r.where != 0 {
+		c := f.s.table.body(&r)
+		key = KeyOf(c.id, wire.AsText(wire.BytesField(c.extra, extraKeyField)))
+	}
+	return key
+}
+
+// Webhook is that of the timer in a slot; empty if the slot is free.
+func (f *FSM) Webhook(slot uint32) (w Webhook) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r := f.s.table.at(slot)
+	if r.where == 0 {
+		return w
+	}
+	c := f.s.table.body(&r)
+	if tag := hashTag(c.id); tag != c.id {
+		w.Tag = KeyOf(c.id, tag)
+	}
+	wire.EachField(c.extra, func(field, _ uint64, text []byte) {
+		switch field {
+		case extraWebhookField:
+			w.URL = string(text)
+		case extraKeyField:
+			w.Key = KeyOf(c.id, wire.AsText(text))
+		}
+	})
+	return w
+}
+
+// KeyUse makes the command that records a timer's delivery for a key at an instant, for a rate with the given gap
+// between deliveries; both are milliseconds. It returns nil while the shard's feature level has no such command.
+func (f *FSM) KeyUse(r *Record, key string, at, gap int64) *Command {
+	if f.Level() < keyUseLevel {
+		return nil
+	}
+	queue := r.Queue
+	if key == WholeQueue {
+		queue, key = "", PublicQueue(queue)
+	}
+	return &Command{Kind: &logv1.Command_KeyUse{KeyUse: &logv1.KeyUse{
+		Namespace: r.Namespace,
+		Queue:     queue,
+		Key:       key,
+		AtMs:      at,
+		UntilMs:   at + gap + f.o.ClocksApart,
+	}}}
+}
+
+// KeyUsedAt is when a delivery last began for the key of the timer in a slot, in Unix milliseconds; 0 if none is
+// recorded.
+func (f *FSM) KeyUsedAt(slot uint32) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	table := &f.s.table
+	timer := table.at(slot)
+	if timer.where == 0 {
+		return 0
+	}
+	p, timerBody := &table.profiles[timer.profile], table.body(&timer)
+	return f.s.keyUsedAt(p.namespace, p.queue, timerBody.more().GetKey())
+}
+
+// QueueUsedAt is KeyUsedAt for the rate of a whole queue.
+func (f *FSM) QueueUsedAt(namespace, queue string) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.keyUsedAt(namespace, "", PublicQueue(queue))
 }

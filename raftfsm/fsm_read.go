@@ -32,3 +32,105 @@ func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead i
 	defer f.mu.Unlock()
 	f.reader.eachQueue(namespace, tell)
 }
+
+// UsageOf is what one timer counts against the quotas of its namespace; nothing if it is not pending.
+func (f *FSM) UsageOf(namespace, id string) Usage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer f.giveBack(f.fetchTimer(namespace, id))
+	t := f.s.find(namespace, id)
+	if !t.pending {
+		return Usage{}
+	}
+	c := f.s.table.body(&t.record)
+	return Usage{Timers: 1, Bytes: c.quotaBytes()}
+}
+
+// EachUnhealthyQueue tells of the queues that have failing or missed timers; of those of all namespaces if none is named.
+func (f *FSM) EachUnhealthyQueue(namespace string, tell func(namespace, queue string, health QueueHealth)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for key, health := range f.s.unhealthy {
+		if namespace == "" || key.namespace == namespace {
+			tell(key.namespace, key.queue, health)
+		}
+	}
+}
+
+// Stats counts what the shard keeps. Finished timers and requests that are over their retention count until they are
+// dropped.
+func (f *FSM) Stats() Stats {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.s
+	return Stats{
+		Pending:      s.records() - s.paused - s.cold.paused - s.dead - s.receipts.count,
+		Paused:       s.paused + s.cold.paused,
+		Dead:         s.dead,
+		Finished:     s.finished.Len(),
+		Requests:     s.requests.Len(),
+		PayloadBytes: s.payloads,
+		AppliedIndex: s.index,
+		Epoch:        s.epoch,
+		Clock:        s.clock,
+		EpochClock:   s.epochClock,
+		Cold:         s.coldStats(),
+	}
+}
+
+// ColdStats is that part of Stats.
+func (f *FSM) ColdStats() ColdStats {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.coldStats()
+}
+
+// Level is the feature level of the state: what a leader may write into the log.
+func (f *FSM) Level() uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.level
+}
+
+// Ownership is that after the last entry.
+func (f *FSM) Ownership() Ownership {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.ownership
+}
+
+// Hash is the hash of the replicated state. It is equal on replicas at one index; see HashAt to have both.
+func (f *FSM) Hash() uint64 {
+	_, hash := f.HashAt()
+	return hash
+}
+
+// HashAt is the index of the last entry and the hash of the state after it. It costs nothing: the hash is kept up to
+// date.
+func (f *FSM) HashAt() (index, hash uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.index, f.s.digest()
+}
+
+// What a snapshot takes for a finished timer and for a remembered write, about.
+const finishedBytes, requestBytes = 80, 40
+
+// SnapshotBytes is about the size of a snapshot that is taken now.
+func (f *FSM) SnapshotBytes() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.s
+	return s.table.heap.used - s.table.heap.dead + int64(s.finished.Len()*finishedBytes+s.requests.Len()*requestBytes)
+}
+
+// HasExpired says whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
+// entries drop them, so a shard that refuses all writes has to write empty ones.
+func (f *FSM) HasExpired(now int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.s
+	return s.finished.Len() > 0 && now-s.finishedAt(s.finished.First()).at > s.retention ||
+		s.requests.Len() > 0 && now-requestOf(s.requests.At(s.requests.First())).at > s.retention ||
+		s.receipts.count > 0 && now >= s.receipts.notBefore
+}

@@ -1,18 +1,10 @@
 package raftfsm
 
 import (
-	"fmt"
-	"io"
-
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
-
-// NoCapacity is the Code of a command that the leader has refused because memory or disk space is short. Nothing was
-// changed, and no entry was written. Detail names the limit, and RetryAfterMillis says when to try again.
-const NoCapacity Code = 64
 
 // Growth says why a command may make the state larger. A node that is short of memory refuses one kind after the other.
 type Growth int
@@ -184,55 +176,4 @@ func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 func (l *leader) makesRuns(m *logv1.Advance) bool {
 	t := l.s.find(space(m.Namespace), m.Id)
 	return t.pending && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
-}
-
-// contentBytes is the size of a timer's payload, headers and labels as they are stored.
-func contentBytes(m *logv1.Schedule) int64 {
-	return int64(len(m.Payload) + wire.PairsLen(m.Headers) + wire.PairsLen(m.Labels))
-}
-
-// contentBytes is the same for a timer in the table.
-func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
-
-// What a snapshot takes for a finished timer and for a remembered write, about.
-const finishedBytes, requestBytes = 80, 40
-
-// SnapshotBytes is about the size of a snapshot that is taken now.
-func (f *FSM) SnapshotBytes() int64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.s
-	return s.table.heap.used - s.table.heap.dead + int64(s.finished.Len()*finishedBytes+s.requests.Len()*requestBytes)
-}
-
-// HasExpired says whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
-// entries drop them, so a shard that refuses all writes has to write empty ones.
-func (f *FSM) HasExpired(now int64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.s
-	return s.finished.Len() > 0 && now-s.finishedAt(s.finished.First()).at > s.retention ||
-		s.requests.Len() > 0 && now-requestOf(s.requests.At(s.requests.First())).at > s.retention ||
-		s.receipts.count > 0 && now >= s.receipts.notBefore
-}
-
-// Replace is Restore for a process that has no memory for two states: it drops the old one first. If the snapshot
-// cannot be read there is no state left, so the replica stops.
-func (f *FSM) Replace(r io.Reader) error {
-	f.mu.Lock()
-	if f.poison == nil {
-		f.machine.setState(f.newState())
-		f.ops = append(f.ops[:0], Op{Kind: Reset})
-		f.push()
-	}
-	f.mu.Unlock()
-	err := f.Restore(r)
-	if err != nil {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		if f.poison == nil {
-			f.poison = fmt.Errorf("the state was dropped for a snapshot that cannot be read: %w", err)
-		}
-	}
-	return err
 }

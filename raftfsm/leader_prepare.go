@@ -3,13 +3,37 @@ package raftfsm
 import (
 	"math"
 	"math/bits"
-	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
+
+// Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
+// clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
+// change of leaders, so that what is remembered stays in order.
+
+// setClocks sets the two times for the commands that are prepared next.
+func (l *leader) setClocks(now int64) {
+	last := max(l.clock, l.told)
+	l.now, l.clock = now, now
+	l.latest = max(l.latest, now)
+	if now < last && last-now <= stillMillis {
+		l.clock = last
+	}
+}
+
+// logClock is the clock of the log when the entry that is prepared is applied.
+func (l *leader) logClock() int64 {
+	if l.o.TestClock != nil {
+		return l.now
+	}
+	if l.s.level == 0 {
+		return max(l.s.clock, l.clock)
+	}
+	return l.clock
+}
 
 // prepare is FSM.Prepare.
 func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
@@ -94,16 +118,6 @@ func (l *leader) prepareReschedule(epoch uint64, c *Command, m *logv1.Reschedule
 	}
 	c.Excepted = l.exceptedByMove(m)
 	return nil
-}
-
-// inFlightBefore says, for a change that takes no delivery lock, whether the timer may have been dispatched. Below
-// level 1 the log has no field for the answer.
-func (l *leader) inFlightBefore(epoch uint64, namespace, id string) bool {
-	if l.s.level == 0 {
-		return false
-	}
-	t := l.s.find(space(namespace), id)
-	return t.pending && l.mayBeInFlight(epoch, &t)
 }
 
 // prepareAtomic prepares the commands of a batch; one that is refused refuses all.
@@ -210,44 +224,6 @@ func (l *leader) later(now, delay int64) int64 {
 	return now + delay + 1
 }
 
-// cancelIsLate says that a consumer may be at work on the timer, or may get it although it is cancelled.
-func (l *leader) cancelIsLate(epoch uint64, t *target) bool {
-	return l.mayBeInFlight(epoch, t) || l.oldRevisionMayStart(t) || l.s.hasLapsed(t) || l.wasReturnedUnanswered(t)
-}
-
-// mayBeInFlight says that a consumer may have the timer's present revision, from this leader or an earlier one.
-func (l *leader) mayBeInFlight(epoch uint64, t *target) bool {
-	return epoch == l.epoch && l.wasDispatched(t.slot) || l.earlierLeaderMayDispatch(epoch, t)
-}
-
-// earlierLeaderMayDispatch says that an earlier leader may have dispatched the timer, or still may: the revision is older
-// than the epoch, and was due before the epoch began or within the margin after. For an at-most-once recurring timer the
-// answer is about its previous run.
-func (l *leader) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
-	switch g := l.s.table.header(&t.record); {
-	case g.Spawns:
-		return false // it never is
-	case g.AtMostOnce:
-		// It is gone when it is dispatched. Of a recurring timer, the due time before may wait for a consumer still,
-		// also by a leader before.
-		return g.Fired
-	}
-	if epoch != l.s.epoch {
-		// The entry that opens the epoch is not applied yet: its clock is at most the one given out now.
-		return t.record.nextDue <= max(l.told, l.clock)+l.failoverMargin()
-	}
-	return l.s.table.tokenRevision(&t.record) <= l.begun && t.record.nextDue <= l.reached+l.failoverMargin()
-}
-
-// hasLapsed says that an attempt got no answer in time: its consumer may have done the work, or still be at it.
-func (s *state) hasLapsed(t *target) bool {
-	if t.record.attempt == 0 {
-		return false
-	}
-	c := s.table.body(&t.record)
-	return slices.ContainsFunc(c.more().GetFailures(), (*logv1.Failure).GetLapsed)
-}
-
 // staleToken refuses what is certain to be refused by Apply, and an older epoch's token once the timer has been
 // dispatched under this one. As long as the epoch's first entry is not applied the table may be behind, and nothing is
 // certain.
@@ -308,11 +284,101 @@ func (t *target) hashOf(revision uint64) uint64 {
 	return (xxhash.Sum64String(t.id) ^ bits.RotateLeft64(xxhash.Sum64String(t.namespace), 32) ^ revision) * 0x9E3779B97F4A7C15
 }
 
-// release is releaseLocks for prepared commands that will not be applied.
-func (l *leader) release(cmds []*Command) {
-	for _, m := range cmds {
-		var c command
-		c.of(m)
-		l.releaseLocks(l.epoch, &c)
+// prefetchForPrepare loads the timers of the commands that Prepare and Answer look at most.
+func (l *leader) prefetchForPrepare(cmds []*Command) {
+	s, sum := l.s, uint64(0)
+	hashes := l.hashes[:0]
+	for _, c := range cmds {
+		switch k := c.Kind.(type) {
+		case *logv1.Command_Complete:
+			hashes = append(hashes, s.hash(space(k.Complete.Namespace), k.Complete.Id))
+		case *logv1.Command_Schedule:
+			if k.Schedule.Touch != nil {
+				hashes = append(hashes, s.hash(space(k.Schedule.Namespace), k.Schedule.Id))
+			}
+		case *logv1.Command_Cancel:
+			hashes = append(hashes, s.hash(space(k.Cancel.Namespace), k.Cancel.Id))
+		}
+	}
+	l.hashes = hashes
+	for _, hash := range hashes {
+		sum += s.byKey.Prefetch(hash)
+	}
+	slots := l.slots[:0]
+	for _, hash := range hashes {
+		if slot, ok := s.byKey.Guess(hash); ok {
+			slots = append(slots, slot)
+		}
+	}
+	l.slots = slots
+	l.touched = sum + s.table.load(slots, (*view).touch)
+}
+
+func (l *leader) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
+	c.Firing = c.IfExists == ifExistsReplace && l.inFlightBefore(epoch, c.Namespace, c.Id)
+	if r := l.prepareDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
+		return r
+	}
+	if c.Touch != nil {
+		l.prepareTouch(epoch, c)
+	}
+	if c.Apply != nil {
+		return l.prepareApply(epoch, command, c)
+	}
+	return l.prepareSettings(c)
+}
+
+// prepareSettings finds the first run of a recurring timer, and places a due time in its window.
+func (l *leader) prepareSettings(c *logv1.Schedule) *Result {
+	x := c.Extra
+	if x == nil {
+		return nil
+	}
+	if x.Repeat != nil {
+		if r := l.prepareFirstRun(c, x.Repeat); r != nil {
+			return r
+		}
+	}
+	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-l.now <= MaxAheadMillis+1 {
+		t := target{namespace: space(c.Namespace), id: c.Id}
+		c.DueMs = l.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(l.s.index))
+	}
+	return nil
+}
+
+// place is a due time from tick on, at most window later and before the expiry (0 for none), in the second with the
+// fewest timers. It counts for the other commands of the same Prepare.
+func (l *leader) place(tick, window, expiry int64, salt uint64) int64 {
+	last := min(tick+window, maxDueMillis)
+	if expiry != 0 {
+		last = min(last, expiry-1)
+	}
+	if last <= tick {
+		return tick
+	}
+	if l.s.load == nil {
+		l.s.load = l.s.countLoad()
+	}
+	due := l.s.load.Place(tick, last, salt)
+	l.s.load.Add(due, 1)
+	l.placed = append(l.placed, due)
+	return due
+}
+
+// forgetPlaced is called when a Prepare is over: what becomes of its due times is for Apply to say.
+func (l *leader) forgetPlaced() {
+	for _, due := range l.placed {
+		l.s.load.Add(due, -1)
+	}
+	l.placed = l.placed[:0]
+}
+
+// prepareNote drops the note of an ack if nothing would keep it.
+func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
+	if ack.Note == "" {
+		return
+	}
+	if l.s.level < ReportingLevel || t.pending && l.s.table.reportingOf(&t.record).keepRuns == 0 {
+		ack.Note = ""
 	}
 }

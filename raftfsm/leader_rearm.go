@@ -24,58 +24,6 @@ const (
 	outdatedStep = 256
 )
 
-// Rules answers the questions about rules that only re-arming and calendars raise. It is asked as Repeats is.
-type Rules interface {
-	// Ready says that the calendars which a rule names are loaded. Until then none of its runs is fired or re-armed.
-	Ready(r *logv1.Repeat) bool
-	// Anchor is a start, no later than an instant, from which a period has the same due times as from its own.
-	Anchor(r *logv1.Repeat, notAfter int64) int64
-}
-
-// ready is Rules.Ready.
-func (l *leader) ready(r *logv1.Repeat) bool {
-	return r.Except == "" || l.o.Rules == nil || l.o.Rules.Ready(r)
-}
-
-// excluded says that an instant is on a day which a rule leaves out.
-func (l *leader) excluded(r *logv1.Repeat, at int64) bool {
-	return r.Except != "" && l.o.Repeats.Count(r, at, at) == 0
-}
-
-// armedAt marks a run as the first that the rule has after an instant.
-func armedAt(tick, after int64) *logv1.Armed {
-	return &logv1.Armed{TickMs: tick, AfterMs: min(after, tick-1)}
-}
-
-// markArmed is called before a recurring timer moves on to a tick that the leader has computed by the rule. After a run
-// fired by hand the tick stays, and so does its mark.
-func (s *state) markArmed(r *logv1.Repeat, tick int64) {
-	if s.level >= recurringLevel && tick != r.TickMs {
-		r.Armed = armedAt(tick, max(s.now(), r.TickMs))
-	}
-}
-
-// markResumed is called when a frozen timer has been resumed. Its next run is the client's choice, so it is never moved
-// to a run of the rule. But it was counted from the leader's clock, and must be counted again if that clock was ahead.
-func (s *state) markResumed(r *logv1.Repeat) {
-	if s.level >= recurringLevel {
-		r.Armed = resumedAt(r.TickMs, s.now())
-	}
-}
-
-// resumedAt marks a run as the one that a frozen timer got when it was resumed at an instant.
-func resumedAt(tick, now int64) *logv1.Armed {
-	return &logv1.Armed{TickMs: tick, AfterMs: now, ChosenMs: tick}
-}
-
-// armedOf is the mark of the next run; nil if a client has moved that run.
-func armedOf(r *logv1.Repeat) *logv1.Armed {
-	if r.Armed == nil || r.Armed.TickMs != r.TickMs {
-		return nil
-	}
-	return r.Armed
-}
-
 // OutdatedPage is what one call of Outdated has found.
 type OutdatedPage struct {
 	// Commands re-arm timers.
@@ -188,42 +136,6 @@ func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
 		NextDueMs: e.record.nextDue,
 		LeftMs:    e.extra.LeftMs,
 	}
-}
-
-// applyRearm gives a timer the times that the leader has computed.
-func (sm *machine) applyRearm(t *target, m *logv1.Rearm) Result {
-	e := sm.s.edit(t)
-	if refused := sm.s.takeRearm(t, e, m); refused != nil {
-		return *refused
-	}
-	return sm.put(t, e)
-}
-
-// takeRearm writes the leader's times into the edit of a target. It changes nothing if they are for another revision.
-func (s *state) takeRearm(t *target, e *edit, m *logv1.Rearm) (refused *Result) {
-	if m.Revision != t.record.revision || (m.Repeat == nil) != (e.extra.Repeat == nil) {
-		return stale(t)
-	}
-	if r := validNext(&logv1.Next{TickMs: m.DueMs, DueMs: m.NextDueMs}); r != nil {
-		return r
-	}
-	run, busy := e.event(), e.extra.Repeat != nil && e.isBusy()
-	e.extra.Repeat, e.extra.LeftMs = m.Repeat, m.LeftMs
-	e.body.due, e.record.nextDue = m.DueMs, m.NextDueMs
-	if busy {
-		s.keepEvent(e, run)
-	}
-	if failure := e.lastFailure(); failure != nil {
-		failure.AtMs = min(failure.AtMs, s.now()) // so the back-off is corrected only once
-	}
-	return nil
-}
-
-func (e *edit) lastFailure() *logv1.Failure {
-	if n := len(e.extra.Failures); n > 0 {
-		return e.extra.Failures[n-1]
-	}
-	return nil
 }
 
 // placer chooses a due time from first to last.

@@ -1,5 +1,12 @@
 package raftfsm
 
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+)
+
 // Limits of what one shard takes. Reaching one is an error that names the field, the value and the limit.
 const (
 	// MaxNamespaceBytes bounds a namespace: 1 to 63 bytes of [a-z0-9-].
@@ -62,3 +69,54 @@ const (
 	// DefaultNamespace is meant by an empty namespace.
 	DefaultNamespace = "default"
 )
+
+// minDueMillis is the start of the year 1, the earliest instant that a protobuf timestamp can hold.
+const minDueMillis = -62_135_596_800_000
+
+// maxDueMillis is the end of the year 9999, the latest instant that one can hold.
+const maxDueMillis = 253_402_300_799_999
+
+// MaxPriority is the highest priority of a timer.
+const MaxPriority = 9
+
+// MaxRetentionMillis bounds how long a receipt is kept: 30 days.
+const MaxRetentionMillis = 30 * 24 * 3600 * 1000
+
+const (
+	// MaxKeepRuns bounds the history of a timer, and MaxNoteBytes the note of a run.
+	MaxKeepRuns  = 100
+	MaxNoteBytes = 200
+	// RunBytes is what each run that a timer may keep counts against its namespace's limit of bytes.
+	RunBytes = 256
+)
+
+// NewestLevel is the highest feature level that this version knows. What the log, snapshots and the directory may hold
+// depends on the level, see docs/internals/cluster-changes.md#feature-levels.
+const NewestLevel = 5
+
+// Above names a setting in a message of the log for which a level has no place yet, and its value; the name is empty if
+// there is none.
+func Above(level uint32, m proto.Message) (field, value string) {
+	return above(level, m.ProtoReflect())
+}
+
+func above(level uint32, m protoreflect.Message) (field, value string) {
+	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case proto.GetExtension(f.Options(), logv1.E_Since).(uint32) > level:
+			field, value = string(f.Name()), "(set)"
+			if f.Message() == nil {
+				value = v.String()
+			}
+		case f.Message() == nil:
+		case f.IsList():
+			for i := 0; i < v.List().Len() && field == ""; i++ {
+				field, value = above(level, v.List().Get(i).Message())
+			}
+		default:
+			field, value = above(level, v.Message())
+		}
+		return field == ""
+	})
+	return field, value
+}

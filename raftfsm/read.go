@@ -6,7 +6,6 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // reader shows timers and tells which of them a filter chooses. It asks the leader what the table cannot tell: whether a
@@ -128,180 +127,121 @@ func (rd *reader) stateOf(slot uint32, r *record) State {
 	return Pending
 }
 
-// needOrder brings the timers of a snapshot into order, a step under the lock at a time.
-func (f *FSM) needOrder() {
-	for f.orderStep() {
+// deadStatus is what Get answers for a timer of which only a dead letter is left. It has the same form as the answer
+// within the retention.
+func (rd *reader) deadStatus(namespace, id string) (Status, bool) {
+	r := rd.s.newestLetter(namespace, id)
+	if r == nil {
+		return Status{}, false
+	}
+	r.Namespace, r.ID = strings.Clone(namespace), strings.Clone(id)
+	r.Payload, r.ContentType, r.Headers, r.Labels = nil, "", nil, nil
+	status := Status{Record: r, State: Dead, FinishedAt: r.Extra.Dead.AtMs, Epochs: rd.s.epochs}
+	if failures := r.Extra.Failures; len(failures) > 0 {
+		last := failures[len(failures)-1]
+		status.DispatchedAt, status.DispatchEpoch = last.HandedMs, last.Epoch
+	}
+	return status, true
+}
+
+// showExceptedRuns adds to a reader's copy of a timer the holidays that its history gets only with the next run.
+func (rd *reader) showExceptedRuns(r *Record) {
+	x := r.Extra
+	if x.GetReporting().GetKeepRuns() == 0 || x.Paused {
+		return
+	}
+	if excepted := rd.leader.exceptedRuns(x, r.Created, rd.leader.readerNow(r.Namespace)); excepted != nil {
+		e := edit{extra: x}
+		e.monitored(&target{}).addRun(excepted)
 	}
 }
 
-// orderStep says whether more timers wait.
-func (f *FSM) orderStep() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.order.late > 0 && f.s.order.step()
-}
-
-// List returns a page of pending timers, or their number. A limit that is not positive, or above MaxPageItems, means
-// MaxPageItems; a page holds at least one timer, if one is found among those that the call looks at.
-func (f *FSM) List(q ListQuery) ListPage { return f.ListAtPace(q, nil) }
-
-// ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers,
-// to answer in one call (read_survey.go).
-func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
-	q.applyLimits()
-	if q.After == "" && (q.Count || q.ByTime != nil) {
-		if page, ok := f.survey(q, pace); ok {
-			return page
+// countShownRuns counts what showExceptedRuns has added. A list shows only outcomes, and does without.
+func (rd *reader) countShownRuns(r *Record) {
+	for _, run := range r.Extra.GetHealth().GetRuns() {
+		if SkipReason(run.SkipReason) == SkipExcepted && run.Skipped == 0 && r.Extra.Repeat != nil {
+			run.Skipped = rd.leader.countExcepted(r.Extra.Repeat, run.DueMs, rd.leader.readerNow(r.Namespace))
 		}
 	}
-	f.needOrder()
-	if q.ByTime != nil {
-		return f.listByTime(q)
-	}
-	return f.listByID(q)
 }
 
-// applyLimits puts the highest value in place of a limit that is missing or too high.
-func (q *ListQuery) applyLimits() {
-	if q.Limit <= 0 || q.Limit > MaxPageItems {
-		q.Limit = MaxPageItems
+// The due time in a record is not always the true one:
+//
+//   - A touched timer is stored a slack later than it is due, and only the leader knows the touches since (cmd_touch.go).
+//   - A local-time timer follows the time-zone rules that the leader has today (leader_correct.go).
+//   - A frozen timer has only the time that is left: its stored due time recedes into the past.
+//
+// So nothing that shows, selects, counts, sorts, moves or copies timers reads record.nextDue. It asks dueOf. A place in
+// a window and the end of a back-off need no care: the record holds them.
+//
+// Apply cannot ask, because followers must come to the same result. The leader therefore writes its answer into the
+// commands that keep a due time for later (prepareKnownDue).
+
+// dueOf is when the next delivery of a timer may start. A paused timer counts as if it were resumed now.
+func (rd *reader) dueOf(slot uint32, r *record) int64 {
+	p := &rd.s.table.profiles[r.profile]
+	if !p.extra || !p.isTimer() {
+		return r.nextDue
 	}
-	if q.ScanLimit <= 0 || q.ScanLimit > MaxScan {
-		q.ScanLimit = MaxScan
+	if p.parked {
+		c := rd.s.table.body(r)
+		if x := c.more(); x.Frozen {
+			return rd.leader.readerNow(p.namespace) + x.LeftMs
+		}
 	}
+	return rd.leader.trueDue(slot, r, rd.s.table.header(r))
 }
 
-// listByID is List in the order in which the table is indexed.
-func (f *FSM) listByID(q ListQuery) (page ListPage) {
-	w := f.newWalk(q)
-	if q.readsErrors() {
-		q.ScanLimit = min(q.ScanLimit, maxErrorScan)
+// usage is FSM.Usage.
+func (rd *reader) usage(namespace string) *logv1.ShardUsage {
+	answer := &logv1.ShardUsage{Shard: rd.s.shard, Index: rd.s.index}
+	report := func(name string, u namespaceUsage) {
+		answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{
+			Name:           name,
+			Timers:         u.timers,
+			Bytes:          u.payloadBytes,
+			AttributeBytes: u.attributeBytes,
+		})
 	}
-	w.rangeAfter = 1 + q.ScanLimit/2 // a page that fills sooner has no need of it
-	start, last, size, looked := w.prefix, "", 0, 0
-	if q.After >= start && q.After != "" {
-		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte
-	}
-	if !q.Count {
-		page.Timers = []Status{}
-	}
-	stretch := min(coldStretch, q.ScanLimit+1)
-	if q.Filter == nil && !q.Count {
-		stretch = min(stretch, q.Limit+1)
-	}
-	w.from(start, stretch, func(t *visited) bool {
-		looked++
-		switch {
-		case looked > q.ScanLimit:
-			page.More = true
-		case !t.fits():
-		case q.Count:
-			page.Count++
-			if q.First {
-				w.keepIfFirst(t, &page)
+	all := rd.s.usages.all
+	for tenant, jobs := range rd.s.receipts.jobs {
+		if namespace != "" && namespace != tenant {
+			continue
+		}
+		for job := range jobs {
+			copies := *all[job]
+			copies.timers = 0
+			if copies != (namespaceUsage{}) {
+				report(tenant, copies)
 			}
-		default:
-			reached := q.Bytes > 0 && size >= q.Bytes
-			size += t.size()
-			page.More = len(page.Timers) == q.Limit || reached || size > MaxPageBytes && len(page.Timers) > 0
-			if !page.More {
-				page.Timers = append(page.Timers, w.show(t))
-			}
 		}
-		if !page.More {
-			last = t.id
+	}
+	if namespace != "" {
+		dead := deadLetterNamespace(namespace)
+		all = map[string]*namespaceUsage{namespace: all[namespace], dead: all[dead]}
+	}
+	for name, u := range all {
+		if u != nil && (name == namespace || !kindOf(name).isSideRecord()) {
+			report(TenantOf(name), *u)
 		}
-		return !page.More
-	})
-	if page.More {
-		page.Last = strings.Clone(last)
 	}
-	return page
+	return answer
 }
 
-// keepIfFirst makes a timer the only one of a page if it is due before the one that is there.
-func (w *walk) keepIfFirst(t *visited, page *ListPage) {
-	if len(page.Timers) > 0 {
-		if t.in.dueOf(t.slot, &t.record) >= page.Timers[0].Record.NextDue {
-			return
+// eachQueue is FSM.EachQueue.
+func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, dead int64)) {
+	for n, count := range rd.s.table.index.refs {
+		switch p := &rd.s.table.profiles[n]; {
+		case count == 0:
+		case p.namespace == namespace:
+			tell(p.queue, int64(count), 0)
+		case p.isDeadLetter() && TenantOf(p.namespace) == namespace:
+			tell(p.queue, 0, int64(count))
 		}
-		w.unshow(page.Timers[0])
 	}
-	page.Timers = []Status{w.show(t)}
-}
-
-// indexRange is where the records of a query lie in the index: their namespace, and what their keys begin with.
-func (q ListQuery) indexRange() (namespace, prefix string) {
-	switch {
-	case q.Dead:
-		return deadLetterNamespace(space(q.Namespace)), ""
-	case q.Finished:
-		return receiptNamespace(space(q.Namespace)), q.Prefix
+	for key, counts := range rd.s.cold.queues {
+		if key.namespace == namespace {
+			tell(key.queue, counts.timers, 0)
+		}
 	}
-	return space(q.Namespace), q.Prefix
-}
-
-// isOfTimers says that the query is not for dead letters, receipts or the copies of a job.
-func (q ListQuery) isOfTimers() bool {
-	namespace, _ := q.indexRange()
-	return kindOf(namespace) == timerRecord
-}
-
-// noSlot is no number of a slot.
-const noSlot = ^uint32(0)
-
-// size is about what the timer takes in an answer, in bytes.
-func (v *view) size(r *record) int {
-	c, p := v.body(r), &v.profiles[r.profile]
-	n := 96 + len(p.namespace) + len(c.id) + len(p.queue) + len(c.payload) + len(p.contentType) + len(c.lastError) + len(c.extra)
-	return n + pairsSize(c.headers) + pairsSize(c.labels)
-}
-
-// pairsSize is about what pairs take in an answer.
-func pairsSize(pairs []byte) (size int) {
-	if len(pairs) == 0 {
-		return 0
-	}
-	count, b := wire.CutUvarint(pairs)
-	for range 2 * count {
-		var text string
-		text, b = wire.CutText(b)
-		size += 4 + len(text)
-	}
-	return size
-}
-
-// Stats counts what the shard keeps. Finished timers and requests that are over their retention count until they are
-// dropped.
-func (f *FSM) Stats() Stats {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.s
-	return Stats{
-		Pending:      s.records() - s.paused - s.cold.paused - s.dead - s.receipts.count,
-		Paused:       s.paused + s.cold.paused,
-		Dead:         s.dead,
-		Finished:     s.finished.Len(),
-		Requests:     s.requests.Len(),
-		PayloadBytes: s.payloads,
-		AppliedIndex: s.index,
-		Epoch:        s.epoch,
-		Clock:        s.clock,
-		EpochClock:   s.epochClock,
-		Cold:         s.coldStats(),
-	}
-}
-
-// Hash is the hash of the replicated state. It is equal on replicas at one index; see HashAt to have both.
-func (f *FSM) Hash() uint64 {
-	_, hash := f.HashAt()
-	return hash
-}
-
-// HashAt is the index of the last entry and the hash of the state after it. It costs nothing: the hash is kept up to
-// date.
-func (f *FSM) HashAt() (index, hash uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.index, f.s.digest()
 }

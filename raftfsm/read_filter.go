@@ -3,8 +3,10 @@ package raftfsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/errorgroup"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -69,4 +71,52 @@ func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
 // inDueRange says that a due time is within the bounds of a filter.
 func inDueRange(q *logv1.Filter, due int64) bool {
 	return (!q.HasFrom || due >= q.FromMs) && (!q.HasBefore || due < q.BeforeMs)
+}
+
+// maxErrorScan is MaxScan for a list that holds the lock while it reads errors, each of which may have 1 KiB.
+const maxErrorScan = 500
+
+// readsErrors reports whether a query looks into the last error of each dead letter.
+func (q ListQuery) readsErrors() bool {
+	return q.Dead && (q.Filter.GetSearch() != "" || q.Filter.GetErrorGroup() != "")
+}
+
+// search is a text to look for, in lower case. The empty one finds everything.
+type search string
+
+func newSearch(q *logv1.Filter) search { return search(strings.ToLower(q.GetSearch())) }
+
+func (s search) finds(text string) bool {
+	return s == "" || strings.Contains(strings.ToLower(text), string(s))
+}
+
+// letterFilter is filter for dead letters, whose timers' IDs must have a prefix.
+func (rd *reader) letterFilter(q *logv1.Filter, prefix string) func(slot uint32, r *record) bool {
+	fits, search := rd.filter(q), newSearch(q)
+	return func(slot uint32, r *record) bool {
+		if !fits(slot, r) {
+			return false
+		}
+		c := rd.s.table.body(r)
+		id, _ := c.death()
+		return strings.HasPrefix(id, prefix) &&
+			(search.finds(id) || search.finds(c.lastError)) &&
+			(q.ErrorGroup == "" || errorgroup.Of(c.lastError) == q.ErrorGroup)
+	}
+}
+
+// finishedFilter is filter for receipts.
+func (rd *reader) finishedFilter(q *logv1.Filter) func(slot uint32, r *record) bool {
+	if q == nil {
+		q = &logv1.Filter{}
+	}
+	search := newSearch(q)
+	return func(_ uint32, r *record) bool {
+		c := rd.s.table.body(r)
+		if r.nextDue <= rd.s.clock || !inDueRange(q, c.created) || !search.finds(c.id) {
+			return false
+		}
+		state, queue := c.outcome()
+		return (q.Queue == "" || queue == q.Queue) && (len(q.States) == 0 || slices.Contains(q.States, state))
+	}
 }

@@ -1,8 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +11,6 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/cold"
 	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
 // A snapshot is a series of messages of carillonlog.v1, in the chunks of package framing. The order is fixed: header,
@@ -73,8 +70,8 @@ type Snapshot struct {
 	err  error
 	// pinned is the store while the snapshot waits for its checkpoint. Guarded by f.mu.
 	pinned cold.Store
-	// moved has the names of the timers that have moved between table and store since, if they are noted. Guarded by f.mu.
-	moved []string
+	// moved is kept for a SnapshotToCopy alone. Guarded by f.mu.
+	moved moveLog
 }
 
 var errReleased = errors.New("snapshot is released")
@@ -142,13 +139,6 @@ func (s *Snapshot) isReleased() bool {
 	return s.released
 }
 
-// dueItem is a timer in the order of a snapshot.
-type dueItem struct {
-	nextDue  int64
-	accepted uint64
-	where    place
-}
-
 // sorted returns the timers by (NextDue, Accepted), and which profiles they use.
 func (s *Snapshot) sorted(rest func()) (items []dueItem, used []bool) {
 	items, used = make([]dueItem, 0, s.header.Records), make([]bool, len(s.view.profiles))
@@ -184,13 +174,6 @@ func sortInSteps(items []dueItem, rest func()) {
 		}
 		return byDue(a, b)
 	})
-}
-
-func byDue(a, b dueItem) int {
-	if a.nextDue != b.nextDue {
-		return cmp.Compare(a.nextDue, b.nextDue)
-	}
-	return cmp.Compare(a.accepted, b.accepted)
 }
 
 // WriteTo writes the snapshot and returns the number of bytes. Beside the writing it costs the sorting of the records.
@@ -254,65 +237,4 @@ func (s *Snapshot) writeMessages(w *framing.Writer) error {
 		return err
 	}
 	return s.requests.Each(func(_ uint64, item []byte) error { return w.Message(kindRequest, requestMessage(requestOf(item))) })
-}
-
-// recordMessage is the message of one record after the other, without allocating one for each.
-type recordMessage struct {
-	record logv1.Record
-	timer  logv1.Schedule
-	retry  logv1.RetryPolicy
-}
-
-func (m *recordMessage) of(v *view, r *record) *logv1.Record {
-	c, p := v.body(r), &v.profiles[r.profile]
-	t := &m.timer
-	t.Namespace, t.Id, t.DueMs, t.Queue, t.Payload, t.ContentType = p.namespace, c.id, c.due, p.queue, c.payload, p.contentType
-	t.Headers, t.Labels = wire.ReadPairs(c.headers, t.Headers[:0]), wire.ReadPairs(c.labels, t.Labels[:0])
-	policy := p.retry
-	m.retry.LeaseMs, m.retry.InitialBackoffMs, m.retry.MaxBackoffMs = policy.Lease, policy.InitialBackoff, policy.MaxBackoff
-	m.retry.Multiplier, m.retry.MaxAttempts = policy.Multiplier, policy.MaxAttempts
-	t.Retry, t.Extra = &m.retry, c.more()
-	out := &m.record
-	out.Timer, out.Accepted, out.Revision, out.Attempt = t, r.accepted, r.revision, r.attempt
-	out.NextDueMs, out.CreatedMs, out.LastError = r.nextDue, c.created, c.lastError
-	return out
-}
-
-func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
-	l := it.known()
-	return &logv1.Finished{
-		Namespace:      it.namespace,
-		Id:             it.id,
-		State:          uint32(it.state),
-		Revision:       it.revision,
-		Attempt:        it.attempt,
-		DueMs:          it.due,
-		CreatedMs:      it.created,
-		FinishedMs:     it.at,
-		Queue:          it.queue,
-		Firing:         it.firing,
-		Sequence:       seq,
-		HandedMs:       l.dispatched,
-		Epoch:          l.epoch,
-		Fired:          l.fired,
-		DeadRuns:       l.deadRuns,
-		Failures:       l.failures,
-		Health:         l.health,
-		FirstCreatedMs: l.firstCreated,
-		Unanswered:     l.unanswered,
-		TestClockMs:    l.testEnd,
-	}
-}
-
-func requestMessage(it requestItem) *logv1.Request {
-	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, it.key[0]), it.key[1])
-	return &logv1.Request{
-		Key:      key,
-		Revision: it.revision,
-		DueMs:    it.due,
-		Answer:   it.answer,
-		AtMs:     it.at,
-		Code:     uint32(it.code),
-		Detail:   it.detail,
-	}
 }

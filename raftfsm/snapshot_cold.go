@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -136,10 +135,6 @@ func (t *tombstone) append(b []byte) []byte {
 		b = wire.AppendText(b, string(t.tags))
 	}
 	return b
-}
-
-func (k queueKey) compare(other queueKey) int {
-	return cmp.Or(cmp.Compare(k.namespace, other.namespace), cmp.Compare(k.queue, other.queue))
 }
 
 // eachTombstone reads a run of tombstones.

@@ -151,7 +151,7 @@ func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
 	defer f.mu.Unlock()
 	snap, err := f.snapshot(f.viewCold)
 	if err == nil {
-		f.s.cold.watchers = append(f.s.cold.watchers, snap)
+		f.s.cold.moveLogs = append(f.s.cold.moveLogs, &snap.moved)
 	}
 	return snap, err
 }
@@ -159,18 +159,8 @@ func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
 // stopNoting is called with mu held.
 func (s *Snapshot) stopNoting() {
 	tier := &s.cold.s.cold
-	tier.watchers = slices.DeleteFunc(tier.watchers, func(other *Snapshot) bool { return other == s })
-	s.moved = nil
-}
-
-// forgetMove takes back the last move of a timer, which was noted since the lock was taken. Called with mu held.
-func (s *Snapshot) forgetMove(name string) {
-	for i, moved := range slices.Backward(s.moved) {
-		if moved == name {
-			s.moved = slices.Delete(s.moved, i, i+1)
-			return
-		}
-	}
+	tier.moveLogs = slices.DeleteFunc(tier.moveLogs, func(log *moveLog) bool { return log == &s.moved })
+	s.moved = moveLog{}
 }
 
 // Changes gives what brings a copy of a part from an earlier SnapshotToCopy of this replica, or from nothing, to this
@@ -227,7 +217,7 @@ func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
 // store it reads only the timers that have moved: those are taken back, and given again wherever they lie now.
 func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	var names []string
-	s.f.locked(func() { names = since.moved })
+	s.f.locked(func() { names = since.moved.names })
 	moved := map[string]bool{}
 	for _, name := range names {
 		if namespace, id := splitColdName(name); !moved[name] && p.Has(namespace, id) {
@@ -260,14 +250,6 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	return nil
 }
 
-// isAt says that a slot has a record of an earlier view, at the same revision. The revision alone does not tell: the
-// timers that an entry below level 1 has made share one, and any of them may come back from the store into the slot.
-func (v *view) isAt(slot uint32, earlier *view, was *record) bool {
-	r := v.at(slot)
-	return r.where != 0 && r.revision == was.revision &&
-		wire.AsText(v.id(&r)) == wire.AsText(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
-}
-
 // needs says that the shard which takes a part over needs a record: one of the part, or the last use of any key.
 func (p Part) needs(v *view, r *record) bool {
 	return v.profiles[r.profile].kind() == keyUseRecord || p.contains(v, r)
@@ -285,4 +267,20 @@ func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 		})
 		return e.coldGone(s.cold, p)
 	})
+}
+
+// unchangedDue is the true due time of a snapshot's record. It is known only while the timer is still at that revision;
+// otherwise the result is the stored due time, which is never too early.
+func (f *FSM) unchangedDue(v *view, r *record) int64 {
+	g := v.header(r)
+	if g.leeway() == 0 || v.profiles[r.profile].isSideRecord() {
+		return r.nextDue
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t := f.s.findInTable(v.namespace(r), wire.AsText(v.id(r)))
+	if !t.pending || t.record.revision != r.revision {
+		return r.nextDue
+	}
+	return f.leader.trueDue(t.slot, &t.record, g)
 }

@@ -23,27 +23,6 @@ import (
 //
 // so a reader copies, and neither decodes a message nor allocates for a timer. Equal states still give equal bytes.
 
-// Flags of a profile. They are followed by namespace, queue and content type, each behind its length, and the numbers
-// of the retry policy, 8 bytes each.
-const (
-	profileExtra = 1 << iota
-	profileParked
-)
-
-func (p *profile) flags() (flags byte) {
-	if p.extra {
-		flags |= profileExtra
-	}
-	if p.parked {
-		flags |= profileParked
-	}
-	return flags
-}
-
-func (p *profile) setFlags(flags byte) {
-	p.extra, p.parked = flags&profileExtra != 0, flags&profileParked != 0
-}
-
 func (p *profile) append(b []byte) []byte {
 	b = wire.AppendText(wire.AppendText(wire.AppendText(append(b, p.flags()), p.namespace), p.queue), p.contentType)
 	r := &p.retry

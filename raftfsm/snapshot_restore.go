@@ -2,11 +2,10 @@ package raftfsm
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"io"
-	"math"
-	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
@@ -43,6 +42,27 @@ func (f *FSM) Restore(r io.Reader) error {
 	}
 	f.push()
 	return nil
+}
+
+// Replace is Restore for a process that has no memory for two states: it drops the old one first. If the snapshot
+// cannot be read there is no state left, so the replica stops.
+func (f *FSM) Replace(r io.Reader) error {
+	f.mu.Lock()
+	if f.poison == nil {
+		f.machine.setState(f.newState())
+		f.ops = append(f.ops[:0], Op{Kind: Reset})
+		f.push()
+	}
+	f.mu.Unlock()
+	err := f.Restore(r)
+	if err != nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.poison == nil {
+			f.poison = fmt.Errorf("the state was dropped for a snapshot that cannot be read: %w", err)
+		}
+	}
+	return err
 }
 
 // maxReserve bounds what is made room for on the word of a header.
@@ -143,47 +163,6 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 	return nil
 }
 
-// CheckRecord refuses a record that no state of that revision can have; the error wraps ErrCorrupt.
-func CheckRecord(m *logv1.Record, revision uint64) error {
-	c := m.Timer
-	if c == nil || m.Revision > revision || m.Accepted == 0 {
-		return fmt.Errorf("a record lacks its timer, or is younger than the snapshot: %w", ErrCorrupt)
-	}
-	if r := validStored(c); r != nil {
-		return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
-	}
-	if r := c.Extra.GetRepeat(); r != nil {
-		if r := validRule(c.Id, r); r != nil {
-			return fmt.Errorf("a record with %s: %w", r.Detail, ErrCorrupt)
-		}
-	}
-	if size := m.SizeVT(); size > framing.MaxMessageBytes {
-		return fmt.Errorf("a record of %d bytes: %w", size, ErrCorrupt)
-	}
-	return nil
-}
-
-// stored is the two parts of a record; its profile is counted.
-func (s *state) stored(m *logv1.Record) (record, body) {
-	c := m.Timer
-	b := body{
-		id:        c.Id,
-		due:       c.DueMs,
-		created:   m.CreatedMs,
-		lastError: m.LastError,
-		payload:   c.Payload,
-		extra:     encodeExtra(c.Extra),
-	}
-	b.headers, b.labels = s.pairsOf(c)
-	return record{
-		nextDue:  m.NextDueMs,
-		accepted: m.Accepted,
-		revision: m.Revision,
-		attempt:  m.Attempt,
-		profile:  s.profileOf(c.Namespace, c),
-	}, b
-}
-
 func (d *restoring) record(m *logv1.Record) error {
 	s, c := d.s, m.Timer
 	if err := CheckRecord(m, s.revision); err != nil {
@@ -204,80 +183,6 @@ func (d *restoring) record(m *logv1.Record) error {
 	d.last = r
 	d.records++
 	return nil
-}
-
-// validStored checks what the indexes assume of a record.
-func validStored(c *logv1.Schedule) *Result {
-	tenant := TenantOf(c.Namespace)
-	switch kind := kindOf(c.Namespace); {
-	case tenant == "":
-		return invalid("namespace", "empty")
-	case kind != kindOfExtra(c.Extra), kind == deadLetterRecord && c.Namespace != deadLetterNamespace(tenant):
-		return invalid("namespace", "%q is not for this kind of record", c.Namespace)
-	}
-	if end := c.Extra.GetReceipt(); end != nil && (end.Namespace != tenant || checkFinished(end, end.Revision) != nil) {
-		return invalid("namespace", "not that of a receipt")
-	}
-	if r := validKey(tenant, c.Id); r != nil {
-		return r
-	}
-	if len(c.Queue) > MaxQueueBytes {
-		return invalid("queue", "%d bytes", len(c.Queue))
-	}
-	return validName("queue", PublicQueue(c.Queue), MaxQueueBytes)
-}
-
-func checkFinished(m *logv1.Finished, revision uint64) error {
-	key := &logv1.Schedule{Namespace: m.Namespace, Id: m.Id, Queue: m.Queue}
-	if r := validStored(key); r != nil {
-		return fmt.Errorf("a finished timer with %s: %w", r.Detail, ErrCorrupt)
-	}
-	state := State(m.State)
-	if !slices.Contains([]State{Fired, Cancelled, Dead, Expired}, state) || m.State > math.MaxUint8 || m.Revision > revision {
-		return fmt.Errorf("a finished timer of state %d and revision %d: %w", m.State, m.Revision, ErrCorrupt)
-	}
-	return nil
-}
-
-func finishedFrom(m *logv1.Finished) *finishedItem {
-	failures := m.Failures[:min(len(m.Failures), maxFailures)]
-	l := life{
-		dispatched:   m.HandedMs,
-		epoch:        m.Epoch,
-		fired:        m.Fired,
-		deadRuns:     m.DeadRuns,
-		failures:     failures,
-		health:       m.Health,
-		firstCreated: m.FirstCreatedMs,
-		unanswered:   m.Unanswered,
-		testEnd:      m.TestClockMs,
-	}
-	return &finishedItem{
-		namespace: m.Namespace,
-		id:        m.Id,
-		queue:     m.Queue,
-		revision:  m.Revision,
-		due:       m.DueMs,
-		created:   m.CreatedMs,
-		at:        m.FinishedMs,
-		attempt:   m.Attempt,
-		state:     State(m.State),
-		firing:    m.Firing,
-		life:      l.append(nil, m.FinishedMs),
-	}
-}
-
-func requestFrom(m *logv1.Request) *requestItem {
-	key := requestKey{binary.BigEndian.Uint64(m.Key), binary.BigEndian.Uint64(m.Key[8:])}
-	return &requestItem{
-		key:      key,
-		revision: m.Revision,
-		due:      m.DueMs,
-		answer:   m.Answer,
-		at:       m.AtMs,
-		code:     Code(m.Code),
-		detail:   m.Detail,
-	}
 }
 
 func (d *restoring) finish(m *logv1.Finished) error {
@@ -331,6 +236,69 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 	}
 	for s.requests.Over() {
 		s.forgetRequest()
+	}
+	return nil
+}
+
+// InspectSnapshot gives what lies in a snapshot as messages, in order: the header, the counts of cold timers, records,
+// finished timers, remembered writes, the trailer. Checksums are checked; what a message says is not, nor whether this
+// version knows all of its fields.
+func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
+	in, err := framing.NewReader(r, packedVersion)
+	if err != nil {
+		return err
+	}
+	var v view
+	for {
+		kind, body, err := in.Next()
+		if err == nil && kind >= kindProfile && kind < kindEnd {
+			err = readable(kind, func() error { return v.messagesOf(kind, body, visit) })
+			if err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if kind == kindTombstones {
+			continue
+		}
+		m := messageOf(kind)
+		if m == nil {
+			return fmt.Errorf("message of kind %d: %w", kind, ErrUnsupported)
+		}
+		if err := proto.Unmarshal(body, m); err != nil {
+			return fmt.Errorf("a message of kind %d: %w: %w", kind, err, ErrCorrupt)
+		}
+		if err := visit(m); err != nil || kind == kindTrailer || kind == kindEnd {
+			return err
+		}
+	}
+}
+
+// message is one of a snapshot.
+type message interface {
+	proto.Message
+	framing.Message
+	UnmarshalVT(b []byte) error
+	HasUnknown() bool
+}
+
+// messageOf is an empty message of a kind; nil if the kind is not known.
+func messageOf(kind byte) message {
+	switch kind {
+	case kindHeader:
+		return &logv1.SnapshotHeader{}
+	case kindRecord:
+		return &logv1.Record{}
+	case kindFinished:
+		return &logv1.Finished{}
+	case kindRequest:
+		return &logv1.Request{}
+	case kindColdQueue:
+		return &logv1.ColdQueue{}
+	case kindTrailer, kindEnd:
+		return &logv1.SnapshotTrailer{}
 	}
 	return nil
 }

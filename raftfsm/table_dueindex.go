@@ -262,32 +262,3 @@ func (s *state) indexDue(r *record, n int) {
 
 // hasDueIndex says that the index is complete.
 func (s *state) hasDueIndex() bool { return s.due != nil && s.due.covered == noSlot }
-
-// needDueIndex builds the index, a step under the lock at a time, or keeps it for longer. If the read ends first, the next
-// one goes on from there.
-func (f *FSM) needDueIndex(pace *pacer) {
-	for f.dueIndexStep() && pace.rest() {
-	}
-}
-
-// dueIndexStep brings some more slots into the index, and says whether more wait.
-func (f *FSM) dueIndexStep() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.s
-	if s.due == nil {
-		s.due = &dueIndex{table: &s.table}
-	}
-	x := s.due
-	x.keepUntil = max(s.clock, f.leader.readerNow(DefaultNamespace)) + dueIndexKeptMillis
-	for n := 0; n < scanStep && x.covered < s.table.length; n++ {
-		if r := s.table.at(x.covered); r.where != 0 && s.table.profiles[r.profile].isTimer() {
-			x.add(s.table.dueKeyOf(&r))
-		}
-		x.covered++
-	}
-	if x.covered >= s.table.length {
-		x.covered = noSlot
-	}
-	return x.covered != noSlot
-}

@@ -3,9 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
@@ -26,9 +24,6 @@ const (
 	deadAttempts = 1
 	deadRefused  = 2
 )
-
-// MaxPriority is the highest priority of a timer.
-const MaxPriority = 9
 
 // maxFailures is how many failed attempts are kept with a timer, maxFailureBytes how much of what each said.
 const (
@@ -82,49 +77,50 @@ func (c *body) settings() *logv1.Extra {
 	}
 }
 
-// Header has the few fields of a timer's Extra that each delivery needs. They are read without decoding the message.
-type Header struct {
-	// Expiry is when the timer expires, Unix milliseconds: at that instant and later it is not dispatched. 0 means
-	// never. Until its first attempt has failed, a timer with a limit of lateness expires at that limit.
-	Expiry     int64
-	AtMostOnce bool
-	Priority   uint8
-	// Retained says that it has a Retention.
-	Retained bool
-	// Repeats says that the timer recurs, Spawns that its overlap is allow: it is never dispatched, Advance makes
-	// timers of its due times. Fired says that due times of it were settled.
-	Repeats, Spawns, Fired bool
-	// local says that it has a Local; slack is that of Touched, tokenRevision that of the Extra.
-	local         bool
-	slack         int64
-	tokenRevision uint64
-	// lateLimit is that of the Extra.
-	lateLimit int64
-	// follows says that it is a notice which may have to wait for earlier ones.
-	follows bool
-}
-
-// Numbers of the fields of logv1.Extra, Repeat and Touched that are read without decoding the message.
+// Numbers of the fields of logv1.Extra, and of the messages in it, that are read without decoding the message.
 const (
 	extraRepeatField        = 1
 	extraExpiryField        = 2
 	extraAtMostOnceField    = 3
 	extraWebhookField       = 4
+	extraWindowField        = 5
 	extraPriorityField      = 6
 	extraRetentionField     = 7
 	extraKeyField           = 8
+	extraReportingField     = 9
+	extraFrozenField        = 11
+	extraDeadField          = 15
+	extraReceiptField       = 18
 	extraLocalField         = 19
 	extraTouchedField       = 20
 	extraTokenRevisionField = 21
 	extraLateLimitField     = 30
+	extraHealthField        = 31
+	extraRunOfField         = 32
 	extraFollowsField       = 33
+	extraAwaitsField        = 41
 
 	repeatCronField    = 2
 	repeatOverlapField = 12
 	repeatExceptField  = 14
 	repeatFiredField   = 21
 
-	touchedSlackField = 2
+	reportingKeepRunsField      = 1
+	reportingSucceedWithinField = 2
+	reportingNotifyField        = 3
+
+	healthLastSuccessField = 1
+	healthFailuresField    = 4
+	healthAwaitedField     = 5
+	healthResumedField     = 6
+	healthMissedField      = 7
+
+	noticeTargetWebhookField = 2
+	touchedSlackField        = 2
+	deadIDField              = 1
+	deadAtField              = 3
+	finishedStateField       = 3
+	finishedQueueField       = 9
 )
 
 // decodeHeader reads a few fields without making messages.
@@ -197,150 +193,112 @@ func (v *view) deliverable(r *record) *Record {
 	return built
 }
 
-// hashTag is the part of an ID that is hashed to find its shard, by the rule of carillon.v1.
-func hashTag(id string) string {
-	open := strings.IndexByte(id, '{')
-	if open < 0 {
-		return id
-	}
-	length := strings.IndexByte(id[open+1:], '}')
-	if length <= 0 {
-		return id
-	}
-	return id[open+1 : open+1+length]
+// reportingHeader has the few fields of a timer's Reporting and Health that the table needs at each change.
+type reportingHeader struct {
+	recurs, isRun, missed         bool
+	standsIn                      bool
+	keepRuns, succeedWithin       int64
+	failures                      int64
+	lastSuccess, awaited, resumed int64
 }
 
-// childID is the ID of the timer that one due time of a recurring timer becomes. It belongs to the same shard; if there
-// is no such ID, the result says why.
-func childID(id string, due int64) (string, *Result) {
-	child := id + "@" + strconv.FormatInt(due, 10)
-	if hashTag(id) == id {
-		child = "{" + id + "}@" + strconv.FormatInt(due, 10)
+// reportingOf reads them; a plain timer costs no look at its blob.
+func (v *view) reportingOf(r *record) (h reportingHeader) {
+	if !v.profiles[r.profile].extra {
+		return h
 	}
-	switch {
-	case len(child) > MaxIDBytes:
-		return "", invalid("id", "with a due time behind it it has %d bytes; at most %d are allowed", len(child), MaxIDBytes)
-	case hashTag(child) != hashTag(id):
-		return "", invalid("id", "braces without a hash tag: a due time could not be a timer on the same shard")
-	}
-	return child, nil
-}
-
-// RunIDPrefix is what the IDs of the runs begin with that a recurring timer has made timers of their own.
-func RunIDPrefix(id string) (prefix string, ok bool) {
-	child, refused := childID(id, 0)
-	return strings.TrimSuffix(child, "0"), refused == nil
-}
-
-// validTarget checks the name of a queue, which is a WebhookQueue if there is a webhook.
-func validTarget(queue, webhook string) *Result {
-	if webhook == "" {
-		return validName("queue", queue, MaxQueueBytes)
-	}
-	if len(webhook) > MaxWebhookBytes || !utf8.ValidString(webhook) {
-		return invalid("webhook", "%d bytes; at most %d of UTF-8 are allowed", len(webhook), MaxWebhookBytes)
-	}
-	if len(queue) > MaxQueueBytes {
-		return invalid("webhook", "scheme, host and port have %d bytes; at most %d are allowed", len(PublicQueue(queue)), MaxOriginBytes)
-	}
-	if !IsWebhookQueue(queue) {
-		return invalid("webhook", "its queue does not begin with NUL")
-	}
-	return validName("webhook", PublicQueue(queue), MaxQueueBytes)
-}
-
-// validExtra checks the client's part of what few timers have, in a schedule.
-func (s *state) validExtra(m *logv1.Schedule) *Result {
-	x, ended := m.Extra, m.Apply.GetEnded() // a schedule that has ended has no due time to check
-	switch {
-	case x.Paused || x.Frozen || x.LeftMs != 0 || x.PausedMs != 0,
-		x.OutRevision != 0 || x.Failures != nil || x.Dead != nil || x.Event != nil,
-		x.Touched != nil || x.TokenRevision != 0 || x.Before != nil || x.LateLimitMs != 0,
-		x.FirstCreatedMs != 0 || x.Sent != nil || x.AwaitsAnswer || x.GoneLetters != nil:
-		return invalid("extra", "it has fields that a schedule cannot set")
-	case x.ExpiryMs != 0 && x.ExpiryMs <= m.DueMs && !ended:
-		return invalid("expiry", "%d is not after the due time %d", x.ExpiryMs, m.DueMs)
-	case x.ExpiryMs-s.now() > MaxAheadMillis+1:
-		return invalid("expiry", "more than %d ms ahead", int64(MaxAheadMillis))
-	case x.WindowMs < 0 || x.WindowMs > MaxWindowMillis:
-		return invalid("window", "%d ms; 0 to %d are allowed", x.WindowMs, MaxWindowMillis)
-	case x.Receipt != nil || x.Retention.GetMs() < 0 || x.Retention.GetMs() > MaxRetentionMillis:
-		return invalid("retention", "%d ms; 0 to %d are allowed, and no receipt", x.Retention.GetMs(), MaxRetentionMillis)
-	case len(x.Key) > MaxKeyBytes:
-		return invalid("key", "%d bytes; at most %d are allowed", len(x.Key), MaxKeyBytes)
-	case x.Priority > MaxPriority:
-		return invalid("priority", "%d; 0 to %d are allowed", x.Priority, MaxPriority)
-	case x.AtMostOnce && m.Retry.GetMaxAttempts() > 1:
-		return invalid("retry.max_attempts", "%d; an at-most-once timer has 1", m.Retry.MaxAttempts)
-	}
-	if r := validReporting(m); r != nil {
-		return r
-	}
-	if x.Repeat == nil {
-		return nil
-	}
-	if r := validRule(m.Id, x.Repeat); r != nil {
-		return r
-	}
-	r := x.Repeat
-	switch {
-	case r.Fired != 0 || r.BacklogMs != 0 || r.ImportedBackoff || r.FireAfterwards:
-		return invalid("repeat", "it has fields that a schedule cannot set")
-	case r.TickMs < minDueMillis || r.TickMs > m.DueMs:
-		return invalid("repeat", "its due time %d is after %d, or before the year 1", r.TickMs, m.DueMs)
-	case r.HasEnd && r.EndMs < r.TickMs && !ended:
-		return invalid("repeat.end", "%d is before the first due time %d", r.EndMs, r.TickMs)
-	}
-	return nil
-}
-
-// validRule checks what does not change of a recurring timer. That a cron expression and a zone can be read is the
-// leader's to check.
-func validRule(id string, r *logv1.Repeat) *Result {
-	switch {
-	case r.Cron == "" && r.Period == "" && (r.EveryMs < 1 || r.EveryMs > MaxAheadMillis):
-		return invalid("repeat.every", "%d ms; 1 to %d are allowed", r.EveryMs, int64(MaxAheadMillis))
-	case r.Cron != "" && r.EveryMs != 0:
-		return invalid("repeat.cron", "not together with every")
-	case len(r.Cron) > MaxCronBytes || !utf8.ValidString(r.Cron):
-		return invalid("repeat.cron", "%d bytes; at most %d are allowed", len(r.Cron), MaxCronBytes)
-	case len(r.Zone) > MaxCronBytes || !utf8.ValidString(r.Zone):
-		return invalid("repeat.zone", "%d bytes; at most %d are allowed", len(r.Zone), MaxCronBytes)
-	case len(r.Except) > MaxExceptBytes:
-		return invalid("repeat.except", "%d bytes; at most %d are allowed", len(r.Except), MaxExceptBytes)
-	case r.FixedDelay && r.EveryMs == 0:
-		return invalid("repeat.fixed_delay", "only with every")
-	case r.StartMs < minDueMillis-MaxAheadMillis || r.StartMs > maxDueMillis:
-		return invalid("repeat.start", "%d is not in the years 1 to 9999", r.StartMs)
-	case r.HasEnd && (r.EndMs < minDueMillis || r.EndMs > maxDueMillis):
-		return invalid("repeat.end", "%d is not in the years 1 to 9999", r.EndMs)
-	case r.MaxCount < 0:
-		return invalid("repeat.max_count", "%d; at least 0 is allowed", r.MaxCount)
-	case r.Misfire < misfireOne || r.Misfire > misfireAll:
-		return invalid("repeat.misfire", "%d is not a policy", r.Misfire)
-	case r.MaxCatchUp > MaxCatchUp:
-		return invalid("repeat.max_catch_up", "%d; 0 to %d are allowed", r.MaxCatchUp, MaxCatchUp)
-	case r.MaxLateMs < 0 || r.MaxLateMs > MaxAheadMillis:
-		return invalid("repeat.max_lateness", "%d ms; 0 to %d are allowed", r.MaxLateMs, int64(MaxAheadMillis))
-	case r.Overlap < overlapSkip || r.Overlap > overlapAllow:
-		return invalid("repeat.overlap", "%d is not a policy", r.Overlap)
-	case r.Overlap == overlapAllow && r.FixedDelay:
-		return invalid("repeat.overlap", "allow needs a fixed rate")
-	}
-	if r.Overlap == overlapAllow {
-		if _, r := childID(id, maxDueMillis); r != nil {
-			return r
+	wire.EachField(v.body(r).extra, func(field, _ uint64, bytes []byte) {
+		switch field {
+		case extraRepeatField:
+			h.recurs = true
+		case extraRunOfField:
+			h.isRun = true
+		case extraAwaitsField:
+			h.standsIn = true
+		case extraReportingField:
+			wire.EachField(bytes, h.readReporting)
+		case extraHealthField:
+			wire.EachField(bytes, h.readHealth)
 		}
-	}
-	return nil
+	})
+	return h
 }
 
-// validNext checks where a recurring timer is to go on.
-func validNext(n *logv1.Next) *Result {
-	for _, at := range [...]int64{n.TickMs, n.DueMs, n.BacklogMs} {
-		if at < minDueMillis || at > maxDueMillis {
-			return invalid("next", "%d is not in the years 1 to 9999", at)
-		}
+func (h *reportingHeader) readReporting(field, value uint64, _ []byte) {
+	switch field {
+	case reportingKeepRunsField:
+		h.keepRuns = int64(value)
+	case reportingSucceedWithinField:
+		h.succeedWithin = int64(value)
 	}
-	return nil
+}
+
+func (h *reportingHeader) readHealth(field, value uint64, _ []byte) {
+	switch field {
+	case healthLastSuccessField:
+		h.lastSuccess = int64(value)
+	case healthFailuresField:
+		h.failures = int64(value)
+	case healthAwaitedField:
+		h.awaited = int64(value)
+	case healthResumedField:
+		h.resumed = int64(value)
+	case healthMissedField:
+		h.missed = true
+	}
+}
+
+// failing says that the timer, unless it is parked, has failed and not succeeded since.
+func (h *reportingHeader) failing(r *record) bool { return r.attempt > 0 || h.failures > 0 }
+
+// death is the ID of a dead letter's timer, which lies in the body, and when that died.
+func (c *body) death() (id string, at int64) {
+	wire.EachField(wire.BytesField(c.extra, extraDeadField), func(field, value uint64, bytes []byte) {
+		switch field {
+		case deadIDField:
+			id = wire.AsText(bytes)
+		case deadAtField:
+			at = int64(value)
+		}
+	})
+	return id, at
+}
+
+// outcome is the state in which the timer of a receipt ended, and its queue, which lies in the body.
+func (c *body) outcome() (state uint32, queue string) {
+	wire.EachField(wire.BytesField(c.extra, extraReceiptField), func(field, value uint64, bytes []byte) {
+		switch field {
+		case finishedStateField:
+			state = uint32(value)
+		case finishedQueueField:
+			queue = wire.AsText(bytes)
+		}
+	})
+	return state, queue
+}
+
+// size is about what the timer takes in an answer, in bytes.
+func (v *view) size(r *record) int {
+	c, p := v.body(r), &v.profiles[r.profile]
+	n := 96 + len(p.namespace) + len(c.id) + len(p.queue) + len(c.payload) + len(p.contentType) + len(c.lastError) + len(c.extra)
+	return n + pairsSize(c.headers) + pairsSize(c.labels)
+}
+
+// pairsSize is about what pairs take in an answer.
+func pairsSize(pairs []byte) (size int) {
+	if len(pairs) == 0 {
+		return 0
+	}
+	count, b := wire.CutUvarint(pairs)
+	for range 2 * count {
+		var text string
+		text, b = wire.CutText(b)
+		size += 4 + len(text)
+	}
+	return size
+}
+
+// cutError cuts a text to so many bytes of valid UTF-8.
+func cutError(text string, most int) string {
+	return strings.ToValidUTF8(text[:min(len(text), most)], "")
 }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"encoding/binary"
 
+	"github.com/cespare/xxhash/v2"
+
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
@@ -143,4 +145,173 @@ func (l life) append(b []byte, at int64) []byte {
 		})
 	}
 	return append(b, encodeExtra(x)...)
+}
+
+// findFinished returns the sequence of a finished timer, also of one that is over its retention and not dropped yet.
+func (s *state) findFinished(t *target) (uint64, bool) {
+	if s.finished.Len() == 0 {
+		return 0, false
+	}
+	for ref, at, ok := s.byFinished.First(t.hash); ok; ref, at, ok = s.byFinished.Next(t.hash, at) {
+		seq := s.finished.Sequence(ref)
+		if namespace, id, _ := s.finishedTexts(seq); string(id) == t.id && string(namespace) == t.namespace {
+			return seq, true
+		}
+	}
+	return 0, false
+}
+
+func (s *state) finishedTexts(seq uint64) (namespace, id, queue []byte) {
+	namespace, id, queue, _ = finishedTexts(s.finished.At(seq))
+	return namespace, id, queue
+}
+
+func (s *state) finishedAt(seq uint64) finishedItem { return finishedOf(s.finished.At(seq)) }
+
+// finishedItem returns a finished timer within the retention.
+func (s *state) finishedItem(t *target) *finishedItem {
+	seq, ok := s.findFinished(t)
+	if !ok {
+		return nil
+	}
+	it := s.finishedAt(seq)
+	if s.expired(it.at) {
+		return nil
+	}
+	return &it
+}
+
+// finishedOrReceipt is finishedItem that also looks among the receipts.
+func (s *state) finishedOrReceipt(t *target) *finishedItem {
+	it := s.finishedItem(t)
+	if it == nil && s.receipts.count > 0 {
+		return s.receipt(t.namespace, t.id)
+	}
+	return it
+}
+
+// finish remembers a timer that is finished, and forgets the oldest beyond the limit.
+func (s *state) finish(t *target, how State, firing bool, l life) {
+	r := &t.record
+	c := s.table.body(r)
+	l.testEnd = s.testEnd()
+	var buffer [64]byte
+	it := finishedItem{
+		namespace: t.namespace,
+		id:        t.id,
+		queue:     s.table.profiles[r.profile].queue,
+		revision:  s.revision,
+		due:       c.due,
+		created:   c.created,
+		at:        s.clock,
+		attempt:   r.attempt,
+		state:     how,
+		firing:    firing,
+		life:      l.append(buffer[:0], s.clock),
+	}
+	s.keepFinished(t.hash, &it)
+	if keep := retentionOf(c.extra); keep != nil || s.receipts.count > 0 {
+		s.keepReceipt(s.finished.Last(), keep)
+	}
+	for s.finished.Over() {
+		s.forget(s.finished.First())
+	}
+}
+
+// testEndLevel is the feature level from which a finished timer has the time of its test clock.
+const testEndLevel = 5
+
+// testEnd is what a timer that finishes now keeps of its test clock; 0 in real time.
+func (s *state) testEnd() int64 {
+	if s.level < testEndLevel {
+		return 0
+	}
+	return s.testClock
+}
+
+// keepFinished puts a finished timer behind the last in the window, whatever the limit.
+func (s *state) keepFinished(hash uint64, it *finishedItem) {
+	s.scratch = it.append(s.scratch[:0])
+	seq := s.finished.Push(s.scratch)
+	s.byFinished.Put(hash, uint32(seq))
+	s.sum += s.finishedSum(seq, it)
+}
+
+// forget drops a finished timer.
+func (s *state) forget(seq uint64) {
+	it := s.finishedAt(seq)
+	s.byFinished.Remove(s.hash(it.namespace, it.id), uint32(seq))
+	s.sum -= s.finishedSum(seq, &it)
+	s.finished.Drop(seq)
+}
+
+func (s *state) finishedSum(seq uint64, it *finishedItem) uint64 {
+	firing := uint64(0)
+	if it.firing {
+		firing = 1
+	}
+	b := append(s.scratch[:0], 2, byte(len(it.namespace)), byte(len(it.id)))
+	b = append(append(append(b, it.namespace...), it.id...), it.queue...)
+	b = wire.AppendNumbers(b, seq, it.revision, uint64(it.due), uint64(it.created), uint64(it.at), uint64(it.attempt),
+		uint64(it.state), firing)
+	if len(it.life) > 0 {
+		b = append(wire.AppendNumbers(b, uint64(len(it.life))), it.life...)
+		b[0] = 5
+	}
+	s.scratch = b
+	return xxhash.Sum64(b)
+}
+
+func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
+	l := it.known()
+	return &logv1.Finished{
+		Namespace:      it.namespace,
+		Id:             it.id,
+		State:          uint32(it.state),
+		Revision:       it.revision,
+		Attempt:        it.attempt,
+		DueMs:          it.due,
+		CreatedMs:      it.created,
+		FinishedMs:     it.at,
+		Queue:          it.queue,
+		Firing:         it.firing,
+		Sequence:       seq,
+		HandedMs:       l.dispatched,
+		Epoch:          l.epoch,
+		Fired:          l.fired,
+		DeadRuns:       l.deadRuns,
+		Failures:       l.failures,
+		Health:         l.health,
+		FirstCreatedMs: l.firstCreated,
+		Unanswered:     l.unanswered,
+		TestClockMs:    l.testEnd,
+	}
+}
+
+func finishedFrom(m *logv1.Finished) *finishedItem {
+	failures := m.Failures[:min(len(m.Failures), maxFailures)]
+	l := life{
+		dispatched:   m.HandedMs,
+		epoch:        m.Epoch,
+		fired:        m.Fired,
+		deadRuns:     m.DeadRuns,
+		failures:     failures,
+		health:       m.Health,
+		firstCreated: m.FirstCreatedMs,
+		unanswered:   m.Unanswered,
+		testEnd:      m.TestClockMs,
+	}
+	return &finishedItem{
+		namespace: m.Namespace,
+		id:        m.Id,
+		queue:     m.Queue,
+		revision:  m.Revision,
+		due:       m.DueMs,
+		created:   m.CreatedMs,
+		at:        m.FinishedMs,
+		attempt:   m.Attempt,
+		state:     State(m.State),
+		firing:    m.Firing,
+		life:      l.append(nil, m.FinishedMs),
+	}
 }

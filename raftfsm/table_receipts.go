@@ -2,9 +2,7 @@ package raftfsm
 
 import (
 	"cmp"
-	"maps"
 	"math"
-	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
@@ -14,9 +12,6 @@ import (
 // A receipt says how a timer ended, for as long as its Retention wants. It is a parked record under the timer's ID, in
 // a namespace of receipts, and its next due time is when it goes: so snapshots, the hash and splits carry it as they do
 // a dead letter.
-
-// MaxRetentionMillis bounds how long a receipt is kept: 30 days.
-const MaxRetentionMillis = 30 * 24 * 3600 * 1000
 
 // receipts knows which of them goes next. It follows from the table, so no snapshot has it.
 type receipts struct {
@@ -70,7 +65,7 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
 	switch {
 	case n > 0:
-		h.Push(receiptItem{r.nextDue, r.accepted, blobSlot(s.table.slabs[r.where.slab()][r.where.offset():])})
+		h.Push(receiptItem{r.nextDue, r.accepted, s.table.slotOf(r)})
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
@@ -175,13 +170,6 @@ func (s *state) dropAside(namespace, id string) {
 	}
 }
 
-// dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.
-func (s *state) dropReceipt(t *target) {
-	if s.level >= recoveryLevel && s.receipts.count > 0 {
-		s.dropAside(receiptNamespace(t.namespace), t.id)
-	}
-}
-
 // receipt is how a timer ended, by its receipt; nil if there is none.
 func (s *state) receipt(namespace, id string) *finishedItem {
 	t := s.find(receiptNamespace(namespace), id)
@@ -190,19 +178,4 @@ func (s *state) receipt(namespace, id string) *finishedItem {
 	}
 	c := s.table.body(&t.record)
 	return finishedFrom(c.more().Receipt)
-}
-
-// purge is a Purge of dead letters or of receipts.
-func (sm *machine) purge(c *command, m *logv1.Purge) Result {
-	if !m.Receipts {
-		return sm.eachLetter(c, m, sm.purgeOne)
-	}
-	dropped := 0
-	for _, namespace := range slices.Sorted(maps.Keys(sm.s.receipts.of)) {
-		if TenantOf(namespace) == c.namespace {
-			n, _ := sm.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
-			dropped += n
-		}
-	}
-	return Result{Revision: sm.s.revision, Count: int64(dropped)}
 }

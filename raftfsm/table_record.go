@@ -1,10 +1,14 @@
 package raftfsm
 
 import (
+	"cmp"
 	"encoding/binary"
+	"hash/maphash"
 	"slices"
+	"strings"
 	"unsafe"
 
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
@@ -213,4 +217,206 @@ func (v *view) build(r *record) *Record {
 		out.Payload = c.payload
 	}
 	return out
+}
+
+func compareDue(a, b *record) int {
+	if a.nextDue != b.nextDue {
+		return cmp.Compare(a.nextDue, b.nextDue)
+	}
+	return cmp.Compare(a.accepted, b.accepted)
+}
+
+// dueItem is a timer in the order of a snapshot.
+type dueItem struct {
+	nextDue  int64
+	accepted uint64
+	where    place
+}
+
+func byDue(a, b dueItem) int {
+	if a.nextDue != b.nextDue {
+		return cmp.Compare(a.nextDue, b.nextDue)
+	}
+	return cmp.Compare(a.accepted, b.accepted)
+}
+
+// pairsOf is the headers and labels of a timer as they lie in a blob, good until the next call.
+func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
+	b := wire.AppendPairs(s.attributes[:0], m.Headers)
+	n := len(b)
+	b = wire.AppendPairs(b, m.Labels)
+	s.attributes = b
+	return b[:n], b[n:]
+}
+
+// stored is the two parts of a record; its profile is counted.
+func (s *state) stored(m *logv1.Record) (record, body) {
+	c := m.Timer
+	b := body{
+		id:        c.Id,
+		due:       c.DueMs,
+		created:   m.CreatedMs,
+		lastError: m.LastError,
+		payload:   c.Payload,
+		extra:     encodeExtra(c.Extra),
+	}
+	b.headers, b.labels = s.pairsOf(c)
+	return record{
+		nextDue:  m.NextDueMs,
+		accepted: m.Accepted,
+		revision: m.Revision,
+		attempt:  m.Attempt,
+		profile:  s.profileOf(c.Namespace, c),
+	}, b
+}
+
+// recordMessage is the message of one record after the other, without allocating one for each.
+type recordMessage struct {
+	record logv1.Record
+	timer  logv1.Schedule
+	retry  logv1.RetryPolicy
+}
+
+func (m *recordMessage) of(v *view, r *record) *logv1.Record {
+	c, p := v.body(r), &v.profiles[r.profile]
+	t := &m.timer
+	t.Namespace, t.Id, t.DueMs, t.Queue, t.Payload, t.ContentType = p.namespace, c.id, c.due, p.queue, c.payload, p.contentType
+	t.Headers, t.Labels = wire.ReadPairs(c.headers, t.Headers[:0]), wire.ReadPairs(c.labels, t.Labels[:0])
+	policy := p.retry
+	m.retry.LeaseMs, m.retry.InitialBackoffMs, m.retry.MaxBackoffMs = policy.Lease, policy.InitialBackoff, policy.MaxBackoff
+	m.retry.Multiplier, m.retry.MaxAttempts = policy.Multiplier, policy.MaxAttempts
+	t.Retry, t.Extra = &m.retry, c.more()
+	out := &m.record
+	out.Timer, out.Accepted, out.Revision, out.Attempt = t, r.accepted, r.revision, r.attempt
+	out.NextDueMs, out.CreatedMs, out.LastError = r.nextDue, c.created, c.lastError
+	return out
+}
+
+// profile is what many timers share. Extra says that there is more in the
+// blob, parked that the timer is not armed: so a plain timer needs no room for either.
+type profile struct {
+	namespace, queue, contentType string
+	retry                         RetryPolicy
+	extra, parked                 bool
+}
+
+// mark notes what the extra part of a timer means for it.
+func (p *profile) mark(x *logv1.Extra) {
+	p.extra = x.SizeVT() > 0
+	p.parked = x.GetPaused() || kindOfExtra(x) != timerRecord
+}
+
+func (p *profile) queueKey() queueKey { return queueKey{namespace: p.namespace, queue: p.queue} }
+
+// fits says that it is one of timers of the namespace and the queue, where they are not empty.
+func (p *profile) fits(namespace, queue string) bool {
+	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && p.isTimer()
+}
+
+// profileIndex counts how many timers use each profile of a table and finds them by content. Numbers are a replica's
+// own. Guarded by FSM.mu.
+type profileIndex struct {
+	refs   []uint32
+	byText map[profile]uint32
+	// recent is the profile used last for each of some hashes of queue names.
+	recent [64]uint32
+	// free are numbers that may be given anew; retired are those that a snapshot may still look at.
+	free, retired []uint32
+}
+
+// intern counts one more use of the profile and returns its number. The texts are copied if it is new.
+func (t *table) intern(seed maphash.Seed, want *profile) uint32 {
+	x := &t.index
+	recent := &x.recent[maphash.String(seed, want.queue)%uint64(len(x.recent))]
+	if n := *recent; int(n) < len(x.refs) && x.refs[n] > 0 && t.profiles[n] == *want {
+		x.refs[n]++
+		return n
+	}
+	n, ok := x.byText[*want]
+	if !ok {
+		n = t.addProfile(*want)
+	}
+	x.refs[n]++
+	*recent = n
+	return n
+}
+
+func (t *table) addProfile(p profile) uint32 {
+	x := &t.index
+	p.namespace, p.queue, p.contentType = strings.Clone(p.namespace), strings.Clone(p.queue), strings.Clone(p.contentType)
+	if t.alive == 0 {
+		x.free, x.retired = append(x.free, x.retired...), x.retired[:0]
+	}
+	var n uint32
+	if last := len(x.free) - 1; last >= 0 && t.alive == 0 {
+		n, x.free = x.free[last], x.free[:last]
+		t.profiles[n] = p
+	} else {
+		n = uint32(len(t.profiles))
+		t.profiles, x.refs = append(t.profiles, p), append(x.refs, 0)
+	}
+	if x.byText == nil {
+		x.byText = map[profile]uint32{}
+	}
+	x.byText[p] = n
+	return n
+}
+
+// forgo counts one use less. The texts of a profile that nobody uses stay until its number is given anew, since a
+// snapshot may look at them; so do at most as many as were ever in use at once.
+func (t *table) forgo(n uint32) {
+	x := &t.index
+	x.refs[n]--
+	if x.refs[n] > 0 {
+		return
+	}
+	delete(x.byText, t.profiles[n])
+	if len(x.byText) == 0 {
+		// A new slice and map, so that a time of many profiles leaves nothing behind.
+		t.profiles, t.index = nil, profileIndex{}
+		return
+	}
+	x.retired = append(x.retired, n)
+}
+
+func (p *profile) flags() (flags byte) {
+	if p.extra {
+		flags |= profileExtra
+	}
+	if p.parked {
+		flags |= profileParked
+	}
+	return flags
+}
+
+func (p *profile) setFlags(flags byte) {
+	p.extra, p.parked = flags&profileExtra != 0, flags&profileParked != 0
+}
+
+// Flags of a profile. They are followed by namespace, queue and content type, each behind its length, and the numbers
+// of the retry policy, 8 bytes each.
+const (
+	profileExtra = 1 << iota
+	profileParked
+)
+
+// profileOf counts one more use of what the timer shares with others.
+func (s *state) profileOf(namespace string, m *logv1.Schedule) uint32 {
+	p := profile{namespace: namespace, queue: m.Queue, contentType: m.ContentType, retry: policyOf(m.Retry)}
+	if m.Extra != nil {
+		p.mark(m.Extra)
+	}
+	return s.table.intern(s.seed, &p)
+}
+
+// policyOf fills what is not set with the defaults. The defaults are part of the log's meaning: entries without a value
+// are in old logs, so the constants never change.
+func policyOf(p *logv1.RetryPolicy) RetryPolicy {
+	return RetryPolicy{
+		Lease:          cmp.Or(p.GetLeaseMs(), DefaultLeaseMillis),
+		InitialBackoff: cmp.Or(p.GetInitialBackoffMs(), DefaultInitialBackoffMillis),
+		MaxBackoff:     cmp.Or(p.GetMaxBackoffMs(), DefaultMaxBackoffMillis),
+		Multiplier:     cmp.Or(p.GetMultiplier(), DefaultMultiplier),
+		MaxAttempts:    p.GetMaxAttempts(),
+	}
 }

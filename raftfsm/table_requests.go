@@ -3,6 +3,9 @@ package raftfsm
 import (
 	"encoding/binary"
 	"math/bits"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
@@ -84,44 +87,6 @@ type requestKey [2]uint64
 // place is where the write is in the index.
 func (h requestKey) place() uint64 { return (h[1] ^ h[1]>>32 ^ h[0]) * 0x9E3779B97F4A7C15 }
 
-// requestParts are the kind and the names in the key of a command; those of a kind that has no request ID mean nothing.
-func (c *command) requestParts() (kind byte, namespace, id string) {
-	namespace, id = c.namespace, c.id
-	switch m := c.message.(type) {
-	case *logv1.Schedule:
-		kind = requestSchedule
-	case *logv1.Cancel:
-		kind = requestCancel
-	case *logv1.Reschedule:
-		kind = requestReschedule
-		if m.Now {
-			kind = requestFireNow
-		}
-	case *logv1.Pause:
-		kind = requestPause
-	case *logv1.Resume:
-		kind = requestResume
-	case *logv1.Redrive:
-		kind, namespace, id = requestRedrive, deadLetterNamespace(namespace), ""
-	case *logv1.Purge:
-		kind, namespace, id = requestPurge, deadLetterNamespace(namespace), ""
-	}
-	return kind, namespace, id
-}
-
-// requestKey is the key of a command with a request ID.
-func (c *command) requestKey() requestKey {
-	kind, namespace, id := c.requestParts()
-	h := requestKey{0x6c62272e07bb0142, 0x62b821756295c58d}
-	h.over(string([]byte{kind}))
-	h.over(namespace)
-	h.over("\x00")
-	h.over(id)
-	h.over("\x00")
-	h.over(wire.AsText(c.requestID))
-	return h
-}
-
 // over goes on with the hash. It multiplies by the prime 2^88 + 0x13b.
 func (h *requestKey) over(text string) {
 	high, low := h[0], h[1]
@@ -131,4 +96,84 @@ func (h *requestKey) over(text string) {
 		high, low = high*0x13b+carry+low<<24, lower
 	}
 	h[0], h[1] = high, low
+}
+
+// findRequest returns a remembered write within the retention.
+func (s *state) findRequest(key requestKey) (requestItem, bool) {
+	place := key.place()
+	for ref, at, ok := s.byRequest.First(place); ok; ref, at, ok = s.byRequest.Next(place, at) {
+		seq := s.requests.Sequence(ref)
+		if b := s.requests.At(seq); requestKeyOf(b) != key {
+			continue
+		}
+		if it := requestOf(s.requests.At(seq)); !s.expired(it.at) {
+			return it, true
+		}
+	}
+	return requestItem{}, false
+}
+
+// result is the answer to a write that comes again.
+func (it *requestItem) result(kind resultKind) Result {
+	r := Result{Code: it.code, Revision: it.revision, Detail: strings.Clone(it.detail)}
+	r.unpack(kind, it.due, it.answer)
+	return r
+}
+
+// remember keeps the answer to a write.
+func (s *state) remember(it *requestItem) {
+	s.keepRequest(it)
+	for s.requests.Over() {
+		s.forgetRequest()
+	}
+}
+
+// keepRequest puts a write behind the last in the window, whatever the limit.
+func (s *state) keepRequest(it *requestItem) {
+	s.scratch = it.append(s.scratch[:0])
+	seq := s.requests.Push(s.scratch)
+	s.byRequest.Put(it.key.place(), uint32(seq))
+	s.sum += s.requestSum(seq, it)
+}
+
+func (s *state) forgetRequest() {
+	seq := s.requests.First()
+	it := requestOf(s.requests.At(seq))
+	s.byRequest.Remove(it.key.place(), uint32(seq))
+	s.sum -= s.requestSum(seq, &it)
+	s.requests.Drop(seq)
+}
+
+func (s *state) requestSum(seq uint64, it *requestItem) uint64 {
+	b := append(s.scratch[:0], 3)
+	b = wire.AppendNumbers(b, seq, it.key[0], it.key[1], it.revision, uint64(it.due), uint64(it.at), uint64(it.answer))
+	b = it.appendOutcome(b)
+	s.scratch = b
+	return xxhash.Sum64(b)
+}
+
+func requestMessage(it requestItem) *logv1.Request {
+	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, it.key[0]), it.key[1])
+	return &logv1.Request{
+		Key:      key,
+		Revision: it.revision,
+		DueMs:    it.due,
+		Answer:   it.answer,
+		AtMs:     it.at,
+		Code:     uint32(it.code),
+		Detail:   it.detail,
+	}
+}
+
+func requestFrom(m *logv1.Request) *requestItem {
+	key := requestKey{binary.BigEndian.Uint64(m.Key), binary.BigEndian.Uint64(m.Key[8:])}
+	return &requestItem{
+		key:      key,
+		revision: m.Revision,
+		due:      m.DueMs,
+		answer:   m.Answer,
+		at:       m.AtMs,
+		code:     Code(m.Code),
+		detail:   m.Detail,
+	}
 }

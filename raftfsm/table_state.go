@@ -2,13 +2,16 @@ package raftfsm
 
 import (
 	"hash/maphash"
+	"math"
 	"math/bits"
-	"slices"
 	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/carillon-timers/carillon/raftfsm/internal/hashindex"
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 	"github.com/carillon-timers/carillon/raftfsm/internal/spread"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 	"github.com/carillon-timers/carillon/wheel"
 )
 
@@ -178,6 +181,15 @@ func (s *state) findInTable(namespace, id string) target {
 	return t
 }
 
+type timerKey struct{ namespace, id string }
+
+func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
+
+// clone is the key with texts of its own.
+func (k timerKey) clone() timerKey {
+	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
+}
+
 // look finds the target, which has a key and its hash and nothing else. A cold timer comes into the table.
 func (s *state) look(t *target) {
 	s.lookInTable(t)
@@ -207,27 +219,6 @@ func (s *state) lookInTable(t *target) {
 func (s *state) unchanged(t *target) bool {
 	return t.pending && s.table.where(t.slot) == t.record.where
 }
-
-// findFinished returns the sequence of a finished timer, also of one that is over its retention and not dropped yet.
-func (s *state) findFinished(t *target) (uint64, bool) {
-	if s.finished.Len() == 0 {
-		return 0, false
-	}
-	for ref, at, ok := s.byFinished.First(t.hash); ok; ref, at, ok = s.byFinished.Next(t.hash, at) {
-		seq := s.finished.Sequence(ref)
-		if namespace, id, _ := s.finishedTexts(seq); string(id) == t.id && string(namespace) == t.namespace {
-			return seq, true
-		}
-	}
-	return 0, false
-}
-
-func (s *state) finishedTexts(seq uint64) (namespace, id, queue []byte) {
-	namespace, id, queue, _ = finishedTexts(s.finished.At(seq))
-	return namespace, id, queue
-}
-
-func (s *state) finishedAt(seq uint64) finishedItem { return finishedOf(s.finished.At(seq)) }
 
 // expired says that what happened at the time is over its retention by the last clock.
 func (s *state) expired(at int64) bool { return s.clock-at > s.retention }
@@ -326,96 +317,6 @@ func (s *state) give(where place) {
 	s.table.forgo(r.profile)
 }
 
-// finish remembers a timer that is finished, and forgets the oldest beyond the limit.
-func (s *state) finish(t *target, how State, firing bool, l life) {
-	r := &t.record
-	c := s.table.body(r)
-	l.testEnd = s.testEnd()
-	var buffer [64]byte
-	it := finishedItem{
-		namespace: t.namespace,
-		id:        t.id,
-		queue:     s.table.profiles[r.profile].queue,
-		revision:  s.revision,
-		due:       c.due,
-		created:   c.created,
-		at:        s.clock,
-		attempt:   r.attempt,
-		state:     how,
-		firing:    firing,
-		life:      l.append(buffer[:0], s.clock),
-	}
-	s.keepFinished(t.hash, &it)
-	if keep := retentionOf(c.extra); keep != nil || s.receipts.count > 0 {
-		s.keepReceipt(s.finished.Last(), keep)
-	}
-	for s.finished.Over() {
-		s.forget(s.finished.First())
-	}
-}
-
-// keepFinished puts a finished timer behind the last in the window, whatever the limit.
-func (s *state) keepFinished(hash uint64, it *finishedItem) {
-	s.scratch = it.append(s.scratch[:0])
-	seq := s.finished.Push(s.scratch)
-	s.byFinished.Put(hash, uint32(seq))
-	s.sum += s.finishedSum(seq, it)
-}
-
-// forget drops a finished timer.
-func (s *state) forget(seq uint64) {
-	it := s.finishedAt(seq)
-	s.byFinished.Remove(s.hash(it.namespace, it.id), uint32(seq))
-	s.sum -= s.finishedSum(seq, &it)
-	s.finished.Drop(seq)
-}
-
-// findRequest returns a remembered write within the retention.
-func (s *state) findRequest(key requestKey) (requestItem, bool) {
-	place := key.place()
-	for ref, at, ok := s.byRequest.First(place); ok; ref, at, ok = s.byRequest.Next(place, at) {
-		seq := s.requests.Sequence(ref)
-		if b := s.requests.At(seq); requestKeyOf(b) != key {
-			continue
-		}
-		if it := requestOf(s.requests.At(seq)); !s.expired(it.at) {
-			return it, true
-		}
-	}
-	return requestItem{}, false
-}
-
-// result is the answer to a write that comes again.
-func (it *requestItem) result(kind resultKind) Result {
-	r := Result{Code: it.code, Revision: it.revision, Detail: strings.Clone(it.detail)}
-	r.unpack(kind, it.due, it.answer)
-	return r
-}
-
-// remember keeps the answer to a write.
-func (s *state) remember(it *requestItem) {
-	s.keepRequest(it)
-	for s.requests.Over() {
-		s.forgetRequest()
-	}
-}
-
-// keepRequest puts a write behind the last in the window, whatever the limit.
-func (s *state) keepRequest(it *requestItem) {
-	s.scratch = it.append(s.scratch[:0])
-	seq := s.requests.Push(s.scratch)
-	s.byRequest.Put(it.key.place(), uint32(seq))
-	s.sum += s.requestSum(seq, it)
-}
-
-func (s *state) forgetRequest() {
-	seq := s.requests.First()
-	it := requestOf(s.requests.At(seq))
-	s.byRequest.Remove(it.key.place(), uint32(seq))
-	s.sum -= s.requestSum(seq, &it)
-	s.requests.Drop(seq)
-}
-
 // expireBase and expirePerCommand bound what one entry drops: more than one entry can add, so the windows shrink to
 // what is retained, and a quiet hour does not end in a long stall. What is over its retention and still there is not
 // seen.
@@ -424,32 +325,78 @@ const (
 	expirePerCommand = 4
 )
 
-// expire drops what is over its retention.
-func (s *state) expire(commands int) {
-	quota := expireBase + expirePerCommand*commands
-	s.expireReceipts(quota)
-	for n := quota; n > 0 && s.finished.Len() > 0 && s.expired(s.finishedAt(s.finished.First()).at); n-- {
-		s.forget(s.finished.First())
+// part is the timers that the shard owns.
+func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.Modulus} }
+
+// owns says that a record has not gone to another shard.
+func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
+
+// ownsAll says that neither tier has strays.
+func (s *state) ownsAll() bool { return s.ownership.Modulus == s.cleanModulus }
+
+func (p Part) contains(v *view, r *record) bool {
+	if p.Modulus == 0 {
+		return true
 	}
-	for n := quota; n > 0 && s.requests.Len() > 0 && s.expired(requestOf(s.requests.At(s.requests.First())).at); n-- {
-		s.forgetRequest()
+	id := wire.AsText(v.id(r))
+	if v.profiles[r.profile].isDeadLetter() {
+		id = v.timerOfLetter(r)
 	}
+	return p.Has(TenantOf(v.namespace(r)), id)
 }
 
-// maxEpochs is how many epochs are remembered.
-const maxEpochs = 64
+// The state hash is the wrapped sum of XXH64 over each record, finished timer and remembered write in a canonical form,
+// mixed with the counters. So it follows each change at the cost of that change, does not depend on slots, and is equal
+// on replicas at one index.
 
-// rememberEpoch remembers who opened an epoch.
-func (s *state) rememberEpoch(epoch uint64, node string) {
-	n := len(s.epochs)
-	if n > 0 && s.epochs[n-1].Epoch >= epoch {
-		return
+// recordSum is timerSum for a timer of the table.
+func (s *state) recordSum(r *record, c *body) uint64 {
+	return timerSum(&s.scratch, &s.table.profiles[r.profile], r, c)
+}
+
+// timerSum is the timer's part of the state hash. In its canonical form pairs are as they lie in a blob, and none are
+// a zero. That of a plain timer is as it was before there were others.
+func timerSum(scratch *[]byte, p *profile, r *record, c *body) uint64 {
+	b := append((*scratch)[:0], 1)
+	if len(c.extra) > 0 || p.retry.MaxAttempts > 0 {
+		b[0] = 4
+		b = wire.AppendNumbers(wire.AppendText(b, wire.AsText(c.extra)), uint64(p.retry.MaxAttempts))
 	}
-	old := s.epochs
-	if n == maxEpochs {
-		s.sum -= s.epochSum(&old[0])
-		old = old[1:]
+	b = wire.AppendText(wire.AppendText(wire.AppendText(wire.AppendText(b, p.namespace), c.id), p.queue), p.contentType)
+	b = wire.AppendText(b, c.lastError)
+	for _, pairs := range [2][]byte{c.headers, c.labels} {
+		if len(pairs) == 0 {
+			b = append(b, 0)
+		}
+		b = append(b, pairs...)
 	}
-	s.epochs = append(slices.Clone(old), EpochStart{Epoch: epoch, Node: strings.Clone(node), Begun: s.clock})
-	s.sum += s.epochSum(&s.epochs[len(s.epochs)-1])
+	b = wire.AppendNumbers(b, uint64(p.retry.Lease), uint64(p.retry.InitialBackoff), uint64(p.retry.MaxBackoff),
+		math.Float64bits(p.retry.Multiplier), uint64(c.due), uint64(r.nextDue),
+		r.accepted, r.revision, uint64(r.attempt), uint64(c.created))
+	b = append(b, c.payload...)
+	*scratch = b
+	return xxhash.Sum64(b)
+}
+
+func (s *state) epochSum(r *EpochStart) uint64 {
+	b := append(s.scratch[:0], 6)
+	b = wire.AppendNumbers(b, r.Epoch, uint64(r.Begun))
+	b = append(b, r.Node...)
+	s.scratch = b
+	return xxhash.Sum64(b)
+}
+
+// digest is the hash of the whole state. At level 0 it is that of versions without levels.
+func (s *state) digest() uint64 {
+	var buffer [96]byte
+	b := wire.AppendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
+		s.finished.Last(), s.requests.Last(), uint64(s.records()), uint64(s.finished.Len()))
+	if s.level > 0 {
+		b = wire.AppendNumbers(b, uint64(s.level), s.revision)
+	}
+	if m := s.ownership.message(); m != nil {
+		owns, _ := m.MarshalVT() // numbers cannot fail
+		b = append(b, owns...)
+	}
+	return xxhash.Sum64(b)
 }

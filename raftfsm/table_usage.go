@@ -10,19 +10,6 @@ import (
 // client can make long: headers, labels, the URLs of its webhook and its notices, the key, and the cron expression and
 // exceptions of a rule. The history that a timer may keep counts among them, at its full size.
 
-// Usage is a number of timers and a number of bytes.
-type Usage struct{ Timers, Bytes int64 }
-
-// Plus is the sum.
-func (u Usage) Plus(v Usage) Usage {
-	return Usage{Timers: u.Timers + v.Timers, Bytes: u.Bytes + v.Bytes}
-}
-
-// Minus is the difference.
-func (u Usage) Minus(v Usage) Usage {
-	return Usage{Timers: u.Timers - v.Timers, Bytes: u.Bytes - v.Bytes}
-}
-
 // QuotaBytes is what the timer of a schedule counts against its namespace's limit of bytes: payload and attributes.
 func QuotaBytes(m *logv1.Schedule) int64 {
 	x := m.Extra
@@ -123,69 +110,10 @@ func (u *usages) entry(namespace string) *namespaceUsage {
 	return u.all[namespace]
 }
 
-// usage is FSM.Usage.
-func (rd *reader) usage(namespace string) *logv1.ShardUsage {
-	answer := &logv1.ShardUsage{Shard: rd.s.shard, Index: rd.s.index}
-	report := func(name string, u namespaceUsage) {
-		answer.Namespaces = append(answer.Namespaces, &logv1.NamespaceUsage{
-			Name:           name,
-			Timers:         u.timers,
-			Bytes:          u.payloadBytes,
-			AttributeBytes: u.attributeBytes,
-		})
-	}
-	all := rd.s.usages.all
-	for tenant, jobs := range rd.s.receipts.jobs {
-		if namespace != "" && namespace != tenant {
-			continue
-		}
-		for job := range jobs {
-			copies := *all[job]
-			copies.timers = 0
-			if copies != (namespaceUsage{}) {
-				report(tenant, copies)
-			}
-		}
-	}
-	if namespace != "" {
-		dead := deadLetterNamespace(namespace)
-		all = map[string]*namespaceUsage{namespace: all[namespace], dead: all[dead]}
-	}
-	for name, u := range all {
-		if u != nil && (name == namespace || !kindOf(name).isSideRecord()) {
-			report(TenantOf(name), *u)
-		}
-	}
-	return answer
+// contentBytes is the size of a timer's payload, headers and labels as they are stored.
+func contentBytes(m *logv1.Schedule) int64 {
+	return int64(len(m.Payload) + wire.PairsLen(m.Headers) + wire.PairsLen(m.Labels))
 }
 
-// UsageOf is what one timer counts against the quotas of its namespace; nothing if it is not pending.
-func (f *FSM) UsageOf(namespace, id string) Usage {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	defer f.giveBack(f.fetchTimer(namespace, id))
-	t := f.s.find(namespace, id)
-	if !t.pending {
-		return Usage{}
-	}
-	c := f.s.table.body(&t.record)
-	return Usage{Timers: 1, Bytes: c.quotaBytes()}
-}
-
-// eachQueue is FSM.EachQueue.
-func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, dead int64)) {
-	for n, count := range rd.s.table.index.refs {
-		switch p := &rd.s.table.profiles[n]; {
-		case count == 0:
-		case p.namespace == namespace:
-			tell(p.queue, int64(count), 0)
-		case p.isDeadLetter() && TenantOf(p.namespace) == namespace:
-			tell(p.queue, 0, int64(count))
-		}
-	}
-	for key, counts := range rd.s.cold.queues {
-		if key.namespace == namespace {
-			tell(key.queue, counts.timers, 0)
-		}
-	}
-}
+// contentBytes is the same for a timer in the table.
+func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }

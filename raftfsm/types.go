@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/wheel"
 )
 
 // Command is one change of the state, as it lies in the log.
@@ -109,169 +108,6 @@ type EpochStart struct {
 	Begun int64
 }
 
-// Op tells the owner of the wheel what Apply did to one slot of the table. Ops are pushed in the order of the log,
-// under the lock of the table.
-type Op struct {
-	// When is the tick at which the slot falls due, or its timer expires, if that is earlier (Arm).
-	When wheel.Tick
-	Slot uint32
-	Kind OpKind
-}
-
-// OpKind is what happened to the slot.
-type OpKind uint8
-
-// Kinds of Op.
-const (
-	// Arm: the slot holds a timer to be looked at at When; a slot that was armed is moved.
-	Arm OpKind = iota + 1
-	// Disarm: the slot is free, or its timer is parked (paused, or a dead letter).
-	Disarm
-	// Reset: the table was thrown away (Restore); Arm follows for all that is in the new one, in the order of (NextDue,
-	// Accepted).
-	Reset
-)
-
-// Feed takes the ops. PushN never waits for the consumer. The slice is the caller's again when it returns.
-type Feed interface{ PushN(ops []Op) }
-
-// Ref names a delivery-to-be: a slot, and the timer that it had when it was looked at. The revision alone does not tell:
-// timers share it that a restore has brought together, or that one entry has made at feature level 0, and one of them may
-// come from the cold store into the slot that another has left.
-type Ref struct {
-	Slot               uint32
-	Revision, Accepted uint64
-}
-
-// DueInfo describes a slot to the executor.
-type DueInfo struct {
-	Ref
-	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed. It is false, too, while the timer
-	// waits for cold timers that come before it: an Arm follows.
-	OK               bool
-	Namespace, Queue string
-	NextDue          int64
-	Attempt          uint32
-	Lease            int64
-	// Dispatched is true if the revision has been dispatched under the present epoch; Locked if a command that would
-	// settle it is in flight.
-	Dispatched, Locked bool
-	// Corrects says that it is not dispatched at NextDue: an Advance is to correct its due time then.
-	Corrects bool
-	Header
-}
-
-// Verdict is what Dispatch decides about a timer.
-type Verdict uint8
-
-// Verdicts of Dispatch. Only Deliver marks the timer as in flight. The others ask for a command, and Prepare locks the
-// timer for it.
-const (
-	// Refused: the ref is stale, locked, dispatched already, parked or behind an earlier notice, or the epoch does not
-	// lead.
-	Refused Verdict = iota
-	// Deliver: send it to a consumer.
-	Deliver
-	// PastExpiry: propose Expire.
-	PastExpiry
-	// Missed: due times of a recurring timer have been missed, or it Spawns: propose Advance.
-	Missed
-	// Ahead: it is at-most-once: propose Complete with ahead, and dispatch it once that is applied.
-	Ahead
-)
-
-// Decision is the answer to one ref. Record is nil if it was refused.
-type Decision struct {
-	Record  *Record
-	Verdict Verdict
-}
-
-// Repeats computes the due times of recurring timers. Only a leader asks, in Prepare and Dispatch, so replicas need not
-// agree on time zones. It is asked under the lock of the table and must be quick.
-type Repeats interface {
-	// Next is the first due time on the grid after the instant, Unix milliseconds; false if there is none.
-	Next(r *logv1.Repeat, after int64) (int64, bool)
-	// Turn says what to fire of the due times from r.TickMs to now by the misfire policy.
-	Turn(r *logv1.Repeat, now int64) Turn
-	// Count is how many due times there are from one to an instant, both included; it may stop at 2,000.
-	Count(r *logv1.Repeat, due, to int64) int64
-	// Instant is when the clocks of a zone show a local time.
-	Instant(l *logv1.Local) int64
-}
-
-// Turn is what follows from due times that have come.
-type Turn struct {
-	// Fire are the due times to fire, oldest first; none if the first is later than now.
-	Fire []int64
-	// Next is the first due time after now; it counts only unless Ended.
-	Next  int64
-	Ended bool
-}
-
-// ListQuery asks for pending timers in the order of their IDs, or for dead letters in the order in which they died.
-type ListQuery struct {
-	Namespace, Prefix string
-	// After is the last ID (or key) of the page before.
-	After string
-	// Limit is at most MaxPageItems; the page also ends at MaxPageBytes.
-	Limit int
-	// Bytes ends the page earlier, with the timer that reaches so many; 0 for none.
-	Bytes int
-	// Filter chooses timers; all that is set must fit. nil is none.
-	Filter *logv1.Filter
-	// ScanLimit is how many timers a walk by ID looks at, at most; 0, or more than MaxScan, means MaxScan.
-	ScanLimit int
-	// Count asks for the number only; with First, also for the one that is due first.
-	Count, First bool
-	// Dead asks for dead letters; of prefix and filter only the queue counts, unless the filter says otherwise.
-	Dead bool
-	// Finished asks for the finished timers that have a receipt; only with ByTime. The filter's bounds are then on the
-	// time at which a timer finished, and its labels do not count.
-	Finished bool
-	// ByTime asks for the timers that come first by time, among those that the call looks at, and for their number.
-	ByTime *logv1.ByTime
-	// Shards is how many the reader knows of: it would miss what has gone to a later one.
-	Shards int
-	// Export lets a shard answer in any order, from an Export, and asks the router for the pace of a backup. View is that
-	// of the page before. FSM.List looks at neither.
-	Export bool
-	View   string
-}
-
-// ListPage is a page; More says that there is another one, and Last is the ID (or key) after which it begins. A page
-// may be short, or empty, and have another one behind it.
-type ListPage struct {
-	Timers []Status
-	More   bool
-	Last   string
-	// View takes the place of Last in a page from an Export. It names where the shard goes on, and is good for one call.
-	View string
-	// Count is how many timers fit, if that or a list by time was asked for.
-	Count int64
-	// End is the position up to which a list by time is complete; nil if no timer was left out.
-	End *logv1.ListPosition
-	// Groups count the dead letters by their errors, if that was asked for.
-	Groups ErrorGroups
-}
-
-// ForecastQuery asks what falls due when.
-type ForecastQuery struct {
-	// Namespace and Queue choose timers; empty means all.
-	Namespace, Queue string
-	// From is the beginning of the first step, Step the length of each, Unix milliseconds.
-	From, Step int64
-	// Steps is at most MaxForecastSteps.
-	Steps int
-	// Rows bounds the rows; 0, or more than MaxForecastRows, means MaxForecastRows.
-	Rows int
-	// Shards is how many the reader knows of: it would miss what has gone to a later one.
-	Shards int
-}
-
-// ForecastRow counts the timers of one queue: those before the first step, in each, and behind the last. Paused ones
-// are in no other count.
-type ForecastRow = logv1.ForecastRow
-
 // Stats counts what a shard keeps.
 type Stats struct {
 	// Pending counts neither paused timers nor dead letters.
@@ -283,4 +119,90 @@ type Stats struct {
 	Clock, EpochClock int64
 	// Cold is about the timers on disk.
 	Cold ColdStats
+}
+
+// Returned is the last delivery of a timer that came back without having failed. Each replica remembers it beside the
+// state, since its start: nothing that is kept depends on it.
+type Returned struct {
+	// At is when it came back, DispatchedAt when it was dispatched, Unix milliseconds, and Epoch under which epoch.
+	At, DispatchedAt int64
+	Epoch            uint64
+	// Attempt is the number of failed deliveries before it, Count how many of the timer have come back so.
+	Attempt uint32
+	Count   int
+	Why     string
+	created int64 // the timer
+	// unansweredDue is the due time of the last delivery whose consumer was lost before it answered; 0 if there is none.
+	unansweredDue int64
+}
+
+// Usage is a number of timers and a number of bytes.
+type Usage struct{ Timers, Bytes int64 }
+
+// Plus is the sum.
+func (u Usage) Plus(v Usage) Usage {
+	return Usage{Timers: u.Timers + v.Timers, Bytes: u.Bytes + v.Bytes}
+}
+
+// Minus is the difference.
+func (u Usage) Minus(v Usage) Usage {
+	return Usage{Timers: u.Timers - v.Timers, Bytes: u.Bytes - v.Bytes}
+}
+
+// QueueHealth counts the timers of a queue that need attention. FailingSchedules are those of Failing that recur.
+type QueueHealth struct{ Failing, FailingSchedules, Missed int64 }
+
+// ColdStats is about the timers that are on disk, or could be.
+type ColdStats struct {
+	// Timers are in the store; they count among the pending and the paused ones. DiskBytes is the size of the store.
+	Timers    int
+	DiskBytes int64
+	// FarBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
+	FarBytes   int64
+	Tombstones int
+	// TableBytes is the size of all timers in memory.
+	TableBytes int64
+	// NextWake is when the first cold timer must be in memory, Unix milliseconds; 0 if there is none.
+	NextWake int64
+}
+
+// What a timer takes of memory beside its blob (slot, indexes and wheel), and what a tombstone takes, about.
+const timerOverhead, tombstoneBytes = 48, 160
+
+// Reclaimable is about the memory that a spill would free.
+func (c ColdStats) Reclaimable() int64 { return c.FarBytes + int64(c.Tombstones)*tombstoneBytes }
+
+// Ownership says which timers a shard answers for. The zero value is all that are sent to it.
+type Ownership struct {
+	// Modulus is set by a split: the shard owns the timers whose hash leaves its number. The cluster had so many Shards
+	// after that.
+	Modulus, Shards uint32
+	// Closed says that it is being filled, Adopting that a split does so.
+	Closed, Adopting bool
+	// copy numbers the attempt to fill it, sequence the last Import of that.
+	copy, sequence uint64
+}
+
+func ownershipOf(m *logv1.Ownership) Ownership {
+	return Ownership{m.GetModulus(), m.GetShards(), m.GetClosed(), m.GetAdopting(), m.GetCopy(), m.GetSequence()}
+}
+
+func (o Ownership) message() *logv1.Ownership {
+	if o == (Ownership{}) {
+		return nil
+	}
+	return &logv1.Ownership{
+		Modulus:  o.Modulus,
+		Shards:   o.Shards,
+		Closed:   o.Closed,
+		Adopting: o.Adopting,
+		Copy:     o.copy,
+		Sequence: o.sequence,
+	}
+}
+
+// KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
+func (r *Record) KeepsHealth() bool {
+	x := r.Extra
+	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil
 }

@@ -78,8 +78,8 @@ func EachField(b []byte, f func(field, value uint64, bytes []byte)) {
 	}
 }
 
-// MessageField is the encoded message in a field of another; nil if the field is not set.
-func MessageField(b []byte, number uint64) (message []byte) {
+// BytesField is the text or the encoded message in a field; nil if the field is not set.
+func BytesField(b []byte, number uint64) (message []byte) {
 	EachField(b, func(field, _ uint64, bytes []byte) {
 		if field == number {
 			message = bytes

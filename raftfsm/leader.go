@@ -1,0 +1,201 @@
+package raftfsm
+
+import (
+	"slices"
+
+	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
+)
+
+// leader prepares commands, decides what is dispatched, and answers what needs no entry. It has the clock and the rules.
+// It remembers which timers it has dispatched, and which have a delivery lock. It reads the state and never changes it,
+// and no stored result depends on its memory. Every replica has one, since any may lead next. Guarded by FSM.mu.
+//
+// A cancel must be able to say whether the timer may have been delivered, and the answer must still be true when the
+// cancel commits. So Prepare locks the timer's delivery for each command that would settle it, and Dispatch refuses a
+// timer that has a lock.
+type leader struct {
+	*liveState
+	o *Options
+
+	// led is the epoch under which timers may be dispatched; 0 if none.
+	led uint64
+	// epoch is the epoch that the flags and locks belong to.
+	epoch uint64
+	// now is the leader's clock at the last Prepare; clock is what that gave to the entry, so that those on their way
+	// do not run back.
+	now, clock int64
+	// latest is the latest clock by which commands were prepared, since it last went back.
+	latest int64
+	// begun is the last revision before the entry that opened the epoch, as far as this process knows: a record of a
+	// later one cannot have been dispatched under an older epoch.
+	begun uint64
+	// told is the clock of the last entry as it was written, reached how far that of the epoch before had come.
+	told, reached int64
+
+	flags inflight.Table
+	// absent counts the locks on timers that are not in the table: a schedule is in flight, or an earlier command has
+	// removed the timer. A timer that is added takes its locks over.
+	absent map[timerKey]inflight.Flags
+	locks  inflight.Locks
+	// touches are those that were not written, by slot.
+	touches map[uint32]unwrittenTouch
+	// followers has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
+	followers map[uint32][]uint32
+	// spawns is what one call of Prepare has let become timers, and placed the due times that it has placed in windows.
+	spawns spawns
+	placed []int64
+	// applied is what the leader remembers of recent applies.
+	applied recentApplies
+	// returned are deliveries that came back lately.
+	returned map[timerKey]Returned
+	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_overlap.go).
+	changedInOverlap map[uint64]struct{}
+
+	// hashes and slots are buffers.
+	hashes []uint64
+	slots  []uint32
+}
+
+// leads says that this replica does, under the epoch of the table.
+func (l *leader) leads() bool { return l.led != 0 && l.led == l.s.epoch }
+
+// readerNow is the present time of a namespace for a reader. Apply never asks for it.
+func (l *leader) readerNow(namespace string) int64 {
+	switch {
+	case l.o.TestClock != nil:
+		return l.o.TestClock(namespace)
+	case l.o.Now != nil:
+		return l.o.Now()
+	}
+	return l.s.clock
+}
+
+// enter drops the flags and locks of any other epoch.
+func (l *leader) enter(epoch uint64) {
+	if epoch == l.epoch {
+		return
+	}
+	l.rearm(func(inflight.Flags) inflight.Flags { return 0 })
+	l.forgetLocksAndTouches()
+	l.epoch = epoch
+}
+
+// forgetLocksAndTouches forgets all that is remembered of slots beside their flags.
+func (l *leader) forgetLocksAndTouches() {
+	clear(l.absent)
+	l.locks.EndAll()
+	l.touches = nil
+	l.followers = nil
+}
+
+// rearm changes the flags of all slots, and arms those that were in flight or locked in the order of (NextDue,
+// Accepted).
+func (l *leader) rearm(change func(inflight.Flags) inflight.Flags) {
+	type noted struct {
+		slot   uint32
+		flags  inflight.Flags
+		record record
+	}
+	var slots []noted
+	l.flags.Each(func(slot uint32, n inflight.Flags) { slots = append(slots, noted{slot, n, l.s.table.at(slot)}) })
+	slices.SortFunc(slots, func(a, b noted) int { return compareDue(&a.record, &b.record) })
+	for i := range slots {
+		t := &slots[i]
+		l.flags.Set(t.slot, change(t.flags))
+		if t.flags&(inflight.InFlight|inflight.LockCount) != 0 {
+			l.arm(t.slot, &t.record)
+		}
+	}
+}
+
+// These methods make the leader the machine's observer, with unlockDelivery, releaseLocks and wasDispatched.
+
+// timerAdded gives the slot the locks that its timer had while it was absent.
+func (l *leader) timerAdded(slot uint32, key timerKey) {
+	locks := inflight.Flags(0)
+	if len(l.absent) > 0 {
+		locks = l.absent[key]
+		delete(l.absent, key)
+	}
+	l.flags.Set(slot, locks)
+}
+
+// timerRemoved keeps the locks of the timer, and forgets all else about its slot.
+func (l *leader) timerRemoved(slot uint32, key timerKey) {
+	if locks := l.flags.At(slot) & inflight.LockCount; locks > 0 {
+		l.absent[key.clone()] = locks
+	}
+	l.flags.Set(slot, 0)
+	delete(l.touches, slot)
+}
+
+func (l *leader) timerEnded(slot uint32, how State) {
+	if len(l.followers) > 0 {
+		l.armFollowers(slot)
+	}
+	if how == Expired && l.countsSkips() {
+		l.o.Skips.Expired.Add(1)
+	}
+}
+
+func (l *leader) timerChanging(t target) { l.noteChangeInOverlap(&t) }
+
+// tokenEnded forgets that the timer was dispatched: nobody has been given its new revision.
+func (l *leader) tokenEnded(slot uint32) { l.flags.Set(slot, l.flags.At(slot)&inflight.LockCount) }
+
+func (l *leader) timerDeclared(slot uint32, revision uint64) {
+	*l.applied.of(slot) = recentApply{revision: revision}
+}
+
+// epochOpening notes which timers the leader before can have seen, and until when, by its own clock, it may have
+// dispatched.
+func (l *leader) epochOpening(entryClock int64) {
+	l.forgetEndedOverlap()
+	l.begun = l.s.revision
+	l.reached = max(l.told, entryClock)
+}
+
+// entryApplied is called after each entry that was not stale.
+func (l *leader) entryApplied(entryClock int64) {
+	l.forgetEndedOverlap()
+	l.told = entryClock
+}
+
+// stateReplaced forgets all flags, locks and unwritten touches. Any timer of the new state may be older than the epoch.
+func (l *leader) stateReplaced() {
+	l.flags = inflight.Table{}
+	l.forgetLocksAndTouches()
+	l.begun = l.s.revision
+	l.told = l.s.clock
+	l.reached = l.s.epochClock
+}
+
+func (l *leader) attemptFailed(queue queueKey, dead bool) {
+	if l.o.Failed != nil && l.leads() {
+		l.o.Failed(queue.namespace, queue.queue, dead)
+	}
+}
+
+func (l *leader) runsSkipped(skipped *logv1.Skipped) {
+	if l.countsSkips() {
+		l.o.Skips.Overlap.Add(skipped.Overlap)
+		l.o.Skips.Misfire.Add(skipped.Misfire)
+		l.o.Skips.Merged.Add(skipped.Merged)
+		l.o.Skips.Late.Add(skipped.Late)
+	}
+}
+
+func (l *leader) noticeRaised(kind NoticeKind) {
+	if l.o.Notices != nil && l.leads() {
+		l.o.Notices[kind].Add(1)
+	}
+}
+
+func (l *leader) letterDropped() {
+	if l.countsSkips() {
+		l.o.Skips.Letters.Add(1)
+	}
+}
+
+func (l *leader) countsSkips() bool { return l.o.Skips != nil && l.leads() }
