@@ -5,7 +5,6 @@ package node
 import (
 	"go/ast"
 	"go/parser"
-	"go/token"
 	"slices"
 	"strings"
 	"testing"
@@ -128,12 +127,11 @@ func TestHouseFindsFileCalls(t *testing.T) {
 		"fsys.Stat(p)":            {},
 		"disk.Rename(fsys, a, b)": {},
 	} {
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, "x.go", "package x\nvar _ = "+call, 0)
+		parsed, err := parser.ParseFile(fileSet, "x.go", "package x\nvar _ = "+call, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := file{set: set, ast: parsed}
+		f := file{ast: parsed}
 		if got := (found{len(placesOf(f, bypassesDisk)), len(placesOf(f, leavesUnflushed))}); got != want {
 			t.Errorf("%s: got %+v, want %+v", call, got, want)
 		}
