@@ -46,9 +46,9 @@ func (r *run) farTimers() []local.FarTimers {
 	return settings
 }
 
-// awaitTierUse returns when timers have gone to a disk and back, or with an error if ctx ends before.
-func awaitTierUse(ctx context.Context, binary string, nodes []*local.Node) error {
-	var use local.TierUse
+// awaitFarMoves returns when timers have gone to a disk and back, or with an error if ctx ends before.
+func awaitFarMoves(ctx context.Context, binary string, nodes []*local.Node) error {
+	var use local.FarMoves
 	for local.KnowsFarTimers(binary) && use.Err() != nil {
 		if local.Pause(ctx, 500*time.Millisecond) != nil {
 			return use.Err()
@@ -126,9 +126,9 @@ func (o *operator) scheduleAside(timers []client.Timer) {
 }
 
 // awaitOnDisk waits until each node has nearly as many timers on disk as the stock has.
-func (o *operator) awaitOnDisk() { o.awaitCold(o.stock.left * 9 / 10) }
+func (o *operator) awaitOnDisk() { o.awaitFar(o.stock.left * 9 / 10) }
 
-func (o *operator) awaitCold(least int) {
+func (o *operator) awaitFar(least int) {
 	for _, p := range o.cluster.Nodes {
 		o.until(fmt.Sprintf("%s has %d timers on disk", p.Name, least), func(client.ClusterStatus) bool {
 			metrics, err := p.Metrics(o.ctx)

@@ -31,7 +31,7 @@ func outlastHorizon(o *operator) {
 		timers[i] = client.Timer{ID: fmt.Sprintf("%s/%07d", name, i), Due: due, Queue: name}
 	}
 	o.scheduleAside(timers[:orderedOnDisk])
-	o.awaitCold(o.stock.left + orderedOnDisk*9/10)
+	o.awaitFar(o.stock.left + orderedOnDisk*9/10)
 	o.awaitCheckpoints()
 	o.scheduleAside(timers[orderedOnDisk:])
 	for _, p := range o.cluster.Nodes {

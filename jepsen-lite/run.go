@@ -204,8 +204,8 @@ func (r *run) load(ctx context.Context) error {
 	go func() { special <- r.workload.Special.Load(loading) }() // received below
 	watched := make(chan error, 1)
 	go func() { watched <- pulse(working, r.Out, r.history) }() // received below
-	tiered, binary, nodes := make(chan error, 1), r.Binary, r.cluster.All()
-	go func() { tiered <- awaitTierUse(working, binary, nodes) }() // received below
+	farMoved, binary, nodes := make(chan error, 1), r.Binary, r.cluster.All()
+	go func() { farMoved <- awaitFarMoves(working, binary, nodes) }() // received below
 
 	err := r.attackMixed(ctx)
 	stopLoading()
@@ -215,7 +215,7 @@ func (r *run) load(ctx context.Context) error {
 	}
 	close(r.workload.Over)
 	stopWorking()
-	return errors.Join(err, <-worked, <-watched, <-tiered)
+	return errors.Join(err, <-worked, <-watched, <-farMoved)
 }
 
 // attackMixed is attack with the mix beside it, where all servers know of it and no timer is lost.

@@ -135,4 +135,4 @@ func (n *Node) shardStatuses(yield func(int, shard.Status) bool) {
 // sizedShard implements resources.Shard.
 type sizedShard struct{ *shard.Shard }
 
-func (s sizedShard) ColdBytes() int64 { return s.Status().State.Cold.DiskBytes }
+func (s sizedShard) FarDiskBytes() int64 { return s.Status().State.Far.DiskBytes }

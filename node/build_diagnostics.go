@@ -118,7 +118,7 @@ func (n *Node) checkResources(c *carillonv1.NodeCheckup) {
 
 func (n *Node) checkFarTimers(c *carillonv1.NodeCheckup) {
 	status := n.farTimers.Status()
-	c.FarMemoryBytes = status.FarBytes
+	c.FarMemoryBytes = status.SpillableBytes
 	c.FarBudgetBytes = status.Budget
 	c.FarDiskBytes = status.DiskBytes
 	c.LoadLag = durationpb.New(status.LoadLag)

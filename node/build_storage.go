@@ -52,9 +52,9 @@ func (n *Node) openDataDir() error {
 
 func (n *Node) buildFarTimers() {
 	n.farTimers = fartimers.New(fartimers.Config{
-		Tier:        n.config.tierConfig(),
+		Mover:       n.config.moverConfig(),
 		MemoryLimit: n.resources.Memory().Limit.Bytes,
-		OpenFiles:   fdlimit.ForColdStores(fdlimit.Limit()),
+		OpenFiles:   fdlimit.ForFarStores(fdlimit.Limit()),
 	}, fartimers.Deps{
 		Shards: n.shardStatuses,
 		// Timers that stay on disk are late, so only the last stage before the kernel kills the process slows the loader.

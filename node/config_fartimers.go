@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
-	"github.com/carillon-timers/carillon/shard/tier"
+	"github.com/carillon-timers/carillon/shard/farmover"
 )
 
 // The values of Config.FarTimerMemory that are no size.
@@ -13,7 +13,7 @@ const (
 	// FarTimerMemoryAuto is 128 MiB, but at most an eighth of the memory limit.
 	FarTimerMemoryAuto = 0
 	// FarTimerMemoryOff keeps all timers in memory, and brings back those that are on disk.
-	FarTimerMemoryOff = tier.Off
+	FarTimerMemoryOff = farmover.Off
 	// FarTimerMemoryNone moves every far timer to disk at once.
 	FarTimerMemoryNone = -2
 )
@@ -21,10 +21,10 @@ const (
 // maxFarDuration bounds Config.FarHorizon and Config.ScrubEvery.
 const maxFarDuration = 365 * 24 * time.Hour
 
-// tierConfig is the options for far timers, with the defaults in the place of zeros.
-func (c Config) tierConfig() tier.Config {
-	defaults := tier.DefaultConfig()
-	config := tier.Config{
+// moverConfig is the options for far timers, with the defaults in the place of zeros.
+func (c Config) moverConfig() farmover.Config {
+	defaults := farmover.DefaultConfig()
+	config := farmover.Config{
 		Budget:     c.FarTimerMemory,
 		Horizon:    cmp.Or(c.FarHorizon, defaults.Horizon),
 		ScrubEvery: cmp.Or(c.ScrubEvery, defaults.ScrubEvery),
@@ -42,9 +42,9 @@ func (c Config) validateFarTimers() error {
 	if c.FarTimerMemory < FarTimerMemoryNone {
 		return invalid("FarTimerMemory", c.FarTimerMemory, "a number of bytes, FarTimerMemoryOff or FarTimerMemoryNone")
 	}
-	config := c.tierConfig()
+	config := c.moverConfig()
 	return cmp.Or(
-		within("FarHorizon", config.Horizon, tier.MinHorizon, maxFarDuration, "2s to 365d"),
-		within("ScrubEvery", config.ScrubEvery, tier.MinScrubEvery, maxFarDuration, "1s to 365d"),
+		within("FarHorizon", config.Horizon, farmover.MinHorizon, maxFarDuration, "2s to 365d"),
+		within("ScrubEvery", config.ScrubEvery, farmover.MinScrubEvery, maxFarDuration, "1s to 365d"),
 	)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/shard/tier"
+	"github.com/carillon-timers/carillon/shard/farmover"
 )
 
 const farShards = 2
@@ -57,7 +57,7 @@ func (c *testCluster) scheduleFar(cl *client.Client, from, to int) {
 	}
 }
 
-// awaitStorage waits until the status counts so many timers in each tier.
+// awaitStorage waits until the status counts so many timers in memory and on disk.
 func (c *testCluster) awaitStorage(cl *client.Client, inMemory, onDisk int64) {
 	c.t.Helper()
 	poller.Eventually(c.t, func() error {
@@ -248,7 +248,7 @@ func TestFarTimersComeBackToFire(t *testing.T) {
 	})
 }
 
-// A data directory that has never had a timer on disk moves over by itself, and back again when the tier is turned off.
+// A data directory that has never had a timer on disk moves over by itself, and back again when spilling is turned off.
 func TestDataDirectoryMovesToDiskAndBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		const timers = 150
@@ -260,7 +260,7 @@ func TestDataDirectoryMovesToDiskAndBack(t *testing.T) {
 		c.awaitStorage(cl, timers, 0)
 		c.stopWithSnapshots("n1")
 		if _, err := os.Stat(filepath.Join(off.Dir, "shards", "0", "cold")); !os.IsNotExist(err) {
-			t.Errorf("with the tier off, the directory of the stores: %v", err)
+			t.Errorf("with spilling off, the directory of the stores: %v", err)
 		}
 
 		cl = c.run(on, Deps{})
@@ -304,8 +304,8 @@ func filesOf(dir string) (files []string) {
 // A program that was written before these options existed leaves them zero.
 func TestZeroMeansTheDefaultForFarTimers(t *testing.T) {
 	var config Config
-	want := tier.Config{Budget: fartimers.AutoBudget, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
-	if got, err := config.tierConfig(), config.validateFarTimers(); got != want || err != nil {
+	want := farmover.Config{Budget: fartimers.AutoBudget, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
+	if got, err := config.moverConfig(), config.validateFarTimers(); got != want || err != nil {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }

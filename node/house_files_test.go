@@ -32,7 +32,7 @@ var systemCalls = []string{
 var mayBypassDisk = map[string]string{
 	"shard/disk/":                                 "it is the file system",
 	"shard/segment/sync_linux.go":                 "direct writes, only to a file of the operating system",
-	"shard/coldstore/disk.go":                     "Pebble's own file system, only in place of the operating system's",
+	"shard/fardisk/disk.go":                       "Pebble's own file system, only in place of the operating system's",
 	"shard/group/stores.go":                       "bbolt maps its file",
 	"node/internal/resources/filesystem_linux.go": "the kind of file system, asked only of the operating system's",
 	"node/internal/inspect/":                      "an offline tool",

@@ -13,7 +13,7 @@ var forTests = []string{
 	"jepsen-lite/poll",
 	"node/internal/directory/directorytest",
 	"node/internal/peerrpc/peerrpctest",
-	"raftfsm/cold/coldtest",
+	"raftfsm/farstore/farstoretest",
 	"shard/group/grouptest",
 	"transport/internal/fixture",
 }

@@ -28,7 +28,7 @@ var fsmLayers = []fsmLayer{
 	{prefixes: []string{"apply", "cmd_"}, typeName: "machine"},
 	{prefixes: []string{"leader", "options."}, typeName: "leader"},
 	{prefixes: []string{"read"}, typeName: "reader"},
-	{prefixes: []string{"fsm", "scan_", "cold_", "snapshot"}, typeName: "FSM"},
+	{prefixes: []string{"fsm", "scan_", "far_", "snapshot"}, typeName: "FSM"},
 }
 
 // fsmLayerOf is the index of a file's layer; -1 if it has none.

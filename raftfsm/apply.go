@@ -54,7 +54,7 @@ type observer interface {
 
 // setState replaces the state.
 func (sm *machine) setState(s *state) {
-	sm.s.cold.closeStore()
+	sm.s.far.closeStore()
 	sm.s = s
 	sm.observer.stateReplaced()
 }

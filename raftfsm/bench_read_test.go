@@ -50,7 +50,7 @@ func applyAll(f *FSM, entries [][]byte) {
 	}
 }
 
-// BenchmarkRead is each read at two sizes, in both tiers. first-µs is the first call, which may build an index. The store is
+// BenchmarkRead is each read at two sizes, in table and store. first-µs is the first call, which may build an index. The store is
 // one in memory; target T21 of jepsen-lite/measure has the real one.
 func BenchmarkRead(b *testing.B) {
 	order, plan := withLabels(benchLabels(12_340)[0]), withLabels(benchLabels(1)[1])
@@ -75,12 +75,12 @@ func BenchmarkRead(b *testing.B) {
 	for _, timers := range readSizes {
 		f := newSpilling()
 		applyAll(f, monthOfTimers(timers, benchLabels))
-		for _, tier := range []string{"memory", "store"} {
-			if tier == "store" {
+		for _, place := range []string{"memory", "store"} {
+			if place == "store" {
 				must(f.Spill(context.Background(), spillAll, between(nil)))
 			}
 			for _, r := range reads {
-				b.Run(fmt.Sprintf("%s/%s/timers=%d", r.name, tier, timers), func(b *testing.B) {
+				b.Run(fmt.Sprintf("%s/%s/timers=%d", r.name, place, timers), func(b *testing.B) {
 					began := time.Now()
 					r.read(f)
 					first := time.Since(began)

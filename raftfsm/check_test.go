@@ -38,10 +38,10 @@ func (s *state) check() error {
 		return fmt.Errorf("%d finished and %d requests, %d and %d in the indexes", s.finished.Len(), s.requests.Len(),
 			s.byFinished.Len(), s.byRequest.Len())
 	}
-	if err := s.checkCold(); err != nil {
+	if err := s.checkFar(); err != nil {
 		return err
 	}
-	sum := s.cold.sum
+	sum := s.far.sum
 	for _, part := range []func(*uint64) error{s.checkRecords, s.checkFinished, s.checkRequests, s.checkEpochs} {
 		if err := part(&sum); err != nil {
 			return err
@@ -92,7 +92,7 @@ func (s *state) checkRecords(sum *uint64) error {
 		payloads += int64(len(c.payload))
 		*sum += s.recordSum(&r, &c)
 	}
-	for _, counts := range s.cold.queues {
+	for _, counts := range s.far.queues {
 		payloads += counts.payloadBytes
 	}
 	if payloads != s.payloads || paused != s.paused || dead != s.dead {

@@ -61,7 +61,7 @@ func (sm *machine) applyFence(m *logv1.Gate) Result {
 	case sm.s.level < fenceLevel:
 		return Result{Code: StaleEpoch, Detail: "the shard has not risen to the feature level yet"}
 	case m.Step == FenceCut:
-		sm.s.cold.strays = sm.s.cold.strays || m.Modulus > o.Modulus && sm.s.cold.timers > 0
+		sm.s.far.strays = sm.s.far.strays || m.Modulus > o.Modulus && sm.s.far.timers > 0
 		o.Modulus, o.Shards = max(o.Modulus, m.Modulus), max(o.Shards, m.Shards)
 	case m.Step == FenceOpen:
 		return sm.open(m)

@@ -36,7 +36,7 @@ type Feed interface{ PushN(ops []Op) }
 
 // Ref names a delivery-to-be: a slot, and the timer that it had when it was looked at. The revision alone does not tell:
 // timers share it that a restore has brought together, or that one entry has made at feature level 0, and one of them may
-// come from the cold store into the slot that another has left.
+// come from the far-timer store into the slot that another has left.
 type Ref struct {
 	Slot               uint32
 	Revision, Accepted uint64
@@ -46,7 +46,7 @@ type Ref struct {
 type DueInfo struct {
 	Ref
 	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed. It is false, too, while the timer
-	// waits for cold timers that come before it: an Arm follows.
+	// waits for far timers that come before it: an Arm follows.
 	OK               bool
 	Namespace, Queue string
 	NextDue          int64

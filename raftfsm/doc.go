@@ -12,7 +12,7 @@
 //	cmd_*       what each command does to the table, on every replica
 //	leader_*    what only the leader computes or remembers
 //	table*      how timers, finished timers and request IDs are stored and indexed
-//	cold_*      how far timers move between the table and a store on disk (package cold)
+//	far_*      how far timers move between the table and a store on disk (package farstore)
 //	read*       get, list, count and forecast
 //	snapshot*   write and read snapshots, and export timers for a backup or a split
 //
@@ -40,6 +40,6 @@
 //
 // Goroutines: the package starts none. Any goroutine may call any method, but Apply and Restore must not run beside
 // each other. One mutex guards all. Under it the package calls Feed.PushN and the callbacks of Options, none of which
-// may wait. WriteTo and Restore do their work outside the mutex, and so do reads of cold timers but for a few
-// (cold_fetch.go).
+// may wait. WriteTo and Restore do their work outside the mutex, and so do reads of far timers but for a few
+// (far_fetch.go).
 package raftfsm

@@ -70,8 +70,8 @@ func (f *FSM) newState() *state {
 		maxRequests: f.o.MaxRequests,
 		lender:      f,
 	}
-	if f.o.Cold.Stores != nil && f.o.TestClock == nil {
-		config.horizon = f.o.Cold.Horizon
+	if f.o.Far.Stores != nil && f.o.TestClock == nil {
+		config.horizon = f.o.Far.Horizon
 	}
 	return newState(config)
 }
@@ -97,7 +97,7 @@ func (f *FSM) fail(format string, args ...any) error {
 
 // Apply applies the log entry at the index and pushes the ops that follow from it. An error means that this replica
 // must stop: the entry is damaged, from a newer version, or out of order (it wraps ErrCorrupt or ErrUnsupported).
-// Nothing of it is applied, and every later call returns the same error. The same holds if a cold timer cannot be read,
+// Nothing of it is applied, and every later call returns the same error. The same holds if a far timer cannot be read,
 // but then a part of the entry may be applied.
 func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	f.mu.Lock()
@@ -155,9 +155,9 @@ var errClosed = errors.New("the replica is closed")
 func (f *FSM) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.s.cold.store != nil && f.poison == nil {
+	if f.s.far.store != nil && f.poison == nil {
 		f.poison = fmt.Errorf("shard %d: %w", f.o.Shard, errClosed)
 	}
-	f.s.cold.closeStore()
+	f.s.far.closeStore()
 	f.closed = true
 }

@@ -167,10 +167,10 @@ func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
 	return f.leader.outdated(from, now)
 }
 
-// OutdatedCold is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
+// OutdatedFar is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
 // at the table, so that it also sees a timer that is loaded meanwhile. It can miss one that is spilled meanwhile: see
 // RecurringSpilled.
-func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
+func (f *FSM) OutdatedFar(from string, now int64) (page OutdatedPage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	st := f.readStretch([]byte(recurringPrefix+from), prefixEnd(recurringPrefix), outdatedStep)
@@ -184,11 +184,11 @@ func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
 	l := f.readerOf(&st.view).leader
 	for _, timer := range st.timers {
 		t := target{slot: noSlot, pending: true, record: timer.record}
-		if f.s.cold.hidden[timer.name] == 0 && l.mayBeOutdated(&t.record) {
+		if f.s.far.hidden[timer.name] == 0 && l.mayBeOutdated(&t.record) {
 			l.collectOutdated(&t, now, &page)
 		}
 	}
-	page.NextCold, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
+	page.NextFar, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
 	return page
 }
 
@@ -196,7 +196,7 @@ func (f *FSM) OutdatedCold(from string, now int64) (page OutdatedPage) {
 func (f *FSM) RecurringSpilled() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.s.cold.recurringSpilled
+	return f.s.far.recurringSpilled
 }
 
 // ClockWentBack says, once for each step, that the clock is far behind a time by which this replica has armed timers.

@@ -64,8 +64,8 @@ func (f *FSM) Stats() Stats {
 	defer f.mu.Unlock()
 	s := f.s
 	return Stats{
-		Pending:      s.records() - s.paused - s.cold.paused - s.dead - s.receipts.count,
-		Paused:       s.paused + s.cold.paused,
+		Pending:      s.records() - s.paused - s.far.paused - s.dead - s.receipts.count,
+		Paused:       s.paused + s.far.paused,
 		Dead:         s.dead,
 		Finished:     s.finished.Len(),
 		Requests:     s.requests.Len(),
@@ -74,15 +74,15 @@ func (f *FSM) Stats() Stats {
 		Epoch:        s.epoch,
 		Clock:        s.clock,
 		EpochClock:   s.epochClock,
-		Cold:         s.coldStats(),
+		Far:          s.farStats(),
 	}
 }
 
-// ColdStats is that part of Stats.
-func (f *FSM) ColdStats() ColdStats {
+// FarStats is that part of Stats.
+func (f *FSM) FarStats() FarStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.s.coldStats()
+	return f.s.farStats()
 }
 
 // Level is the feature level of the state: what a leader may write into the log.

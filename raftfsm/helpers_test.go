@@ -258,7 +258,7 @@ func (r *replica) same(other *replica) {
 	if a, b := r.f.Hash(), other.f.Hash(); a != b {
 		r.t.Fatalf("hashes differ: %016x, %016x", a, b)
 	}
-	if r.f.ColdStats().Timers+other.f.ColdStats().Timers > 0 { // then the hash alone is about both tiers
+	if r.f.FarStats().Timers+other.f.FarStats().Timers > 0 { // then the hash alone is about table and store
 		return
 	}
 	if !bytes.Equal(snapshotBytes(r.t, r.f), snapshotBytes(r.t, other.f)) {

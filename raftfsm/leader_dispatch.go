@@ -30,7 +30,7 @@ func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
 			Locked:     n&inflight.LockCount != 0,
 		})
 		info := &out[len(out)-1]
-		if info.OK && l.s.cold.timers > 0 && l.waitsForLoader(slot, &r) {
+		if info.OK && l.s.far.timers > 0 && l.waitsForLoader(slot, &r) {
 			info.OK = false
 		}
 		if p.extra {
@@ -108,10 +108,10 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	return Deliver
 }
 
-// waitsForLoader says that a cold timer of its queue may come before the timer in a slot, and has the slot armed again
+// waitsForLoader says that a far timer of its queue may come before the timer in a slot, and has the slot armed again
 // when that is over.
 func (l *leader) waitsForLoader(slot uint32, r *record) bool {
-	c, p := &l.s.cold, &l.s.table.profiles[r.profile]
+	c, p := &l.s.far, &l.s.table.profiles[r.profile]
 	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
 	switch {
 	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:

@@ -34,11 +34,11 @@ const sameSizeSlack = 64
 func (l *leader) growthOf(cmd *Command, c *command, wasInTable bool) Growth {
 	t := l.s.find(c.namespace, c.id)
 	onDisk := t.pending && !wasInTable
-	isFar := t.pending && l.isFar(&t)
+	spillable := t.pending && l.isSpillable(&t)
 	switch {
 	case l.s.remembers(c):
 		return NoGrowth
-	case cmd.Job != "" && (onDisk || isFar && l.s.cold.timers > 0):
+	case cmd.Job != "" && (onDisk || spillable && l.s.far.timers > 0):
 		// Its copy takes memory that the timer has not taken. As a byproduct, the copies of a large job would fill the
 		// memory until the loader stops, and keep it full for hours.
 		return NewTimers
@@ -52,18 +52,18 @@ func (l *leader) growthOf(cmd *Command, c *command, wasInTable bool) Growth {
 		return Byproducts
 	case cmd.GetAdvance() != nil && l.makesRuns(cmd.GetAdvance()):
 		return Byproducts
-	case !onDisk && !isFar:
+	case !onDisk && !spillable:
 		return NoGrowth
 	}
-	growth := l.growthOfFar(c, &t)
+	growth := l.growthOfSpillable(c, &t)
 	if growth == PassingTimers && !onDisk {
 		return NoGrowth
 	}
 	return growth
 }
 
-// isFar says that a timer could be spilled, so any replica may have it on disk.
-func (l *leader) isFar(t *target) bool {
+// isSpillable says that a timer could be spilled, so any replica may have it on disk.
+func (l *leader) isSpillable(t *target) bool {
 	table := &l.s.table
 	return table.maySpill(&t.record) && l.isBeyondHorizon(t.namespace, table.positionOf(&t.record).wake)
 }
@@ -73,9 +73,9 @@ func (l *leader) isBeyondHorizon(namespace string, wake int64) bool {
 	return horizon > 0 && wake > l.readerNow(namespace)+horizon
 }
 
-// growthOfFar says what a command does to the memory of a replica that has its timer on disk. A command that is not
+// growthOfSpillable says what a command does to the memory of a replica that has its timer on disk. A command that is not
 // listed here counts as one that keeps the timer.
-func (l *leader) growthOfFar(c *command, t *target) Growth {
+func (l *leader) growthOfSpillable(c *command, t *target) Growth {
 	leeway := l.s.table.header(&t.record).leeway()
 	wakesFar := func(due int64) bool { return l.isBeyondHorizon(t.namespace, due-leeway) }
 	staysFar := false
@@ -86,13 +86,13 @@ func (l *leader) growthOfFar(c *command, t *target) Growth {
 		if m.Touch == nil && m.Apply == nil && m.IfExists != ifExistsReplace {
 			return NoGrowth // it leaves the timer as it is
 		}
-		staysFar = l.schedulesFar(t, m)
+		staysFar = l.staysSpillable(t, m)
 	case *logv1.Reschedule:
 		staysFar = !m.Now && wakesFar(l.askedDue(t.namespace, m))
 	case *logv1.Pause:
-		staysFar = !m.Freeze && l.isFar(t)
+		staysFar = !m.Freeze && l.isSpillable(t)
 	case *logv1.Resume:
-		staysFar = l.isFar(t)
+		staysFar = l.isSpillable(t)
 	case *logv1.Advance:
 		staysFar = m.Rearm != nil && wakesFar(m.Rearm.NextDueMs)
 	case *logv1.Undo:
@@ -124,8 +124,8 @@ func (l *leader) askedDue(namespace string, m timed) int64 {
 	return m.GetDueMs()
 }
 
-// schedulesFar says that a timer can be spilled after a schedule has replaced, touched or applied it.
-func (l *leader) schedulesFar(t *target, m *logv1.Schedule) bool {
+// staysSpillable says that a timer can be spilled after a schedule has replaced, touched or applied it.
+func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 	x, now := m.Extra, l.readerNow(t.namespace)
 	if x.GetWindowMs() > 0 || x.GetReporting().GetSucceedWithinMs() > 0 || x.GetFrozen() || m.Imported != nil {
 		return false
@@ -148,7 +148,7 @@ func (l *leader) schedulesFar(t *target, m *logv1.Schedule) bool {
 		wake = due - correctAhead
 	}
 	// An apply may keep the due time that the timer has.
-	return l.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || l.isFar(t))
+	return l.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || l.isSpillable(t))
 }
 
 // enlarges says whether a schedule makes a timer, or a larger one.

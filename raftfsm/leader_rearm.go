@@ -31,10 +31,10 @@ type OutdatedPage struct {
 	// Postponed says that a timer is outdated, or may be, but cannot be re-armed now: its delivery is in flight, a
 	// command has locked it, or its calendars are not loaded.
 	Postponed bool
-	// Next is the slot at which the next page begins, if there is More. For OutdatedCold it is NextCold.
-	Next     uint32
-	NextCold string
-	More     bool
+	// Next is the slot at which the next page begins, if there is More. For OutdatedFar it is NextFar.
+	Next    uint32
+	NextFar string
+	More    bool
 }
 
 // outdated is FSM.Outdated.

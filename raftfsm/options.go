@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 )
 
 // Options shape a shard's state. Retention, MaxFinished and MaxRequests decide what a replica forgets, so they must be
@@ -45,8 +45,8 @@ type Options struct {
 	// Now is the node's clock in Unix milliseconds, for readers alone (read_due.go); nil means the clock of the last
 	// entry.
 	Now func() int64
-	// Cold lets far timers leave memory (cold_state.go).
-	Cold ColdOptions
+	// Far lets far timers leave memory (far_state.go).
+	Far FarOptions
 	// newest is NewestLevel; tests play older versions.
 	newest uint32
 }
@@ -88,9 +88,9 @@ func (o *Options) knownLevel(level uint32) error {
 	return nil
 }
 
-// ColdOptions let a replica keep timers outside its memory. With the zero value it keeps none there.
-type ColdOptions struct {
-	Stores cold.Stores
+// FarOptions let a replica keep timers outside its memory. With the zero value it keeps none there.
+type FarOptions struct {
+	Stores farstore.Stores
 	// Horizon is how far ahead a timer must be due to be spilled, in milliseconds.
 	Horizon int64
 	// Failed is told that the replica must stop because its store cannot be read. It is called under the table's lock.

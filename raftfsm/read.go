@@ -239,7 +239,7 @@ func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, de
 			tell(p.queue, 0, int64(count))
 		}
 	}
-	for key, counts := range rd.s.cold.queues {
+	for key, counts := range rd.s.far.queues {
 		if key.namespace == namespace {
 			tell(key.queue, counts.timers, 0)
 		}

@@ -17,10 +17,10 @@ func (f *FSM) checkReadIndexes() error {
 			return fmt.Errorf("slot %d has a timer of another shard, and none is expected", slot)
 		}
 	}
-	if s.ownsAll() && s.cold.strays {
+	if s.ownsAll() && s.far.strays {
 		return errors.New("the store may have timers of another shard, and none is expected")
 	}
-	return errors.Join(s.checkLabelIndex(), s.checkDueIndex(), s.checkColdCounters())
+	return errors.Join(s.checkLabelIndex(), s.checkDueIndex(), s.checkFarCounters())
 }
 
 func (s *state) checkLabelIndex() error {
@@ -78,12 +78,12 @@ func (s *state) checkDueIndex() error {
 	return nil
 }
 
-// checkColdCounters counts the visible records of the store again, without any limit.
-func (s *state) checkColdCounters() error {
-	c := &s.cold.counters
+// checkFarCounters counts the visible records of the store again, without any limit.
+func (s *state) checkFarCounters() error {
+	c := &s.far.counters
 	want, minutes := map[queueKey]*queueCounters{}, map[queueKey]dueCounts{}
-	recount := func(r *coldRecord) bool {
-		if s.cold.hidden[r.name] > 0 {
+	recount := func(r *farRecord) bool {
+		if s.far.hidden[r.name] > 0 {
 			return true
 		}
 		key := r.queue().clone()
@@ -106,10 +106,10 @@ func (s *state) checkColdCounters() error {
 		}
 		return true
 	}
-	if s.cold.store != nil {
-		store := s.cold.store.View()
+	if s.far.store != nil {
+		store := s.far.store.View()
 		defer store.Close()
-		if err := scanCold(store, []byte(recordPrefix), prefixEnd(recordPrefix), recount); err != nil {
+		if err := scanFar(store, []byte(recordPrefix), prefixEnd(recordPrefix), recount); err != nil {
 			return err
 		}
 	}

@@ -43,10 +43,10 @@ func TestExportIsTheListOfOneInstant(t *testing.T) {
 		w := newTwins(t)
 		w.addMixed(random, 900)
 		w.spill()
-		w.cold.load(random.Int64N(100)*hourMillis, nil)
+		w.far.load(random.Int64N(100)*hourMillis, nil)
 		query := ListQuery{Namespace: []string{"", "other"}[random.IntN(2)], Prefix: []string{"", "t1"}[random.IntN(2)]}
 		listed := allCalls(w.plain.f, query, nil).Timers
-		export := w.cold.f.OpenExport(query.Namespace, query.Prefix)
+		export := w.far.f.OpenExport(query.Namespace, query.Prefix)
 		if export == nil {
 			continue // too few
 		}
@@ -61,12 +61,12 @@ func TestExportIsTheListOfOneInstant(t *testing.T) {
 			added++
 			w.addPlain(space(query.Namespace), fmt.Sprint("t1-new", added, "-"), 2, 50*hourMillis)
 			w.spill()
-			w.cold.load(random.Int64N(100)*hourMillis, nil)
+			w.far.load(random.Int64N(100)*hourMillis, nil)
 		})
 		if !slices.Equal(got, want) {
 			t.Fatalf("seed %d: the export has\n%q, want\n%q", seed, got, want)
 		}
-		if alive := w.cold.f.s.table.alive; alive != 0 {
+		if alive := w.far.f.s.table.alive; alive != 0 {
 			t.Fatalf("seed %d: %d views of the table are left", seed, alive)
 		}
 	}
@@ -80,14 +80,14 @@ func TestExportReadsEachFarTimerOnce(t *testing.T) {
 	w.addPlain("default", "q", timers, 10_000)
 	w.addPlain("small", "q", 8, 20_000)
 	w.spill()
-	got := exported(t, w.cold.f.OpenExport("", ""), ListQuery{Limit: 100}, func() {})
+	got := exported(t, w.far.f.OpenExport("", ""), ListQuery{Limit: 100}, func() {})
 	if len(got) != timers || w.keys > timers*6/5 {
 		t.Errorf("%d keys were read for %d of %d timers", w.keys, len(got), timers)
 	}
 
 	w.keys = 0
 	for _, few := range []ListQuery{{Namespace: "small"}, {Prefix: "q99"}, {Namespace: "empty"}} {
-		if export := w.cold.f.OpenExport(few.Namespace, few.Prefix); export != nil {
+		if export := w.far.f.OpenExport(few.Namespace, few.Prefix); export != nil {
 			export.Close()
 			t.Errorf("%+v: the whole shard would be read for a few timers", few)
 		}
@@ -100,7 +100,7 @@ func TestExportReadsEachFarTimerOnce(t *testing.T) {
 // A failed read of a store that a snapshot has replaced does not stop the replica, so it must not look like the end.
 func TestExportTellsOfAFailedRead(t *testing.T) {
 	t.Parallel()
-	g := newColdLeader(t, 0, 1)
+	g := newFarLeader(t, 0, 1)
 	g.spillTimers(30)
 	export := g.f.OpenExport("", "")
 	defer export.Close()

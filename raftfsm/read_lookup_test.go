@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 )
 
 // labelledTimer is timer n of a kind and with a due time by chance. Many are due at the same instant.
@@ -60,13 +60,13 @@ func (w *twins) compareWithScan(random *rand.Rand, times int) {
 		q := ListQuery{Filter: anyFilter(random, 1000, 0, 50*hourMillis), Limit: 1 + random.IntN(60)}
 		step := []int64{1000, 60_000, hourMillis}[random.IntN(3)]
 		forecast := ForecastQuery{Namespace: DefaultNamespace, From: step * random.Int64N(3), Step: step, Steps: 1 + random.IntN(100)}
-		for _, r := range []*replica{w.plain, w.cold} {
+		for _, r := range []*replica{w.plain, w.far} {
 			readsLikeScan(w.t, r.f, w.plain.f, q)
 			forecastsLikeScan(w.t, r.f, w.plain.f, forecast)
 		}
 	}
 	w.plain.checkState()
-	w.cold.checkState()
+	w.far.checkState()
 }
 
 // The model has too few timers to fill a leaf or to run out of counters.
@@ -80,10 +80,10 @@ func TestIndexedReadsAgreeWithAScan(t *testing.T) {
 	w.compareWithScan(random, 15)
 
 	w.addLabelled(random, timers/3, timers/2)
-	w.cold.load(20*60_000, nil)
+	w.far.load(20*60_000, nil)
 	w.shift = 0
 	for _, s := range w.plain.f.List(ListQuery{ByTime: &logv1.ByTime{}, Limit: 20}).Timers {
-		if w.plain.dispatch(1, s.Record.ID) != w.cold.dispatch(1, s.Record.ID) {
+		if w.plain.dispatch(1, s.Record.ID) != w.far.dispatch(1, s.Record.ID) {
 			t.Fatalf("only one of the replicas dispatches %s", statusText(s))
 		}
 	}
@@ -92,7 +92,7 @@ func TestIndexedReadsAgreeWithAScan(t *testing.T) {
 	}
 	w.compareWithScan(random, 25)
 
-	for _, r := range []*replica{w.plain, w.cold} {
+	for _, r := range []*replica{w.plain, w.far} {
 		r.restart()
 		r.f.Lead(1)
 	}
@@ -108,10 +108,10 @@ func TestIndexedReadsAgreeWithAScan(t *testing.T) {
 	}
 	w.spill()
 	w.compareWithScan(random, 15)
-	if !w.plain.f.s.ownsAll() || !w.cold.f.s.ownsAll() {
+	if !w.plain.f.s.ownsAll() || !w.far.f.s.ownsAll() {
 		t.Error("the reads have not noticed that the other shard's timers are gone")
 	}
-	if err := w.cold.f.Scrub(func(int) bool { return true }); err != nil {
+	if err := w.far.f.Scrub(func(int) bool { return true }); err != nil {
 		t.Error(err)
 	}
 }
@@ -229,7 +229,7 @@ func TestDueIndexComesAndGoes(t *testing.T) {
 }
 
 // A read calls its pace once for every scanStep timers that it looks at outside the indexes.
-func TestReadsCostByTheirAnswerInBothTiers(t *testing.T) {
+func TestReadsCostByTheirAnswerInTableAndStore(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	order, plan := &Pair{Key: "order", Value: "77"}, &Pair{Key: "plan", Value: "1"}
@@ -238,14 +238,14 @@ func TestReadsCostByTheirAnswerInBothTiers(t *testing.T) {
 	})...)
 	w.do(touchOf("touched", 8000, 0, &logv1.Touch{SlackMs: 500}))
 	w.spill()
-	w.cold.restart()
-	w.cold.f.Lead(1)
+	w.far.restart()
+	w.far.f.Lead(1)
 	w.spill()
 	steps := 0
 	pace := paceFunc(func() bool { steps++; return true })
 	byHour := ForecastQuery{Namespace: DefaultNamespace, Step: hourMillis, Steps: 720}
 	byMinute := ForecastQuery{Namespace: DefaultNamespace, Step: 60_000, Steps: 60}
-	for _, r := range []*replica{w.plain, w.cold} {
+	for _, r := range []*replica{w.plain, w.far} {
 		forecastsLikeScan(t, r.f, w.plain.f, byMinute) // makes the index and the counters by the minute
 	}
 	list := func(q ListQuery) func(*FSM) { return func(f *FSM) { f.ListAtPace(q, pace) } }
@@ -266,7 +266,7 @@ func TestReadsCostByTheirAnswerInBothTiers(t *testing.T) {
 	} {
 		w.keys, steps = 0, 0
 		c.read(w.plain.f)
-		c.read(w.cold.f)
+		c.read(w.far.f)
 		if w.keys > c.keys || steps > 0 {
 			t.Errorf("%s: %d keys were read, want at most %d; it took %d steps", name, w.keys, c.keys, steps)
 		}
@@ -292,7 +292,7 @@ func TestLabelsBeyondTheLimitsOfCountersAndTags(t *testing.T) {
 		t.Helper()
 		w.spill()
 		for _, pair := range []*Pair{long, {Key: "key1", Value: "v"}, {Key: "key60", Value: "v"}, {Key: "key99", Value: "v"}} {
-			readsLikeScan(t, w.cold.f, w.plain.f, ListQuery{Filter: withLabels(pair), Limit: 3})
+			readsLikeScan(t, w.far.f, w.plain.f, ListQuery{Filter: withLabels(pair), Limit: 3})
 		}
 	}
 	compare()
@@ -303,18 +303,18 @@ func TestLabelsBeyondTheLimitsOfCountersAndTags(t *testing.T) {
 	w.do(crowded)
 	compare()
 
-	w.cold.f.s.cold.counters.shrinkTo(0)
-	w.cold.restart()
+	w.far.f.s.far.counters.shrinkTo(0)
+	w.far.restart()
 	compare()
-	forecastsLikeScan(t, w.cold.f, w.plain.f, ForecastQuery{Namespace: DefaultNamespace, Step: hourMillis, Steps: 2})
+	forecastsLikeScan(t, w.far.f, w.plain.f, ForecastQuery{Namespace: DefaultNamespace, Step: hourMillis, Steps: 2})
 }
 
-func TestColdCountersAreBounded(t *testing.T) {
+func TestFarCountersAreBounded(t *testing.T) {
 	t.Parallel()
-	var c coldCounters
+	var c farCounters
 	count := func(queue string, hour int64) {
 		due := hour * hourMillis
-		c.count(&coldRecord{profile: profile{namespace: "n", queue: queue}, record: record{nextDue: due}, at: position{wake: due}}, 1)
+		c.count(&farRecord{profile: profile{namespace: "n", queue: queue}, record: record{nextDue: due}, at: position{wake: due}}, 1)
 	}
 	for i := range int64(maxCountersSize) {
 		count("sparse", i)
@@ -333,37 +333,37 @@ func TestMinutesAreCountedBesideMoves(t *testing.T) {
 	w.addPlain("default", "q", 3*scanStep, 59_700)
 	w.spill()
 	q, moves := ForecastQuery{Namespace: DefaultNamespace, Step: 60_000, Steps: 60}, 0
-	must(w.cold.f.ForecastAtPace(q, paceFunc(func() bool { return false })))
-	must(w.cold.f.ForecastAtPace(q, paceFunc(func() bool {
+	must(w.far.f.ForecastAtPace(q, paceFunc(func() bool { return false })))
+	must(w.far.f.ForecastAtPace(q, paceFunc(func() bool {
 		moves++
 		if moves == 1 {
-			w.cold.load(59_700+scanStep+100, nil)
+			w.far.load(59_700+scanStep+100, nil)
 			w.addPlain("default", "r", 10, 130_000)
 		} else {
 			w.spill()
 		}
 		return true
 	})))
-	w.cold.checkState()
-	if minutes := w.cold.f.s.cold.counters.minutes; moves < 2 || minutes == nil || !minutes.complete {
+	w.far.checkState()
+	if minutes := w.far.f.s.far.counters.minutes; moves < 2 || minutes == nil || !minutes.complete {
 		t.Fatalf("after %d moves the minutes are %+v", moves, minutes)
 	}
-	forecastsLikeScan(t, w.cold.f, w.plain.f, q)
+	forecastsLikeScan(t, w.far.f, w.plain.f, q)
 }
 
 func TestScrubFindsDamagedTags(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]func(items []cold.Change) []cold.Change{
-		"lost": func(items []cold.Change) []cold.Change { return items[:len(items)-1] },
-		"of no timer": func(items []cold.Change) []cold.Change {
-			return append(items, cold.Change{Key: slices.Concat(items[len(items)-1].Key, []byte("x")), Value: []byte{}})
+	for name, damage := range map[string]func(items []farstore.Change) []farstore.Change{
+		"lost": func(items []farstore.Change) []farstore.Change { return items[:len(items)-1] },
+		"of no timer": func(items []farstore.Change) []farstore.Change {
+			return append(items, farstore.Change{Key: slices.Concat(items[len(items)-1].Key, []byte("x")), Value: []byte{}})
 		},
 	} {
 		w := newTwins(t)
 		w.do(timersWith(10, 10_000, labelsFor)...)
-		w.cold.spill(nil)
-		w.cold.stores().Damage(damage) // the tags are the last keys
-		if err := w.cold.f.Scrub(func(int) bool { return true }); !errors.Is(err, cold.ErrDamaged) {
+		w.far.spill(nil)
+		w.far.stores().Damage(damage) // the tags are the last keys
+		if err := w.far.f.Scrub(func(int) bool { return true }); !errors.Is(err, farstore.ErrDamaged) {
 			t.Errorf("a tag is %s: the scrub says %v", name, err)
 		}
 	}

@@ -21,7 +21,7 @@ type Export struct {
 	table *view
 	slot  uint32
 	// key is where the reading of onDisk goes on.
-	onDisk *coldView
+	onDisk *farView
 	key    []byte
 }
 
@@ -47,7 +47,7 @@ func (f *FSM) OpenExport(namespace, prefix string) *Export {
 		namespace: space(namespace),
 		prefix:    prefix,
 		table:     &table,
-		onDisk:    f.viewCold(),
+		onDisk:    f.viewFar(),
 		key:       []byte(recordPrefix),
 	}
 }
@@ -150,7 +150,7 @@ func (e *Export) readStore(page *exportPage) (more bool, err error) {
 		})
 		batch, records = view{}, records[:0]
 	}
-	err = e.onDisk.scan(e.key, prefixEnd(recordPrefix), func(c *coldRecord) bool {
+	err = e.onDisk.scan(e.key, prefixEnd(recordPrefix), func(c *farRecord) bool {
 		more = !page.hasRoom()
 		if more {
 			e.key = appendRecordKey(nil, c.at, c.name)

@@ -34,7 +34,7 @@ func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error)
 	defer f.locked(c.onDisk.s.table.release)
 	defer c.onDisk.close()
 	c.readTable(p)
-	return c.rows, c.readCold(p)
+	return c.rows, c.readFar(p)
 }
 
 // maxForecastStep is longer than all time, and short enough that the end of a forecast does not overflow.
@@ -46,15 +46,15 @@ type forecast struct {
 	f      *FSM
 	query  ForecastQuery
 	table  view
-	onDisk *coldView
+	onDisk *farView
 
 	rows []*ForecastRow
 	// rowOf says in which row each queue counts.
 	rowOf map[queueKey]*ForecastRow
-	// tableCounted says that the rows have the timers of the table but for the uncounted ones, coldCounted that those on disk
+	// tableCounted says that the rows have the timers of the table but for the uncounted ones, farCounted that those on disk
 	// with a fixed due time are in their steps.
-	tableCounted, coldCounted bool
-	uncounted                 []uint32
+	tableCounted, farCounted bool
+	uncounted                []uint32
 }
 
 func (c *forecast) begin() error {
@@ -64,7 +64,7 @@ func (c *forecast) begin() error {
 	if f.poison != nil {
 		return f.poison
 	}
-	c.table, c.onDisk = f.s.table.share(), f.viewCold()
+	c.table, c.onDisk = f.s.table.share(), f.viewFar()
 	profiles, few := f.s.table.profilesOf(c.query.Namespace, c.query.Queue)
 	c.makeRows(profiles)
 	c.tableCounted = few && f.s.ownsAll() && f.s.hasDueIndex() && c.shifting(profiles) <= maxLockedCopies
@@ -73,7 +73,7 @@ func (c *forecast) begin() error {
 			c.countProfile(n)
 		}
 	}
-	c.coldCounted = !c.onDisk.strays && c.countCold()
+	c.farCounted = !c.onDisk.strays && c.countFar()
 	return nil
 }
 
@@ -195,7 +195,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 	return f.reader.dueOf(t.slot, &t.record)
 }
 
-// A forecast first counts all cold timers as paused or as due after its range, and then moves those that are due earlier.
+// A forecast first counts all far timers as paused or as due after its range, and then moves those that are due earlier.
 // If its steps are whole hours, the counters tell which those are. An open web UI asks for the minutes of the next hour
 // again and again, so its first call counts them and the next hour's too. All else is read from the store.
 
@@ -205,7 +205,7 @@ const maxMinutesAhead = 2 * millisPerHour
 // needMinutes makes counters by the minute, if the forecast can use them and there are none.
 func (f *FSM) needMinutes(q *ForecastQuery, pace *pacer) {
 	f.mu.Lock()
-	c, end := &f.s.cold, q.end()
+	c, end := &f.s.far, q.end()
 	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.leader.readerNow(DefaultNamespace)+maxMinutesAhead
 	exist := c.counters.minutes != nil && c.counters.minutes.before >= end
 	if f.poison != nil || !useful || exist || c.timers == 0 || c.next.wake >= end {
@@ -215,12 +215,12 @@ func (f *FSM) needMinutes(q *ForecastQuery, pace *pacer) {
 	before := end + millisPerHour
 	live := &minuteCounters{before: before, queues: map[queueKey]dueCounts{}}
 	c.counters.minutes = live
-	v := f.viewCold()
+	v := f.viewFar()
 	f.mu.Unlock()
 	defer v.close()
 
 	read := &minuteCounters{before: before, queues: map[queueKey]dueCounts{}}
-	err := v.scan(appendRecordKey(nil, v.next, ""), appendRecordKey(nil, position{wake: before}, ""), func(r *coldRecord) bool {
+	err := v.scan(appendRecordKey(nil, v.next, ""), appendRecordKey(nil, position{wake: before}, ""), func(r *farRecord) bool {
 		read.count(r, 1)
 		return pace.next()
 	})
@@ -237,9 +237,9 @@ func (f *FSM) needMinutes(q *ForecastQuery, pace *pacer) {
 	})
 }
 
-// countCold moves the cold timers with a fixed due time to their steps, if there are counters for all. Called with mu held.
-func (c *forecast) countCold() bool {
-	counters := &c.f.s.cold.counters
+// countFar moves the far timers with a fixed due time to their steps, if there are counters for all. Called with mu held.
+func (c *forecast) countFar() bool {
+	counters := &c.f.s.far.counters
 	byHour := c.query.hasWhole(millisPerHour)
 	for key := range c.rowOf {
 		byHour = byHour && (counters.queues[key] == nil || !counters.queues[key].isGivenUp())
@@ -264,8 +264,8 @@ func (c *forecast) moveCounted(row *ForecastRow, counts dueCounts, unitMillis in
 	}
 }
 
-// readCold adds the cold timers, and reads those that wake within the range and that countCold has not moved.
-func (c *forecast) readCold(pace *pacer) error {
+// readFar adds the far timers, and reads those that wake within the range and that countFar has not moved.
+func (c *forecast) readFar(pace *pacer) error {
 	v, q := c.onDisk, &c.query
 	if err := v.uncountStrays(q.Namespace, pace); err != nil {
 		return err
@@ -280,18 +280,18 @@ func (c *forecast) readCold(pace *pacer) error {
 	}
 	selection := v.selection(q.Namespace, &logv1.Filter{Queue: q.Queue, States: []uint32{uint32(Pending)}})
 	selection.before = q.end()
-	if c.coldCounted {
+	if c.farCounted {
 		selection.most = shifting
 	}
-	if c.coldCounted && shifting*tagCost < selection.listed {
+	if c.farCounted && shifting*tagCost < selection.listed {
 		selection.summaries, selection.listed = tagRange(shiftingTag, q.Namespace), shifting*tagCost
 	}
-	return v.eachSelected(selection, pace, func(r *coldRecord) {
+	return v.eachSelected(selection, pace, func(r *farRecord) {
 		row := c.rowOf[r.queue()]
-		if row == nil || r.profile.parked || c.coldCounted && !r.shifts() || v.strays && !v.part.has(r) {
+		if row == nil || r.profile.parked || c.farCounted && !r.shifts() || v.strays && !v.part.has(r) {
 			return
 		}
 		row.After--
-		c.add(row, c.f.coldDue(r), 1)
+		c.add(row, c.f.farDue(r), 1)
 	})
 }

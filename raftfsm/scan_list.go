@@ -89,7 +89,7 @@ func (f *FSM) listByID(q ListQuery) (page ListPage) {
 	if !q.Count {
 		page.Timers = []Status{}
 	}
-	stretch := min(coldStretch, q.ScanLimit+1)
+	stretch := min(farStretch, q.ScanLimit+1)
 	if q.Filter == nil && !q.Count {
 		stretch = min(stretch, q.Limit+1)
 	}
@@ -267,7 +267,7 @@ func (s *timeScan) trim() {
 	}
 }
 
-// fillPage reads the candidates, and leaves the cold ones where they are. It leaves out those that have gone, moved or
+// fillPage reads the candidates, and leaves the far ones where they are. It leaves out those that have gone, moved or
 // ceased to fit since they were seen.
 func (s *timeScan) fillPage() {
 	s.byLabel = false // their IDs find them sooner

@@ -6,7 +6,7 @@ import (
 )
 
 // A survey answers a count or a list by time in one call, and looks at as few timers as it can. For the table it asks the
-// indexes (read_lookup.go). For the store it has counters, and reads a range of records or of tags (read_cold.go). Timers
+// indexes (read_lookup.go). For the store it has counters, and reads a range of records or of tags (read_far.go). Timers
 // move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one of them.
 
 // survey is one under way. It gathers what it finds as a list by time does.
@@ -16,8 +16,8 @@ type survey struct {
 	// All of these are of one instant.
 	table     view
 	lookup    lookup
-	onDisk    *coldView
-	selection *coldSelection
+	onDisk    *farView
+	selection *farSelection
 }
 
 // survey answers a count or a list by time for the whole shard. It declines if a walk reads no more.
@@ -78,10 +78,10 @@ func (s *survey) begin() {
 	if s.needsDueIndex(&s.lookup) && !f.s.hasDueIndex() {
 		s.lookup = lookup{way: lookAtAll}
 	}
-	onDisk := f.viewCold()
+	onDisk := f.viewFar()
 	s.selection = onDisk.selection(s.namespace, filter)
-	f.s.cold.narrowByLabels(s.selection, s.namespace, filter)
-	storeHelps := f.s.cold.mayFit(s.namespace, filter) && (s.hasDueRange(onDisk) || s.selection.exact)
+	f.s.far.narrowByLabels(s.selection, s.namespace, filter)
+	storeHelps := f.s.far.mayFit(s.namespace, filter) && (s.hasDueRange(onDisk) || s.selection.exact)
 	if s.lookup.way == lookAtAll && !storeHelps {
 		onDisk.close()
 		return
@@ -97,8 +97,8 @@ func (s *survey) end() {
 	s.f.viewReader = nil // it may refer to the view of the table
 }
 
-// hasDueRange says that the query may leave cold timers out for their due time.
-func (s *survey) hasDueRange(onDisk *coldView) bool {
+// hasDueRange says that the query may leave far timers out for their due time.
+func (s *survey) hasDueRange(onDisk *farView) bool {
 	filter := s.query.Filter
 	return filter.GetHasBefore() || filter.GetHasFrom() && filter.FromMs > onDisk.next.wake
 }
@@ -168,7 +168,7 @@ func (s *survey) considerSlots(slots []uint32) {
 	}
 }
 
-// readStore considers the timers that were cold. If the counts tell how many fit, it reads only those for the page.
+// readStore considers the timers that were far. If the counts tell how many fit, it reads only those for the page.
 func (s *survey) readStore() error {
 	v, selection := s.onDisk, s.selection
 	if selection.most == 0 {
@@ -195,9 +195,9 @@ func (s *survey) readStore() error {
 	return err
 }
 
-// readSelection considers cold timers, a batch under the lock at a time. With forPage it ends as soon as no further timer
+// readSelection considers far timers, a batch under the lock at a time. With forPage it ends as soon as no further timer
 // can belong to the page.
-func (s *survey) readSelection(selection *coldSelection, forPage bool) error {
+func (s *survey) readSelection(selection *farSelection, forPage bool) error {
 	var batch view
 	var records []record
 	all := s.page.Count + selection.most
@@ -207,7 +207,7 @@ func (s *survey) readSelection(selection *coldSelection, forPage bool) error {
 	}
 	flush := func() {
 		if len(records) > 0 {
-			s.considerCold(&batch, records)
+			s.considerFar(&batch, records)
 			batch, records = view{}, records[:0]
 		}
 		switch {
@@ -217,7 +217,7 @@ func (s *survey) readSelection(selection *coldSelection, forPage bool) error {
 			selection.before = min(selection.before-1, s.until.Ms) + 1
 		}
 	}
-	err := s.onDisk.eachSelected(selection, s.pace, func(c *coldRecord) {
+	err := s.onDisk.eachSelected(selection, s.pace, func(c *farRecord) {
 		if c.profile.fits(s.namespace, s.query.Filter.GetQueue()) {
 			c.summarize()
 			records = append(records, batch.add(c))
@@ -232,7 +232,7 @@ func (s *survey) readSelection(selection *coldSelection, forPage bool) error {
 	return err
 }
 
-func (s *survey) considerCold(batch *view, records []record) {
+func (s *survey) considerFar(batch *view, records []record) {
 	before := len(s.candidates)
 	s.f.locked(func() {
 		in := s.f.readerOf(batch)
@@ -288,7 +288,7 @@ func (f *FSM) lookForStrays(pace *pacer) {
 		f.mu.Unlock()
 		return
 	}
-	table, onDisk := s.table.share(), f.viewCold()
+	table, onDisk := s.table.share(), f.viewFar()
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 	defer onDisk.close()
@@ -303,7 +303,7 @@ func (f *FSM) lookForStrays(pace *pacer) {
 	}
 	clean := true
 	if onDisk.strays {
-		err := onDisk.each(summaryPrefix, func(c *coldRecord) bool {
+		err := onDisk.each(summaryPrefix, func(c *farRecord) bool {
 			clean = part.has(c) && pace.next()
 			return clean
 		})
@@ -311,7 +311,7 @@ func (f *FSM) lookForStrays(pace *pacer) {
 	}
 	f.locked(func() {
 		if clean && s.ownership.Modulus == part.Modulus {
-			s.cleanModulus, s.cold.strays = part.Modulus, false
+			s.cleanModulus, s.far.strays = part.Modulus, false
 		}
 	})
 }

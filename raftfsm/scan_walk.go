@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
-// A list walks table and store together in the order of IDs, and leaves cold timers where they are. It reads a stretch of
+// A list walks table and store together in the order of IDs, and leaves far timers where they are. It reads a stretch of
 // summaries without the lock, and merges them with the table under it.
 
-// coldStretch is how many summaries are read at a time.
-const coldStretch = 512
+// farStretch is how many summaries are read at a time.
+const farStretch = 512
 
 // stretch is some summaries in the order of their keys, the hidden ones too.
 type stretch struct {
@@ -24,7 +24,7 @@ type stretch struct {
 	// more says that the store has further keys in the range.
 	more bool
 	// store is what they were read from; nil if nothing was read.
-	store cold.View
+	store farstore.View
 	s     *state
 }
 
@@ -36,14 +36,14 @@ type stretchTimer struct {
 }
 
 // readStretch reads summaries from a key on and below another. It is called with mu held and lets go of it while it
-// reads; when it returns, the summaries that no tombstone hides are the cold timers of that range. The stretch must be
+// reads; when it returns, the summaries that no tombstone hides are the far timers of that range. The stretch must be
 // closed.
 func (f *FSM) readStretch(from, below []byte, most int) *stretch {
-	for f.poison == nil && f.s.cold.timers > 0 {
-		st := &stretch{s: f.s, store: f.s.cold.store.View()}
-		generation := st.s.cold.generation
+	for f.poison == nil && f.s.far.timers > 0 {
+		st := &stretch{s: f.s, store: f.s.far.store.View()}
+		generation := st.s.far.generation
 		f.mu.Unlock()
-		err := scanCold(st.store, from, below, func(c *coldRecord) bool {
+		err := scanFar(st.store, from, below, func(c *farRecord) bool {
 			st.more = len(st.timers) == most
 			if !st.more {
 				c.summarize()
@@ -54,8 +54,8 @@ func (f *FSM) readStretch(from, below []byte, most int) *stretch {
 		})
 		f.mu.Lock()
 		if err != nil {
-			_ = f.failCold(st.s, err) // the caller asks for Err
-		} else if f.s == st.s && st.s.cold.generation == generation {
+			_ = f.failFar(st.s, err) // the caller asks for Err
+		} else if f.s == st.s && st.s.far.generation == generation {
 			return st
 		}
 		st.close()
@@ -76,11 +76,11 @@ type walk struct {
 	namespace, prefix string
 	// byLabel says that the walk may leave out timers without a label of the filter.
 	byLabel bool
-	// stretch has the cold timers that are being visited.
+	// stretch has the far timers that are being visited.
 	stretch *stretch
 	// summaries counts those that were read. From rangeAfter on, the query's range of due times is tried once; 0 for never.
 	summaries, rangeAfter int
-	// unfilled are the records of cold timers that have been shown, and still lack payload and headers.
+	// unfilled are the records of far timers that have been shown, and still lack payload and headers.
 	unfilled map[*Record]stretchTimer
 }
 
@@ -91,8 +91,8 @@ type visited struct {
 	record record
 	id     string
 	choose func(slot uint32, r *record) bool
-	// cold is nil for a timer in the table.
-	cold *stretchTimer
+	// far is nil for a timer in the table.
+	far *stretchTimer
 }
 
 func (f *FSM) newWalk(q ListQuery) *walk {
@@ -107,8 +107,8 @@ func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.s.own
 // size is about what the timer takes in an answer.
 func (t *visited) size() int {
 	size := t.in.s.table.size(&t.record)
-	if t.cold != nil {
-		size += t.cold.omitted
+	if t.far != nil {
+		size += t.far.omitted
 	}
 	return size
 }
@@ -116,11 +116,11 @@ func (t *visited) size() int {
 // show is the status of a visited timer. It is complete when from has returned.
 func (w *walk) show(t *visited) Status {
 	status := t.in.pending(t.slot, &t.record)
-	if t.cold != nil {
+	if t.far != nil {
 		if w.unfilled == nil {
 			w.unfilled = map[*Record]stretchTimer{}
 		}
-		w.unfilled[status.Record] = *t.cold
+		w.unfilled[status.Record] = *t.far
 	}
 	return status
 }
@@ -129,7 +129,7 @@ func (w *walk) show(t *visited) Status {
 func (w *walk) unshow(status Status) { delete(w.unfilled, status.Record) }
 
 // from visits the timers from an ID on, under the lock, until visit returns false. It lets go of the lock after each
-// stretch of so many cold timers.
+// stretch of so many far timers.
 func (w *walk) from(start string, stretch int, visit func(*visited) bool) {
 	for more := true; more; {
 		w.f.locked(func() { start, more = w.step(start, stretch, visit) })
@@ -167,15 +167,15 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	hot := visited{in: &f.reader, choose: f.reader.choice(w.query)}
 	onDisk := visited{slot: noSlot}
 	if len(rest) > 0 {
-		_, last = splitColdName(rest[len(rest)-1].name)
+		_, last = splitFarName(rest[len(rest)-1].name)
 		onDisk.in = f.readerOf(&w.stretch.view)
 		onDisk.choose = onDisk.in.choice(w.query)
 	}
 	stopped := false
-	visitColdUpTo := func(id string) {
+	visitFarUpTo := func(id string) {
 		for ; len(rest) > 0 && !stopped && rest[0].name[len(w.namespace)+1:] <= id; rest = rest[1:] {
-			if t := &rest[0]; f.s.cold.hidden[t.name] == 0 {
-				onDisk.record, onDisk.id, onDisk.cold = t.record, t.name[len(w.namespace)+1:], t
+			if t := &rest[0]; f.s.far.hidden[t.name] == 0 {
+				onDisk.record, onDisk.id, onDisk.far = t.record, t.name[len(w.namespace)+1:], t
 				stopped = !visit(&onDisk)
 			}
 		}
@@ -188,11 +188,11 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 		if !inRange || w.stretch.more && hot.id > last {
 			return false
 		}
-		visitColdUpTo(hot.id)
+		visitFarUpTo(hot.id)
 		stopped = stopped || !visit(&hot)
 		return !stopped
 	})
-	visitColdUpTo(last)
+	visitFarUpTo(last)
 	return last + "\x00", w.stretch.more && !stopped
 }
 
@@ -232,7 +232,7 @@ func (w *walk) withRareLabel(start string) (slots []uint32, ok bool) {
 	return slots, true
 }
 
-// read returns a stretch that has all cold timers which may fit, from an ID on. It is called as readStretch is.
+// read returns a stretch that has all far timers which may fit, from an ID on. It is called as readStretch is.
 func (w *walk) read(start string, most int) *stretch {
 	if w.rangeAfter > 0 && w.summaries >= w.rangeAfter {
 		w.rangeAfter = 0
@@ -240,7 +240,7 @@ func (w *walk) read(start string, most int) *stretch {
 			return st
 		}
 	}
-	if !w.f.s.cold.mayFit(w.namespace, w.query.Filter) {
+	if !w.f.s.far.mayFit(w.namespace, w.query.Filter) {
 		return &stretch{}
 	}
 	if w.byLabel {
@@ -248,7 +248,7 @@ func (w *walk) read(start string, most int) *stretch {
 			return st
 		}
 	}
-	return w.readFrom(summariesFor(w.query.Filter)+coldName(w.namespace, ""), start, most)
+	return w.readFrom(summariesFor(w.query.Filter)+farName(w.namespace, ""), start, most)
 }
 
 // readFrom reads a stretch of the summaries or tags of the namespace, which have a prefix.
@@ -261,8 +261,8 @@ func (w *walk) readFrom(keys, start string, most int) *stretch {
 // readTagged makes a stretch of the timers with one label of the filter; nil if the tags do not help.
 func (w *walk) readTagged(start string, most int) *stretch {
 	f, filter := w.f, w.query.Filter
-	selection := f.describeCold().selection(w.namespace, filter)
-	f.s.cold.narrowByLabels(selection, w.namespace, filter)
+	selection := f.describeFar().selection(w.namespace, filter)
+	f.s.far.narrowByLabels(selection, w.namespace, filter)
 	if selection.most == 0 {
 		return &stretch{}
 	}
@@ -270,7 +270,7 @@ func (w *walk) readTagged(start string, most int) *stretch {
 		return nil
 	}
 	st := w.readFrom(selection.summaries, start, most)
-	if !f.s.cold.tagsAllLabels(w.namespace) { // a spill has come between
+	if !f.s.far.tagsAllLabels(w.namespace) { // a spill has come between
 		st.close()
 		return nil
 	}
@@ -284,7 +284,7 @@ func (w *walk) readDueRange(start string) *stretch {
 	if !filter.GetHasFrom() && !filter.GetHasBefore() {
 		return nil
 	}
-	first, end, lead := firstPosition, lastPosition, f.s.cold.leadOf(w.namespace)
+	first, end, lead := firstPosition, lastPosition, f.s.far.leadOf(w.namespace)
 	if filter.HasFrom {
 		first.wake = earliestWake(filter.FromMs, lead)
 	}
@@ -292,11 +292,11 @@ func (w *walk) readDueRange(start string) *stretch {
 		end.wake = max(filter.BeforeMs, first.wake)
 	}
 	st := f.readStretch(appendRecordKey(nil, first, ""), appendRecordKey(nil, end, ""), w.query.ScanLimit)
-	if st.more || f.s.cold.leadOf(w.namespace) > lead { // a spill may have come between
+	if st.more || f.s.far.leadOf(w.namespace) > lead { // a spill may have come between
 		st.close()
 		return nil
 	}
-	from, prefix := coldName(w.namespace, start), coldName(w.namespace, w.prefix)
+	from, prefix := farName(w.namespace, start), farName(w.namespace, w.prefix)
 	st.timers = slices.DeleteFunc(st.timers, func(t stretchTimer) bool {
 		return t.name < from || !strings.HasPrefix(t.name, prefix)
 	})
@@ -311,9 +311,9 @@ func (w *walk) fill() {
 	for _, shown := range slices.SortedFunc(maps.Keys(w.unfilled), inStoreOrder) { // neighbours share blocks
 		runtime.Gosched() // each may read a block from disk, and timers that are due come first
 		t := w.unfilled[shown]
-		c, err := getColdAt(w.stretch.store, t.at, t.name)
+		c, err := getFarAt(w.stretch.store, t.at, t.name)
 		if err != nil {
-			w.f.locked(func() { _ = w.f.failCold(w.stretch.s, err) }) // the caller asks for Err
+			w.f.locked(func() { _ = w.f.failFar(w.stretch.s, err) }) // the caller asks for Err
 			return
 		}
 		shown.Headers = wire.ReadPairs(c.body.headers, nil)

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 	"github.com/carillon-timers/carillon/raftfsm/internal/framing"
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 )
@@ -36,16 +36,16 @@ const (
 	kindEnds
 	kindWrites
 	kindEnd
-	kindColdQueue
+	kindFarQueue
 	kindTombstones
 )
 
-// rank orders the kinds as they lie in a snapshot: those about cold timers (snapshot_cold.go) come behind the header.
+// rank orders the kinds as they lie in a snapshot: those about far timers (snapshot_far.go) come behind the header.
 func rank(kind byte) int {
 	switch kind {
 	case 0, kindHeader:
 		return int(kind)
-	case kindColdQueue, kindTombstones:
+	case kindFarQueue, kindTombstones:
 		return int(kindHeader + kind - kindEnd)
 	}
 	return int(kindTombstones) + int(kind)
@@ -65,11 +65,11 @@ type Snapshot struct {
 	// view is the table as it was.
 	view               view
 	finished, requests recent.List
-	// cold has the timers outside the table. err is what Err returns.
-	cold *coldView
-	err  error
+	// far has the timers outside the table. err is what Err returns.
+	far *farView
+	err error
 	// pinned is the store while the snapshot waits for its checkpoint. Guarded by f.mu.
-	pinned cold.Store
+	pinned farstore.Store
 	// moved is kept for a SnapshotToCopy alone. Guarded by f.mu.
 	moved moveLog
 }
@@ -82,11 +82,11 @@ var errReleased = errors.New("snapshot is released")
 func (f *FSM) Snapshot() (*Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.snapshot(f.viewCold)
+	return f.snapshot(f.viewFar)
 }
 
-// snapshot is Snapshot with one way to take the cold timers. Called with mu held.
-func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
+// snapshot is Snapshot with one way to take the far timers. Called with mu held.
+func (f *FSM) snapshot(takeFar func() *farView) (*Snapshot, error) {
 	if f.poison != nil {
 		return nil, fmt.Errorf("snapshot: %w", f.poison)
 	}
@@ -97,11 +97,11 @@ func (f *FSM) snapshot(takeCold func() *coldView) (*Snapshot, error) {
 		view:     s.table.share(),
 		finished: s.finished.Share(),
 		requests: s.requests.Share(),
-		cold:     takeCold(),
+		far:      takeFar(),
 	}
-	snap.cold.counters = s.cold.counters.share()
+	snap.far.counters = s.far.counters.share()
 	h := &snap.header
-	h.Cold = snap.cold.summary()
+	h.Cold = snap.far.summary()
 	h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted = s.index, s.epoch, s.clock, s.epochClock, s.accepted
 	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.Len()), uint64(s.requests.Len())
 	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.Last(), s.requests.Last(), s.level
@@ -126,7 +126,7 @@ func (s *Snapshot) Release() {
 	if !s.released {
 		s.owner.release()
 		s.unpin()
-		s.cold.close()
+		s.far.close()
 		s.stopNoting()
 		s.released = true
 		s.view, s.finished, s.requests = view{}, recent.List{}, recent.List{}
@@ -203,7 +203,7 @@ func (s *Snapshot) write(w *framing.Writer, version uint32) error {
 	if err := w.Message(kindHeader, &s.header); err != nil {
 		return err
 	}
-	if err := s.cold.write(w); err != nil {
+	if err := s.far.write(w); err != nil {
 		return err
 	}
 	if err := content(w); err != nil {

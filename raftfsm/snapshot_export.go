@@ -26,10 +26,10 @@ func (s *Snapshot) Timers() uint64 {
 	return s.header.Records + s.header.Cold.GetTimers() - s.receipts
 }
 
-// ReadsStore says that the snapshot keeps a view of the cold store open until Release.
+// ReadsStore says that the snapshot keeps a view of the far-timer store open until Release.
 func (s *Snapshot) ReadsStore() bool { return s.header.Cold != nil }
 
-// Err says why Records, Changes or Leftovers has ended before it gave everything: cold timers could not be read. Whoever
+// Err says why Records, Changes or Leftovers has ended before it gave everything: far timers could not be read. Whoever
 // uses one of them asks afterwards.
 func (s *Snapshot) Err() error { return s.err }
 
@@ -77,14 +77,14 @@ func (e *exporter) recordGone(v *view, r *record) {
 	e.gone(v.namespace(r), string(v.id(r)), int(v.memoryOf(r)))
 }
 
-// coldGone names the cold timers of a part as gone.
-func (e *exporter) coldGone(v *coldView, p Part) error {
+// farGone names the far timers of a part as gone.
+func (e *exporter) farGone(v *farView, p Part) error {
 	if v == nil {
 		return nil
 	}
-	return v.each(summaryPrefix, func(c *coldRecord) bool {
+	return v.each(summaryPrefix, func(c *farRecord) bool {
 		if p.has(c) {
-			namespace, id := splitColdName(strings.Clone(c.name))
+			namespace, id := splitFarName(strings.Clone(c.name))
 			e.gone(namespace, id, c.size())
 		}
 		return !e.stopped
@@ -107,20 +107,20 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 		}
 		// The store is in the order of waking, and some timers wake before they are due: they wait here for their turn.
 		var waiting minheap.Heap[positioned[*logv1.Record]]
-		putColdUpTo := func(end position) {
+		putFarUpTo := func(end position) {
 			for waiting.Len() > 0 && !e.stopped && !end.before(waiting.Min().at) {
 				putHotBefore(waiting.Min().at)
 				put(e, &e.Records, waiting.Pop().item)
 			}
 		}
-		err := s.cold.each(recordPrefix, func(c *coldRecord) bool {
+		err := s.far.each(recordPrefix, func(c *farRecord) bool {
 			order := position{wake: c.record.nextDue, accepted: c.record.accepted}
-			waiting.Push(positioned[*logv1.Record]{at: order, item: withDue(c.message(), s.f.coldDue(c))})
-			putColdUpTo(c.at)
+			waiting.Push(positioned[*logv1.Record]{at: order, item: withDue(c.message(), s.f.farDue(c))})
+			putFarUpTo(c.at)
 			return !e.stopped
 		})
 		if err == nil {
-			putColdUpTo(lastPosition)
+			putFarUpTo(lastPosition)
 			putHotBefore(lastPosition)
 		}
 		return err
@@ -149,17 +149,17 @@ func withDue(m *logv1.Record, due int64) *logv1.Record {
 func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	snap, err := f.snapshot(f.viewCold)
+	snap, err := f.snapshot(f.viewFar)
 	if err == nil {
-		f.s.cold.moveLogs = append(f.s.cold.moveLogs, &snap.moved)
+		f.s.far.moveLogs = append(f.s.far.moveLogs, &snap.moved)
 	}
 	return snap, err
 }
 
 // stopNoting is called with mu held.
 func (s *Snapshot) stopNoting() {
-	tier := &s.cold.s.cold
-	tier.moveLogs = slices.DeleteFunc(tier.moveLogs, func(log *moveLog) bool { return log == &s.moved })
+	far := &s.far.s.far
+	far.moveLogs = slices.DeleteFunc(far.moveLogs, func(log *moveLog) bool { return log == &s.moved })
 	s.moved = moveLog{}
 }
 
@@ -197,7 +197,7 @@ func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
 			e.recordGone(&since.view, r)
 		}
 	})
-	if err := e.coldGone(since.cold, p); err != nil {
+	if err := e.farGone(since.far, p); err != nil {
 		return err
 	}
 	s.view.each(func(r *record) {
@@ -205,7 +205,7 @@ func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
 			put(e, &e.Records, new(recordMessage).of(&s.view, r))
 		}
 	})
-	return s.cold.each(recordPrefix, func(c *coldRecord) bool {
+	return s.far.each(recordPrefix, func(c *farRecord) bool {
 		if p.has(c) {
 			put(e, &e.Records, c.message())
 		}
@@ -213,14 +213,14 @@ func (s *Snapshot) allTimersAnew(e *exporter, since *Snapshot, p Part) error {
 	})
 }
 
-// changedTimers compares the tables of two snapshots slot by slot. A cold timer cannot change without moving, so of the
+// changedTimers compares the tables of two snapshots slot by slot. A far timer cannot change without moving, so of the
 // store it reads only the timers that have moved: those are taken back, and given again wherever they lie now.
 func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	var names []string
 	s.f.locked(func() { names = since.moved.names })
 	moved := map[string]bool{}
 	for _, name := range names {
-		if namespace, id := splitColdName(name); !moved[name] && p.Has(namespace, id) {
+		if namespace, id := splitFarName(name); !moved[name] && p.Has(namespace, id) {
 			moved[name] = true
 			e.gone(namespace, id, 0) // its size is not at hand, and no timer waits for the shard that is being filled
 		}
@@ -233,13 +233,13 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	}
 	s.view.each(func(r *record) {
 		changed := r.revision > since.Revision()
-		changed = changed || len(moved) > 0 && moved[coldName(s.view.namespace(r), wire.AsText(s.view.id(r)))]
+		changed = changed || len(moved) > 0 && moved[farName(s.view.namespace(r), wire.AsText(s.view.id(r)))]
 		if changed && !e.stopped && p.needs(&s.view, r) {
 			put(e, &e.Records, new(recordMessage).of(&s.view, r))
 		}
 	})
 	for _, name := range slices.Sorted(maps.Keys(moved)) {
-		c, err := s.cold.get(name)
+		c, err := s.far.get(name)
 		if err != nil || e.stopped {
 			return err
 		}
@@ -256,7 +256,7 @@ func (p Part) needs(v *view, r *record) bool {
 }
 
 // Leftovers gives what deletes a part from the shard that has given it up. No Changes may begin from the snapshot
-// afterwards: it stops noting moves, or it would keep the name of each cold timer that is deleted.
+// afterwards: it stops noting moves, or it would keep the name of each far timer that is deleted.
 func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 	s.f.locked(s.stopNoting)
 	return s.export(func(e *exporter) error {
@@ -265,7 +265,7 @@ func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 				e.recordGone(&s.view, r)
 			}
 		})
-		return e.coldGone(s.cold, p)
+		return e.farGone(s.far, p)
 	})
 }
 

@@ -15,11 +15,11 @@ import (
 // (NextDue, Accepted). A snapshot that is damaged, cut short or of a newer version is refused with an error that wraps
 // ErrCorrupt or ErrUnsupported, and the state stays as it was. A replica that has stopped refuses every snapshot.
 //
-// If the snapshot has cold timers, the reader must have a method AttachedDir that returns the directory given to Attach.
+// If the snapshot has far timers, the reader must have a method AttachedDir that returns the directory given to Attach.
 func (f *FSM) Restore(r io.Reader) error {
 	s, err := readSnapshot(r, &f.o, f.newState())
 	if err == nil {
-		err = s.openCheckpoint(r, f.o.Cold.Stores)
+		err = s.openCheckpoint(r, f.o.Far.Stores)
 	}
 	if err != nil {
 		return fmt.Errorf("shard %d: restore: %w", f.o.Shard, err)
@@ -27,7 +27,7 @@ func (f *FSM) Restore(r io.Reader) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.poison != nil || f.closed {
-		s.cold.closeStore()
+		s.far.closeStore()
 		return fmt.Errorf("restore: %w", cmp.Or(f.poison, errClosed))
 	}
 	f.machine.setState(s)
@@ -107,7 +107,7 @@ func (d *restoring) message(kind byte, body []byte) error {
 		return readable(kind, func() error { return d.packed(kind, body) })
 	}
 	if kind == kindTombstones {
-		return eachTombstone(body, d.s.cold.hide)
+		return eachTombstone(body, d.s.far.hide)
 	}
 	m := messageOf(kind)
 	if m == nil {
@@ -129,7 +129,7 @@ func (d *restoring) message(kind byte, body []byte) error {
 	case *logv1.Request:
 		return d.request(m)
 	case *logv1.ColdQueue:
-		return d.coldQueue(m)
+		return d.farQueue(m)
 	}
 	return d.close(m.(*logv1.SnapshotTrailer))
 }
@@ -225,7 +225,7 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 		return fmt.Errorf("the finished window is too wide: %w", ErrCorrupt)
 	}
 	w.Skip(h.FinishedSequence + 1)
-	if err := d.closeCold(); err != nil {
+	if err := d.closeFar(); err != nil {
 		return err
 	}
 	if got := s.digest(); got != m.StateHash {
@@ -240,7 +240,7 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 	return nil
 }
 
-// InspectSnapshot gives what lies in a snapshot as messages, in order: the header, the counts of cold timers, records,
+// InspectSnapshot gives what lies in a snapshot as messages, in order: the header, the counts of far timers, records,
 // finished timers, remembered writes, the trailer. Checksums are checked; what a message says is not, nor whether this
 // version knows all of its fields.
 func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
@@ -295,7 +295,7 @@ func messageOf(kind byte) message {
 		return &logv1.Finished{}
 	case kindRequest:
 		return &logv1.Request{}
-	case kindColdQueue:
+	case kindFarQueue:
 		return &logv1.ColdQueue{}
 	case kindTrailer, kindEnd:
 		return &logv1.SnapshotTrailer{}

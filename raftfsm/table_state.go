@@ -58,9 +58,9 @@ type state struct {
 	cleanModulus uint32
 
 	table table
-	// cold is about the timers that are not in the table. payloads, sum and usages count them too, all other
+	// far is about the timers that are not in the table. payloads, sum and usages count them too, all other
 	// counts and indexes do not.
-	cold coldTier
+	far farTimers
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
 	finished, requests recent.List
 
@@ -80,7 +80,7 @@ type stateConfig struct {
 	shard                    uint32
 	retention                int64
 	maxFinished, maxRequests int
-	// horizon is that of ColdOptions; 0 if nothing is ever spilled.
+	// horizon is that of FarOptions; 0 if nothing is ever spilled.
 	horizon int64
 	lender  lender
 }
@@ -88,7 +88,7 @@ type stateConfig struct {
 func newState(config stateConfig) *state {
 	s := &state{
 		stateConfig: config,
-		cold:        newColdTier(),
+		far:         newFarTimers(),
 		finished:    recent.NewList(config.maxFinished),
 		requests:    recent.NewList(config.maxRequests),
 		seed:        maphash.MakeSeed(),
@@ -174,7 +174,7 @@ func (s *state) findHash(namespace, id string, hash uint64) target {
 	return t
 }
 
-// findInTable is find that leaves a cold timer where it is, and does not find it.
+// findInTable is find that leaves a far timer where it is, and does not find it.
 func (s *state) findInTable(namespace, id string) target {
 	t := target{namespace: namespace, id: id, hash: s.hash(namespace, id)}
 	s.lookInTable(&t)
@@ -190,10 +190,10 @@ func (k timerKey) clone() timerKey {
 	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
 }
 
-// look finds the target, which has a key and its hash and nothing else. A cold timer comes into the table.
+// look finds the target, which has a key and its hash and nothing else. A far timer comes into the table.
 func (s *state) look(t *target) {
 	s.lookInTable(t)
-	if t.pending || s.cold.store == nil {
+	if t.pending || s.far.store == nil {
 		return
 	}
 	if s.lender.faultIn(t.namespace, t.id) { // passing t to an interface would move every target to the heap
@@ -257,7 +257,7 @@ func (s *state) tally(r *record, c *body) {
 	s.payloads += int64(len(c.payload))
 	s.usages.add(s.table.namespace(r), 1, c)
 	s.count(r, c, 1)
-	s.countFar(r, 1)
+	s.countSpillable(r, 1)
 }
 
 // count counts a timer by what its profile says, and keeps the indexes of readers. There is nothing to do for most.
@@ -309,7 +309,7 @@ func (s *state) give(where place) {
 	r.read(s.table.inner(where))
 	c := s.table.body(&r)
 	s.count(&r, &c, -1)
-	s.countFar(&r, -1)
+	s.countSpillable(&r, -1)
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))
 	s.usages.add(s.table.namespace(&r), -1, &c)
@@ -331,7 +331,7 @@ func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.M
 // owns says that a record has not gone to another shard.
 func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
 
-// ownsAll says that neither tier has strays.
+// ownsAll says that neither table nor store has strays.
 func (s *state) ownsAll() bool { return s.ownership.Modulus == s.cleanModulus }
 
 func (p Part) contains(v *view, r *record) bool {

@@ -117,8 +117,8 @@ type Stats struct {
 	AppliedIndex, Epoch uint64
 	// Clock is the clock of the last entry, EpochClock that of the entry that opened the epoch.
 	Clock, EpochClock int64
-	// Cold is about the timers on disk.
-	Cold ColdStats
+	// Far is about the timers on disk.
+	Far FarStats
 }
 
 // Returned is the last delivery of a timer that came back without having failed. Each replica remembers it beside the
@@ -152,17 +152,17 @@ func (u Usage) Minus(v Usage) Usage {
 // QueueHealth counts the timers of a queue that need attention. FailingSchedules are those of Failing that recur.
 type QueueHealth struct{ Failing, FailingSchedules, Missed int64 }
 
-// ColdStats is about the timers that are on disk, or could be.
-type ColdStats struct {
+// FarStats is about the timers that are on disk, or could be.
+type FarStats struct {
 	// Timers are in the store; they count among the pending and the paused ones. DiskBytes is the size of the store.
 	Timers    int
 	DiskBytes int64
-	// FarBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
-	FarBytes   int64
-	Tombstones int
+	// SpillableBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
+	SpillableBytes int64
+	Tombstones     int
 	// TableBytes is the size of all timers in memory.
 	TableBytes int64
-	// NextWake is when the first cold timer must be in memory, Unix milliseconds; 0 if there is none.
+	// NextWake is when the first far timer must be in memory, Unix milliseconds; 0 if there is none.
 	NextWake int64
 }
 
@@ -170,7 +170,7 @@ type ColdStats struct {
 const timerOverhead, tombstoneBytes = 48, 160
 
 // Reclaimable is about the memory that a spill would free.
-func (c ColdStats) Reclaimable() int64 { return c.FarBytes + int64(c.Tombstones)*tombstoneBytes }
+func (c FarStats) Reclaimable() int64 { return c.SpillableBytes + int64(c.Tombstones)*tombstoneBytes }
 
 // Ownership says which timers a shard answers for. The zero value is all that are sent to it.
 type Ownership struct {

@@ -94,7 +94,7 @@ func (s *Shard) answer(epoch uint64, cmds []*raftfsm.Command) (answers []*raftfs
 
 func (s *Shard) isFarTouch(cmd *raftfsm.Command) bool {
 	m := cmd.GetSchedule()
-	return m.GetTouch() != nil && s.d.Tier != nil && m.DelayMs > s.d.Tier.Horizon().Milliseconds()
+	return m.GetTouch() != nil && s.d.Mover != nil && m.DelayMs > s.d.Mover.Horizon().Milliseconds()
 }
 
 // wantsEmptyEntry says whether an entry without commands would free what is short.

@@ -77,7 +77,7 @@ func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err erro
 // outdatedPages gives the pages of one pass: those of the timers on disk, then those of the timers in memory.
 func (s *Shard) outdatedPages(yield func(raftfsm.OutdatedPage) bool) {
 	for page := (raftfsm.OutdatedPage{More: true}); page.More; runtime.Gosched() {
-		page = s.fsm.OutdatedCold(page.NextCold, s.d.Now().UnixMilli())
+		page = s.fsm.OutdatedFar(page.NextFar, s.d.Now().UnixMilli())
 		if !yield(page) {
 			return
 		}

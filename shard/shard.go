@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 	"github.com/carillon-timers/carillon/shard/executor"
+	"github.com/carillon-timers/carillon/shard/farmover"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/recur"
-	"github.com/carillon-timers/carillon/shard/tier"
 )
 
 // Deps are what a shard needs of its node.
@@ -47,9 +47,9 @@ type Deps struct {
 	Level func() uint32
 	// Resources refuse growth while memory or disk space is short; may be nil.
 	Resources Resources
-	// Tier moves far timers to the stores of ColdStores. Both may be nil: all timers are in memory.
-	Tier       *tier.Tier
-	ColdStores cold.Stores
+	// Mover moves far timers to the stores of FarStores. Both may be nil: all timers are in memory.
+	Mover     *farmover.Mover
+	FarStores farstore.Stores
 	// SendInFlight has the other replicas told (Expect) what is in flight before the leadership goes to one of them; it
 	// returns when that one knows, or all if to is empty. May be nil: then it is dispatched again.
 	SendInFlight func(ctx context.Context, to string, o Outstanding) error
@@ -64,8 +64,8 @@ type Shard struct {
 	log  *slog.Logger
 	fsm  *raftfsm.FSM
 	exec *executor.Exec
-	// member is nil without a tier.
-	member *tier.Member
+	// member is nil without a mover.
+	member *farmover.Member
 
 	// applying is held while an entry is applied, and by Hold.
 	applying    longLock
@@ -129,11 +129,11 @@ func Open(c Config, d Deps) (*Shard, error) {
 		Rules:       rules{repeats: repeats, calendarsLoaded: d.CalendarsLoaded},
 		AdmitRuns:   d.AdmitRuns,
 		Now:         func() int64 { return d.Now().UnixMilli() },
-		Cold:        s.coldOptions(),
+		Far:         s.farOptions(),
 	})
 	s.exec.SetTable(s.fsm)
-	if d.Tier != nil {
-		s.member = d.Tier.Add(c.ID, s.fsm, s.RequestSnapshot)
+	if d.Mover != nil {
+		s.member = d.Mover.Add(c.ID, s.fsm, s.RequestSnapshot)
 	}
 	return s, nil
 }
@@ -204,7 +204,7 @@ func (s *Shard) Settle(ctx context.Context, cmds []*raftfsm.Command) ([]raftfsm.
 // Run runs the replica, see group.Group.
 func (s *Shard) Run(ctx context.Context) error {
 	defer s.d.Loop.Remove(s.exec)
-	defer s.leaveTier()
+	defer s.leaveMover()
 	defer s.exports.close()
 	return s.Group.Run(ctx)
 }
@@ -212,7 +212,7 @@ func (s *Shard) Run(ctx context.Context) error {
 // Close ends Run and waits for it; a replica that was never run it closes. It may be called again.
 func (s *Shard) Close() error {
 	defer s.d.Loop.Remove(s.exec)
-	defer s.leaveTier()
+	defer s.leaveMover()
 	defer s.exports.close()
 	return s.Group.Close()
 }

@@ -105,5 +105,5 @@ const emptyReplicaBytes, rememberedWriteBytes = 256 << 10, 64
 // the split is over. The new replica stays, with a copy of all remembered writes.
 func (s *Shard) SplitBytes() (passing, lasting int64) {
 	stats := s.fsm.Stats()
-	return stats.Cold.TableBytes / 2, emptyReplicaBytes + int64(stats.Requests)*rememberedWriteBytes
+	return stats.Far.TableBytes / 2, emptyReplicaBytes + int64(stats.Requests)*rememberedWriteBytes
 }

@@ -66,17 +66,17 @@ func KnowsFarTimers(binary string) bool {
 	return knows.(bool)
 }
 
-// TierUse says whether a node has been seen to move timers to its disk, and back.
-type TierUse struct{ Spilled, Loaded bool }
+// FarMoves says whether a node has been seen to move timers to its disk, and back.
+type FarMoves struct{ Spilled, Loaded bool }
 
 // Note adds what the metrics of a node say. Their counters begin anew with each start.
-func (u *TierUse) Note(m Metrics) {
+func (u *FarMoves) Note(m Metrics) {
 	u.Spilled = u.Spilled || m.Sum("carillon_cold_spilled_total") > 0
 	u.Loaded = u.Loaded || m.Sum("carillon_cold_loaded_total") > 0
 }
 
 // Err is nil if both have been seen. Without that, a run says nothing about far timers.
-func (u *TierUse) Err() error {
+func (u *FarMoves) Err() error {
 	switch {
 	case !u.Spilled:
 		return errors.New("no node has moved a timer to its disk")

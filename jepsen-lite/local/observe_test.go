@@ -2,9 +2,9 @@ package local
 
 import "testing"
 
-func TestTierUseFromMetrics(t *testing.T) {
+func TestFarMovesFromMetrics(t *testing.T) {
 	t.Parallel()
-	var use TierUse
+	var use FarMoves
 	note := func(text string) {
 		t.Helper()
 		metrics, err := ParseMetrics("# HELP carillon_cold_loaded_total Timers loaded.\n" + text)

@@ -75,8 +75,8 @@ func (c *farCluster) footprint(ctx context.Context) error {
 	}
 	c.record("resident memory of a node, settled / peak of the fill, MiB", "1,024", mib(u.memory), mib(u.peakMemory))
 	c.record("data directory of a node, MiB", "", mib(disk))
-	cold, coldBytes := m[0]["carillon_cold_timers"], m[0]["carillon_cold_disk_bytes"]
-	c.record("timers on disk / MiB of their store", "", cold, mib(int64(coldBytes)))
+	far, farBytes := m[0]["carillon_cold_timers"], m[0]["carillon_cold_disk_bytes"]
+	c.record("timers on disk / MiB of their store", "", far, mib(int64(farBytes)))
 	return nil
 }
 

@@ -43,7 +43,7 @@ func (r *run) startCluster(ctx context.Context, shards int) (*cluster, error) {
 		n.Simulation.TrailingBytes = trailingBytes
 		n.OnLog = c.noteElection
 	})
-	r.setTiers(c.Nodes)
+	r.setFarSettings(c.Nodes)
 	options := []grpc.DialOption{
 		r.world.DialOption(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),

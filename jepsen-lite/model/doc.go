@@ -18,7 +18,7 @@
 // of their runs is in health.go, history.go and notices.go. keys.go follows the deduplication key of each run.
 // compare.go holds the model against the cluster. The files steps_*.go, events.go and merges.go have the steps, and
 // exports.go the export that is under way during each event. races.go lets calls race with each other and with a fault.
-// tiers.go compares the replicas, which keep their far timers in different places. Webhooks come without being asked for,
+// far.go compares the replicas, which keep their far timers in different places. Webhooks come without being asked for,
 // so webhooks.go has a model of its own for them.
 //
 // A run has one goroutine, one more for each client of a race, a timer that closes a stream on which nothing comes, and an

@@ -106,8 +106,8 @@ type run struct {
 	receiver *receiver
 	// latency is how long a message takes between two hosts.
 	latency time.Duration
-	// tierUse says whether a far timer has been to a disk and back.
-	tierUse local.TierUse
+	// farMoves says whether a far timer has been to a disk and back.
+	farMoves local.FarMoves
 	// upcoming are the events that have not had their turn in this round.
 	upcoming []step
 	// requests can be repeated.
@@ -209,7 +209,7 @@ func (r *run) takeSteps(ctx context.Context) error {
 	if err := r.compareReplicas(ctx); err != nil {
 		return fmt.Errorf("after the last step: %w", err)
 	}
-	return r.useTiers(ctx)
+	return r.moveFarTimers(ctx)
 }
 
 func (r *run) take(ctx context.Context, number int, s step, t *tenant) error {

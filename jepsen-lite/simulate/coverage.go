@@ -43,7 +43,7 @@ var loggedPaths = map[string]string{
 	"replica is possibly stale; asking the other voters for their log positions":    "a stale replica withholds its vote",
 	"replica log discarded; reopening":                                              "a damaged log is rebuilt",
 	"replica received a snapshot; reopening":                                        "damaged snapshots are replaced",
-	"cold store is damaged":                                                         "damage is found in far timers",
+	"far-timer store is damaged":                                                    "damage is found in far timers",
 }
 
 // RarePaths lists all that a long simulation must reach.

@@ -104,7 +104,7 @@ var (
 	never       = []string{"diverged", "panicked", "bad frame"}
 	afterDamage = []string{"damage", "lost its disk", "possibly stale", "deleted or replaced", "replica failed", "failed to apply"}
 	// Other nodes than the damaged one log these. A snapshot may bring them a table whose damage nobody has found yet.
-	spreading = []string{"lost its disk", "cold store is damaged"}
+	spreading = []string{"lost its disk", "far-timer store is damaged"}
 )
 
 func containsAny(text string, parts []string) bool {

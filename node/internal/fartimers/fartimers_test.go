@@ -10,22 +10,22 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/raftfsm/cold"
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/disk"
-	"github.com/carillon-timers/carillon/shard/tier"
+	"github.com/carillon-timers/carillon/shard/farmover"
 )
 
 const mib = 1 << 20
 
 var now = time.Unix(1_800_000_000, 0)
 
-func newManager(t *testing.T, replicas ...raftfsm.ColdStats) *Manager {
+func newManager(t *testing.T, replicas ...raftfsm.FarStats) *Manager {
 	statuses := map[int]shard.Status{}
 	for id, stats := range replicas {
-		statuses[id] = shard.Status{State: raftfsm.Stats{Cold: stats}}
+		statuses[id] = shard.Status{State: raftfsm.Stats{Far: stats}}
 	}
-	m := New(Config{Tier: tier.DefaultConfig(), OpenFiles: 64}, Deps{
+	m := New(Config{Mover: farmover.DefaultConfig(), OpenFiles: 64}, Deps{
 		Disk:      disk.OS,
 		Shards:    maps.All(statuses),
 		Now:       func() time.Time { return now },
@@ -46,9 +46,9 @@ func TestBudgetAndCacheFollowTheMemoryLimit(t *testing.T) {
 		{option: AutoBudget, limit: 0, budget: 128 * mib, cache: 256 * mib},
 		{option: 300 * mib, limit: 512 * mib, budget: 300 * mib, cache: 32 * mib},
 		{option: 0, limit: 512 * mib, budget: 0, cache: 32 * mib},
-		{option: tier.Off, limit: 512 * mib, budget: tier.Off, cache: 32 * mib},
+		{option: farmover.Off, limit: 512 * mib, budget: farmover.Off, cache: 32 * mib},
 	} {
-		config := Config{Tier: tier.Config{Budget: c.option}, MemoryLimit: c.limit}
+		config := Config{Mover: farmover.Config{Budget: c.option}, MemoryLimit: c.limit}
 		if config.budget() != c.budget || config.cacheBytes() != c.cache {
 			t.Errorf("%+v: got a budget of %d and a cache of %d", c, config.budget(), config.cacheBytes())
 		}
@@ -57,13 +57,13 @@ func TestBudgetAndCacheFollowTheMemoryLimit(t *testing.T) {
 
 func TestStatusAddsUpTheReplicas(t *testing.T) {
 	t.Parallel()
-	early := raftfsm.ColdStats{Timers: 5, DiskBytes: 1000, FarBytes: 30, NextWake: now.Add(time.Hour).UnixMilli()}
-	late := raftfsm.ColdStats{Timers: 2, DiskBytes: 500, Tombstones: 1, NextWake: now.Add(-time.Minute).UnixMilli()}
-	if got := newManager(t, early, raftfsm.ColdStats{}).Status(); got.LoadLag != 0 || got.Problem() != "" {
+	early := raftfsm.FarStats{Timers: 5, DiskBytes: 1000, SpillableBytes: 30, NextWake: now.Add(time.Hour).UnixMilli()}
+	late := raftfsm.FarStats{Timers: 2, DiskBytes: 500, Tombstones: 1, NextWake: now.Add(-time.Minute).UnixMilli()}
+	if got := newManager(t, early, raftfsm.FarStats{}).Status(); got.LoadLag != 0 || got.Problem() != "" {
 		t.Errorf("nothing is due, but the lag is %v and the problem %q", got.LoadLag, got.Problem())
 	}
-	got := newManager(t, early, late, raftfsm.ColdStats{}).Status()
-	want := Status{Timers: 7, Tombstones: 1, DiskBytes: 1500, FarBytes: 30, Budget: 128 * mib, LoadLag: time.Minute}
+	got := newManager(t, early, late, raftfsm.FarStats{}).Status()
+	want := Status{Timers: 7, Tombstones: 1, DiskBytes: 1500, SpillableBytes: 30, Budget: 128 * mib, LoadLag: time.Minute}
 	if got != want || got.Problem() != "has timers on disk that were due 1m0s ago" {
 		t.Errorf("got %+v with the problem %q, want %+v", got, got.Problem(), want)
 	}
@@ -104,8 +104,8 @@ func TestStoresOfAnEarlierRunAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Release(int(config.ID))
-	if _, err := os.Stat(left); !os.IsNotExist(err) || deps.Tier == nil || deps.ColdStores == nil {
-		t.Errorf("the old store: %v; the shard has the tier %v and the stores %v", err, deps.Tier, deps.ColdStores)
+	if _, err := os.Stat(left); !os.IsNotExist(err) || deps.Mover == nil || deps.FarStores == nil {
+		t.Errorf("the old store: %v; the shard has the mover %v and the stores %v", err, deps.Mover, deps.FarStores)
 	}
 }
 
@@ -123,17 +123,17 @@ func TestAReopenedShardKeepsTheStoreThatIsStillRead(t *testing.T) {
 	defer m.Release(int(config.ID))
 	var first, second shard.Deps
 	must(m.Connect(config, &first))
-	store, err := first.ColdStores.Create()
+	store, err := first.FarStores.Create()
 	must(err)
-	must(store.Write(func() {}, []cold.Change{{Key: []byte("key"), Value: []byte("value")}}))
+	must(store.Write(func() {}, []farstore.Change{{Key: []byte("key"), Value: []byte("value")}}))
 	backup := store.View()
 	defer backup.Close()
 	store.Close()
 
 	must(m.Connect(config, &second))
 	value, err := backup.Get([]byte("key"))
-	if string(value) != "value" || second.ColdStores != first.ColdStores {
-		t.Errorf("the backup reads %q, %v; the stores were %p and are %p", value, err, first.ColdStores, second.ColdStores)
+	if string(value) != "value" || second.FarStores != first.FarStores {
+		t.Errorf("the backup reads %q, %v; the stores were %p and are %p", value, err, first.FarStores, second.FarStores)
 	}
 }
 
@@ -145,12 +145,12 @@ func TestStartLogsTheBudgetAndWarnsIfItIsOutOfReach(t *testing.T) {
 		warns         bool
 	}{
 		{option: AutoBudget, limit: 512 * mib, says: "budget_bytes=67108864 horizon=1h"},
-		{option: tier.Off, limit: 512 * mib, says: "far timers stay in memory"},
+		{option: farmover.Off, limit: 512 * mib, says: "far timers stay in memory"},
 		{option: 2048 * mib, limit: 0, says: "budget_bytes=2147483648"},
 		{option: 400 * mib, limit: 512 * mib, says: "budget_mib=400 limit_mib=512", warns: true},
 	} {
 		var log strings.Builder
-		config := Config{Tier: tier.Config{Budget: c.option, Horizon: time.Hour}, MemoryLimit: c.limit}
+		config := Config{Mover: farmover.Config{Budget: c.option, Horizon: time.Hour}, MemoryLimit: c.limit}
 		New(config, Deps{Logger: slog.New(slog.NewTextHandler(&log, nil))}).Close()
 		if got := log.String(); !strings.Contains(got, c.says) || strings.Contains(got, "level=WARN") != c.warns {
 			t.Errorf("%+v: got %q", c, got)

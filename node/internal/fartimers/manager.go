@@ -11,16 +11,16 @@ import (
 
 	"github.com/carillon-timers/carillon/node/internal/memory"
 	"github.com/carillon-timers/carillon/shard"
-	"github.com/carillon-timers/carillon/shard/coldstore"
 	"github.com/carillon-timers/carillon/shard/disk"
-	"github.com/carillon-timers/carillon/shard/tier"
+	"github.com/carillon-timers/carillon/shard/fardisk"
+	"github.com/carillon-timers/carillon/shard/farmover"
 )
 
-// AutoBudget is the Config.Tier.Budget that follows the memory limit.
-const AutoBudget = tier.Off - 1
+// AutoBudget is the Config.Mover.Budget that follows the memory limit.
+const AutoBudget = farmover.Off - 1
 
 const (
-	// By default far timers may take one part in budgetParts of the memory limit, up to the tier's own default.
+	// By default far timers may take one part in budgetParts of the memory limit, up to the mover's own default.
 	budgetParts = 8
 	// The cache may take one part in cacheParts of the memory limit at most. It grows only with the timers on disk.
 	cacheParts    = 16
@@ -31,8 +31,8 @@ const (
 
 // Config says what far timers may use.
 type Config struct {
-	// Tier may have AutoBudget.
-	Tier tier.Config
+	// Mover may have AutoBudget.
+	Mover farmover.Config
 	// MemoryLimit is the node's, in bytes; 0 if it is not known.
 	MemoryLimit int64
 	// OpenFiles is how many files the stores of all replicas may keep open.
@@ -41,9 +41,9 @@ type Config struct {
 
 // budget is how many bytes of far timers stay in memory.
 func (c Config) budget() int64 {
-	switch most := tier.DefaultConfig().Budget; {
-	case c.Tier.Budget != AutoBudget:
-		return c.Tier.Budget
+	switch most := farmover.DefaultConfig().Budget; {
+	case c.Mover.Budget != AutoBudget:
+		return c.Mover.Budget
 	case c.MemoryLimit == 0:
 		return most
 	default:
@@ -54,7 +54,7 @@ func (c Config) budget() int64 {
 // cacheBytes is the most that the stores' cache holds.
 func (c Config) cacheBytes() int64 {
 	if c.MemoryLimit == 0 {
-		return coldstore.DefaultCacheBytes
+		return fardisk.DefaultCacheBytes
 	}
 	return max(c.MemoryLimit/cacheParts, minCacheBytes)
 }
@@ -62,11 +62,11 @@ func (c Config) cacheBytes() int64 {
 // announce logs the settings, and warns of a budget that far timers cannot reach.
 func (c Config) announce(log *slog.Logger) {
 	budget := c.budget()
-	if budget == tier.Off {
+	if budget == farmover.Off {
 		log.Info("far timers stay in memory", "far_timer_memory", "off")
 		return
 	}
-	log.Info("far timers will move to disk if they exceed their budget", "budget_bytes", budget, "horizon", c.Tier.Horizon)
+	log.Info("far timers will move to disk if they exceed their budget", "budget_bytes", budget, "horizon", c.Mover.Horizon)
 	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*memory.LowPercent {
 		log.Warn("memory is full before far timers reach their budget; lower --far-timer-memory",
 			"budget_mib", budget>>20, "limit_mib", c.MemoryLimit>>20)
@@ -85,63 +85,63 @@ type Deps struct {
 	Logger    *slog.Logger
 }
 
-// Manager has the tier and the cache of a node.
+// Manager has the mover and the cache of a node.
 type Manager struct {
 	// These are set before sharing.
 	deps   Deps
 	budget int64
-	tier   *tier.Tier
-	cache  *coldstore.Cache
+	mover  *farmover.Mover
+	cache  *fardisk.Cache
 
 	mu sync.Mutex
 	// These are guarded by mu. stores has those of each shard, from Connect to Release.
-	stores   map[uint32]*coldstore.Stores
+	stores   map[uint32]*fardisk.Stores
 	failures recentEvents
 }
 
 // New returns a Manager. It touches no disk, and takes no memory to speak of until timers spill.
 func New(config Config, deps Deps) *Manager {
 	config.announce(deps.Logger)
-	config.Tier.Budget = config.budget()
+	config.Mover.Budget = config.budget()
 	return &Manager{
 		deps:   deps,
-		budget: config.Tier.Budget,
-		stores: map[uint32]*coldstore.Stores{},
-		tier: tier.New(config.Tier, tier.Deps{
+		budget: config.Mover.Budget,
+		stores: map[uint32]*fardisk.Stores{},
+		mover: farmover.New(config.Mover, farmover.Deps{
 			Now:       deps.Now,
 			Monotonic: deps.Monotonic,
 			Logger:    deps.Logger,
 			MayLoad:   deps.MayLoad,
 		}),
 		// The rest of the files is for a compaction and for the reads in progress.
-		cache: coldstore.NewCache(config.cacheBytes(), config.OpenFiles*3/4),
+		cache: fardisk.NewCache(config.cacheBytes(), config.OpenFiles*3/4),
 	}
 }
 
 // Run moves timers until the context ends.
 func (m *Manager) Run(ctx context.Context) error {
-	m.tier.Run(ctx)
+	m.mover.Run(ctx)
 	return nil
 }
 
-// Connect gives a shard that is being opened the tier and its stores. A shard that is opened again gets the same stores,
+// Connect gives a shard that is being opened the mover and its stores. A shard that is opened again gets the same stores,
 // so it need not wait for a backup that still reads the store of its last run.
 func (m *Manager) Connect(config shard.Config, deps *shard.Deps) error {
 	stores := m.storesOf(config)
 	if err := stores.RemoveStale(); err != nil {
-		return fmt.Errorf("remove the cold stores of an earlier process: %w", err)
+		return fmt.Errorf("remove the far-timer stores of an earlier process: %w", err)
 	}
-	deps.Tier = m.tier
-	deps.ColdStores = stores
+	deps.Mover = m.mover
+	deps.FarStores = stores
 	return nil
 }
 
-func (m *Manager) storesOf(config shard.Config) *coldstore.Stores {
+func (m *Manager) storesOf(config shard.Config) *fardisk.Stores {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stores[config.ID] == nil {
 		log := m.deps.Logger.With("shard", config.ID)
-		m.stores[config.ID] = coldstore.New(m.deps.Disk, filepath.Join(config.Dir, storesDir), m.cache, log)
+		m.stores[config.ID] = fardisk.New(m.deps.Disk, filepath.Join(config.Dir, storesDir), m.cache, log)
 	}
 	return m.stores[config.ID]
 }
@@ -160,7 +160,7 @@ func (m *Manager) Release(id int) {
 // CacheInHeap is how much of the Go heap the stores' cache holds.
 func (m *Manager) CacheInHeap() int64 {
 	stats := m.cache.Stats()
-	if !coldstore.CacheInHeap {
+	if !fardisk.CacheInHeap {
 		return stats.FilterBytes
 	}
 	return stats.FilterBytes + stats.Bytes
@@ -168,7 +168,7 @@ func (m *Manager) CacheInHeap() int64 {
 
 // CacheOutsideHeap is how much memory the cache holds of which the Go runtime does not know.
 func (m *Manager) CacheOutsideHeap() int64 {
-	if coldstore.CacheInHeap {
+	if fardisk.CacheInHeap {
 		return 0
 	}
 	return m.cache.Stats().Bytes

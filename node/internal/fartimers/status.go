@@ -5,25 +5,25 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard/tier"
+	"github.com/carillon-timers/carillon/shard/farmover"
 )
 
 const (
 	// toleratedLag is how long a timer may be due on disk before that is a problem.
 	toleratedLag = time.Second
-	// failureLasts is for how long a failure is a problem. The tier tries again within that time.
+	// failureLasts is for how long a failure is a problem. The mover tries again within that time.
 	failureLasts = 2 * time.Minute
 )
 
 // Status adds up the open replicas of a node.
 type Status struct {
-	tier.Stats
+	farmover.Stats
 	// Timers are on disk, in DiskBytes. Tombstones stand for those that have changed or gone since they were written.
 	Timers, Tombstones int
 	DiskBytes          int64
-	// FarBytes is the memory of far timers that have not spilled. They do beyond Budget, unless that is tier.Off.
-	FarBytes, Budget int64
-	CacheBytes       int64
+	// SpillableBytes is the memory of far timers that have not spilled. They do beyond Budget, unless that is farmover.Off.
+	SpillableBytes, Budget int64
+	CacheBytes             int64
 	// LoadLag is for how long the first timer that is still on disk has been due.
 	LoadLag time.Duration
 	// Failing says that Failures has grown lately.
@@ -33,10 +33,10 @@ type Status struct {
 // Status reads it. The replicas are read one after the other.
 func (m *Manager) Status() Status {
 	cache := m.cache.Stats()
-	status := Status{Stats: m.tier.Stats(), Budget: m.budget, CacheBytes: cache.Bytes + cache.FilterBytes}
+	status := Status{Stats: m.mover.Stats(), Budget: m.budget, CacheBytes: cache.Bytes + cache.FilterBytes}
 	now := m.deps.Now() // before the replicas are read, so that a slow reader sees no lag that never was
 	for _, replica := range m.deps.Shards {
-		status.add(replica.State.Cold, now)
+		status.add(replica.State.Far, now)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -44,11 +44,11 @@ func (m *Manager) Status() Status {
 	return status
 }
 
-func (s *Status) add(replica raftfsm.ColdStats, now time.Time) {
+func (s *Status) add(replica raftfsm.FarStats, now time.Time) {
 	s.Timers += replica.Timers
 	s.Tombstones += replica.Tombstones
 	s.DiskBytes += replica.DiskBytes
-	s.FarBytes += replica.FarBytes
+	s.SpillableBytes += replica.SpillableBytes
 	if replica.NextWake != 0 && replica.NextWake < now.UnixMilli() {
 		s.LoadLag = max(s.LoadLag, now.Sub(time.UnixMilli(replica.NextWake)))
 	}

@@ -12,8 +12,8 @@ const (
 	// The reserve for logs, snapshots and peers is an eighth of the limit, within these bounds.
 	minReserve = 96
 	maxReserve = 1024
-	// The cold stores get another eighth, up to this.
-	maxForColdStores = 4096
+	// The far-timer stores get another eighth, up to this.
+	maxForFarStores = 4096
 	// answerTimeout bounds the write of a refusal.
 	answerTimeout = 10 * time.Millisecond
 )
@@ -35,11 +35,11 @@ func InUse() int {
 }
 
 // Reserve is how many descriptors of a limit are kept for the node's own files and its peers.
-func Reserve(limit int) int { return min(max(limit/8, minReserve), maxReserve) + ForColdStores(limit) }
+func Reserve(limit int) int { return min(max(limit/8, minReserve), maxReserve) + ForFarStores(limit) }
 
-// ForColdStores is the part of the reserve that the files of far timers may take. They are opened as they are read, so
+// ForFarStores is the part of the reserve that the files of far timers may take. They are opened as they are read, so
 // also after clients have taken all that they may.
-func ForColdStores(limit int) int { return min(limit/8, maxForColdStores) }
+func ForFarStores(limit int) int { return min(limit/8, maxForFarStores) }
 
 // Above says whether the descriptor of a connection is ceiling or higher. A connection without one is not.
 func Above(conn net.Conn, ceiling int) bool {

@@ -10,8 +10,8 @@ import (
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard/coldstore"
 	"github.com/carillon-timers/carillon/shard/disk"
+	"github.com/carillon-timers/carillon/shard/fardisk"
 	"github.com/carillon-timers/carillon/shard/group/snapstore"
 )
 
@@ -57,15 +57,15 @@ func (p *printer) printTimersOnDisk(state *os.File) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	cache := coldstore.NewCache(cacheBytes, openTables)
+	cache := fardisk.NewCache(cacheBytes, openTables)
 	defer cache.Close()
-	stores := coldstore.New(disk.OS, dir, cache, nil)
+	stores := fardisk.New(disk.OS, dir, cache, nil)
 	defer stores.Close()
 	store, err := stores.Open(checkpoint)
 	if err != nil {
 		return err
 	}
-	return raftfsm.InspectCold(state, store, func(record proto.Message) error {
+	return raftfsm.InspectFar(state, store, func(record proto.Message) error {
 		return p.print(line{Kind: kindOf(record), OnDisk: true}, record)
 	})
 }

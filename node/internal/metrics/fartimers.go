@@ -5,7 +5,7 @@ import "github.com/carillon-timers/carillon/node/internal/fartimers"
 // farTimerTable adds up all replicas of the node, whether they lead or follow.
 func farTimerTable(s *fartimers.Status) table {
 	var t table
-	t.add("far_memory_bytes", s.FarBytes, "Memory that far timers take on this node, because they have not moved to disk.")
+	t.add("far_memory_bytes", s.SpillableBytes, "Memory that far timers take on this node, because they have not moved to disk.")
 	t.add("far_memory_budget_bytes", s.Budget,
 		"Memory beyond which far timers move to disk: --far-timer-memory. -1 if that is off.")
 	t.add("cold_timers", s.Timers, "Far timers that the replicas on this node keep on disk and not in memory.")

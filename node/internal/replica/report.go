@@ -81,9 +81,9 @@ func (r *Replica) report() *logv1.ReplicaReport {
 	report.LastIndex = status.LastIndex
 	report.Pending = int64(status.Pending)
 	report.Overdue = int64(status.Overdue)
-	report.InMemory = int64(status.State.Pending + status.State.Paused + status.State.Dead - status.State.Cold.Timers)
-	report.OnDisk = int64(status.State.Cold.Timers)
-	report.DiskBytes = status.State.Cold.DiskBytes
+	report.InMemory = int64(status.State.Pending + status.State.Paused + status.State.Dead - status.State.Far.Timers)
+	report.OnDisk = int64(status.State.Far.Timers)
+	report.DiskBytes = status.State.Far.DiskBytes
 	report.StateIndex = status.StateIndex
 	report.StateHash = status.Hash
 	report.Checkpoint = status.Checkpoint

@@ -71,7 +71,7 @@ func (g *Guard) compactWhenShort() {
 		size := replica.SnapshotBytes()
 		// A compaction writes the files of far timers again while a snapshot keeps the old ones. So does a replica that
 		// receives a snapshot.
-		rewrite = max(rewrite, size*3/2+replica.ColdBytes())
+		rewrite = max(rewrite, size*3/2+replica.FarDiskBytes())
 		shortAnywhere := slices.ContainsFunc(g.shortagesOf(id), func(s shortage) bool { return s.disk })
 		if shortHere || shortAnywhere {
 			replica.Compact(group.Shortage{Local: shortHere, FreeBytes: disk.FreeBytes, StateBytes: size})

@@ -44,8 +44,8 @@ type Gossip interface {
 // Shard is a replica on this node.
 type Shard interface {
 	SnapshotBytes() int64
-	// ColdBytes is the size of the files of its timers on disk.
-	ColdBytes() int64
+	// FarDiskBytes is the size of the files of its timers on disk.
+	FarDiskBytes() int64
 	// SplitBytes is the memory that a split of it takes for a while, and what it takes for good.
 	SplitBytes() (passing, lasting int64)
 	Compact(group.Shortage)

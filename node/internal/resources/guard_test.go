@@ -27,10 +27,10 @@ const (
 // machine is node n1 with its disk, its memory, its gossip and one replica. Shard 0 is on n1 and n2, shard 1 on n1 and n3.
 type machine struct {
 	*Guard
-	free, used, cached, snapshot, cold atomic.Int64
-	halfTable                          atomic.Int64
-	reclaimed                          atomic.Bool
-	compacted                          atomic.Pointer[group.Shortage]
+	free, used, cached, snapshot, far atomic.Int64
+	halfTable                         atomic.Int64
+	reclaimed                         atomic.Bool
+	compacted                         atomic.Pointer[group.Shortage]
 
 	mu    sync.Mutex
 	peers map[string]gossip.Peer
@@ -56,7 +56,7 @@ func start(t *testing.T) *machine {
 
 func (m *machine) OnChange(loop.Signal)     {}
 func (m *machine) SnapshotBytes() int64     { return m.snapshot.Load() }
-func (m *machine) ColdBytes() int64         { return m.cold.Load() }
+func (m *machine) FarDiskBytes() int64      { return m.far.Load() }
 func (m *machine) Compact(s group.Shortage) { m.compacted.Store(&s) }
 
 func (m *machine) SplitBytes() (passing, lasting int64) { return m.halfTable.Load(), 0 }
@@ -117,7 +117,7 @@ func TestTheDiskIsCompactedBeforeTimersAreRefused(t *testing.T) {
 		}
 		m.free.Store(1500 * mib)
 		m.expect(t, 1, raftfsm.NewTimers, "")
-		m.cold.Store(2000 * mib) // and with the timers on disk
+		m.far.Store(2000 * mib) // and with the timers on disk
 		m.expect(t, 1, raftfsm.NewTimers, "the disk of node n1")
 		m.free.Store(3500 * mib)
 		m.expect(t, 1, raftfsm.NewTimers, "")
@@ -148,7 +148,7 @@ func TestTimersFromDiskAreRefusedOnlyForANodeThatHasSome(t *testing.T) {
 		m.free.Store(0)
 		m.used.Store(memoryLimit / 100 * 80)
 		m.expect(t, 0, raftfsm.LoadedTimers, "")
-		m.cold.Store(mib)
+		m.far.Store(mib)
 		m.expect(t, 0, raftfsm.PassingTimers, "the memory of node n1")
 		m.used.Store(memoryLimit / 100 * 72)
 		m.expect(t, 0, raftfsm.PassingTimers, "")

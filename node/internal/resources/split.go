@@ -21,7 +21,7 @@ func (g *Guard) measureReplicas() {
 		passing, lasting := replica.SplitBytes()
 		mostPassing = max(mostPassing, passing)
 		allLasting += lasting
-		onDisk = onDisk || replica.ColdBytes() > 0
+		onDisk = onDisk || replica.FarDiskBytes() > 0
 	}
 	g.splitBytes.Store(mostPassing + allLasting)
 	g.onDisk.Store(onDisk)

@@ -81,7 +81,7 @@ var flaws = []flaw{
 	}},
 	{"replicas", critical, "is damaged Fix: Keep the data directory", func(f *facts, _ *node) {
 		f.status.Copies, f.status.CopiesWhole = 2, 1
-		f.status.Troubles = []client.ReplicaTrouble{{Node: "n2", Failed: true, Reason: "cold store is damaged"}}
+		f.status.Troubles = []client.ReplicaTrouble{{Node: "n2", Failed: true, Reason: "far-timer store is damaged"}}
 	}},
 	{"moves", note, "1 move", func(f *facts, _ *node) { f.status.Moves = make([]client.ReplicaMove, 1) }},
 	{"moves", warning, "no progress for 1h", func(f *facts, n *node) {

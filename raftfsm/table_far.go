@@ -1,0 +1,323 @@
+package raftfsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/carillon-timers/carillon/raftfsm/farstore"
+	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
+	"github.com/carillon-timers/carillon/wheel/minheap"
+)
+
+// Most timers are due far in the future, and need not be in memory until then. Such a timer is spillable. A spill
+// (far_spill.go) moves it to a store on disk, where it is a far timer. It comes back when it is nearly due (far_load.go) or
+// when a call changes it (far_fetch.go). Where a timer lies is a replica's own business, like its slot: no result, count or
+// hash depends on it, and moving it needs no log entry.
+//
+// The state is the table, over tombstones, over the store. A tombstone hides whatever the store has under a timer's
+// name, so a timer comes back without a write. Only a spill writes to the store, and it also deletes what is hidden.
+//
+// Invariants:
+//
+//  1. If a timer is in the table, the store has nothing under its name, or a tombstone hides that.
+//  2. A write to the store changes hidden keys only. So the state is the same before and after the write.
+//  3. No visible record of the store lies before farTimers.next, and no timer of its queue is dispatched from there on.
+//  4. A read of the store that fails stops the replica. It is never taken for "not found".
+
+// farLevel is the feature level from which a snapshot may have far timers.
+const farLevel = 4
+
+// farTimers is the part of the state that is about the store. Guarded by FSM.mu.
+type farTimers struct {
+	// store is nil until the first spill.
+	store farstore.Store
+	// generation counts the writes to the store. What was read without the lock is good while it stays the same.
+	generation uint64
+
+	// timers, paused and sum are about the visible records, and so are namespaces, queues and counters.
+	timers, paused int
+	sum            uint64
+	namespaces     map[string]*int
+	queues         map[queueKey]*farCounts
+	counters       farCounters
+	// strays says that some of them may belong to another shard since a split.
+	strays bool
+	// next is at or before the first of them.
+	next position
+
+	// tombstones are appended to and cut at the front, so views share them. giveBack drops only those that no view has
+	// seen. hidden counts them by name.
+	tombstones []tombstone
+	hidden     map[string]int32
+	// absent has names that the store is known not to have.
+	absent recentNames
+	// key is the buffer of mayHave.
+	key []byte
+	// held are the slots that wait for the loader.
+	held minheap.Heap[positioned[uint32]]
+
+	// spillableBytes estimates the memory of the timers that could be spilled; each spill corrects it.
+	spillableBytes int64
+	// recurringSpilled counts the recurring timers that were spilled.
+	recurringSpilled uint64
+	// pins counts the snapshots that wait for their checkpoint; unpinned is closed when the last has it.
+	pins     int
+	unpinned chan struct{}
+	// moveLogs are those of the snapshots that note which timers move between table and store.
+	moveLogs []*moveLog
+}
+
+// farCounts are about the far timers of one queue.
+type farCounts struct {
+	timers, paused, recurring, payloadBytes, attributeBytes int64
+	// shifting and unindexed count the timers that shift, and those with too many labels (far_tags.go).
+	shifting, unindexed int64
+	// lead is the largest farRecord.lead since the queue last had no far timer.
+	lead int64
+}
+
+// counts is what a timer adds to the counts of its queue or, with a sign of -1, takes away.
+func (c *farRecord) counts(sign int64) farCounts {
+	counts := farCounts{
+		timers:         sign,
+		payloadBytes:   sign * int64(len(c.body.payload)),
+		attributeBytes: sign * c.body.attributeBytes(),
+		lead:           c.lead(),
+	}
+	if c.profile.parked {
+		counts.paused = sign
+	}
+	if c.recurs() {
+		counts.recurring = sign
+	}
+	if c.shifts() {
+		counts.shifting = sign
+	}
+	if c.hasTooManyLabels() {
+		counts.unindexed = sign
+	}
+	return counts
+}
+
+func (c *farCounts) add(more farCounts) {
+	c.timers += more.timers
+	c.paused += more.paused
+	c.recurring += more.recurring
+	c.shifting += more.shifting
+	c.unindexed += more.unindexed
+	c.payloadBytes += more.payloadBytes
+	c.attributeBytes += more.attributeBytes
+	c.lead = max(c.lead, more.lead)
+}
+
+// tombstone hides a name, and says which keys the store may have for it.
+type tombstone struct {
+	name   string
+	at     position
+	tags   tagList
+	recurs bool
+	// planned says that the keys are those which the spill under way is about to write.
+	planned bool
+	// revision and sum are those of the hidden timer, if it was brought in. They tell whether it has changed since.
+	revision, sum uint64
+}
+
+func newFarTimers() farTimers {
+	return farTimers{
+		next:       lastPosition,
+		namespaces: map[string]*int{},
+		queues:     map[queueKey]*farCounts{},
+		hidden:     map[string]int32{},
+	}
+}
+
+func (c *farTimers) hide(t tombstone) {
+	c.tombstones = append(c.tombstones, t)
+	c.hidden[t.name]++
+}
+
+// reveal counts a tombstone that is dropped out of hidden.
+func (c *farTimers) reveal(name string) {
+	if n := c.hidden[name]; n > 1 {
+		c.hidden[name] = n - 1
+	} else {
+		delete(c.hidden, name)
+	}
+}
+
+// dropFirstTombstone takes the oldest tombstone away.
+func (c *farTimers) dropFirstTombstone() tombstone {
+	t := c.tombstones[0]
+	c.tombstones = c.tombstones[1:]
+	c.reveal(t.name)
+	if len(c.tombstones) == 0 { // give the memory of a large spill back
+		c.tombstones, c.hidden = nil, map[string]int32{}
+	}
+	return t
+}
+
+// count counts a timer into the store or, with a sign of -1, out of it.
+func (c *farTimers) count(r *farRecord, sum uint64, sign int64) {
+	c.add(r.queue(), r.counts(sign))
+	c.counters.count(r, sign)
+	c.sum += uint64(sign) * sum
+}
+
+// moveLog has the names of the timers that have moved between table and store since a snapshot was taken.
+type moveLog struct{ names []string }
+
+// noteMove adds a timer to the move logs.
+func (c *farTimers) noteMove(name string) {
+	for _, log := range c.moveLogs {
+		log.names = append(log.names, strings.Clone(name))
+	}
+}
+
+// forgetMove takes back the last move of a timer, which was noted since the lock was taken.
+func (c *farTimers) forgetMove(name string) {
+	for _, log := range c.moveLogs {
+		for i, moved := range slices.Backward(log.names) {
+			if moved == name {
+				log.names = slices.Delete(log.names, i, i+1)
+				break
+			}
+		}
+	}
+}
+
+// add adds to the counts of a queue.
+func (c *farTimers) add(key queueKey, more farCounts) {
+	counts := c.queues[key]
+	if counts == nil {
+		key, counts = key.clone(), new(farCounts)
+		c.queues[key] = counts
+		if c.namespaces[key.namespace] == nil {
+			c.namespaces[key.namespace] = new(int)
+		}
+		*c.namespaces[key.namespace]++
+	}
+	counts.add(more)
+	c.timers += int(more.timers)
+	c.paused += int(more.paused)
+	if counts.timers != 0 {
+		return
+	}
+	delete(c.queues, key)
+	queues := c.namespaces[key.namespace]
+	*queues--
+	if *queues == 0 {
+		delete(c.namespaces, key.namespace)
+	}
+}
+
+// records counts those of table and store.
+func (s *state) records() int { return s.table.count() + s.far.timers }
+
+// maySpill says that nothing needs a record in memory but its own due time. The others are counted in an index that has
+// no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for each other,
+// and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time moves with
+// the clock, so it has no place in the order of the store.
+func (v *view) maySpill(r *record) bool {
+	p := &v.profiles[r.profile]
+	if r.attempt > 0 || !p.isTimer() {
+		return false
+	}
+	if !p.extra {
+		return true
+	}
+	h := v.reportingOf(r)
+	may := !h.failing(r) && !h.missed && h.succeedWithin == 0
+	wire.EachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
+		may = may && field != extraWindowField && field != extraFollowsField && field != extraFrozenField
+	})
+	return may
+}
+
+// memoryOf is about what a record takes of memory.
+func (v *view) memoryOf(r *record) int64 { return int64(len(v.inner(r.where))) + timerOverhead }
+
+// countSpillable keeps the estimate of what could be spilled. It drifts upwards, since far timers come near uncounted.
+func (s *state) countSpillable(r *record, sign int64) {
+	if c := &s.far; s.horizon > 0 && r.nextDue-s.clock > s.horizon && s.table.maySpill(r) {
+		c.spillableBytes = max(0, c.spillableBytes+sign*s.table.memoryOf(r))
+	}
+}
+
+func (s *state) farStats() FarStats {
+	c := &s.far
+	stats := FarStats{
+		Timers:         c.timers,
+		SpillableBytes: c.spillableBytes,
+		Tombstones:     len(c.tombstones),
+		TableBytes:     s.table.heap.used - s.table.heap.dead,
+	}
+	if c.store != nil {
+		stats.DiskBytes = c.store.DiskBytes()
+	}
+	if c.timers > 0 {
+		stats.NextWake = c.next.wake
+	}
+	return stats
+}
+
+func (c *farTimers) closeStore() {
+	if c.store != nil {
+		c.store.Close()
+		c.store = nil
+		c.generation++
+	}
+}
+
+// recentNames is a set that forgets: it has at least the last recentNamesKept names, and at most twice as many.
+type recentNames struct{ young, old map[string]struct{} }
+
+const recentNamesKept = 2 * MaxEntryCommands
+
+func (r *recentNames) has(name string) bool {
+	_, young := r.young[name]
+	_, old := r.old[name]
+	return young || old
+}
+
+func (r *recentNames) add(name string) {
+	if len(r.young) >= recentNamesKept {
+		r.young, r.old = r.old, r.young
+		clear(r.young)
+	}
+	if r.young == nil {
+		r.young = map[string]struct{}{}
+	}
+	r.young[name] = struct{}{}
+}
+
+// mayHave says that only the store can tell whether a timer that is not in the table exists.
+func (c *farTimers) mayHave(namespace, id string) bool {
+	if c.namespaces[namespace] == nil || c.store == nil {
+		return false
+	}
+	c.key = append(append(append(append(c.key[:0], summaryPrefix...), namespace...), 0), id...)
+	name := nameInKey(c.key)
+	return c.store.MayHave(c.key) && !c.absent.has(name) && c.hidden[name] == 0
+}
+
+// loan stands for the timers that are brought in from some point on, while the lock is held without a break. Each has
+// a tombstone, so it is the number of tombstones at that point.
+type loan int
+
+// lender brings far timers into the table for a look, and takes them back. The FSM does that (far_fetch.go).
+type lender interface {
+	// faultIn looks for a timer in the store. It says whether the table may have the timer now.
+	faultIn(namespace, id string) bool
+	// giveBack ends a loan.
+	giveBack(since loan)
+}
+
+// borrow begins a loan.
+func (s *state) borrow() loan { return loan(len(s.far.tombstones)) }
+
+// giveBack ends a loan. No target of a timer that was lent and has not changed is good afterwards.
+func (s *state) giveBack(since loan) {
+	if int(since) < len(s.far.tombstones) {
+		s.lender.giveBack(since)
+	}
+}

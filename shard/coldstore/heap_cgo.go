@@ -1,6 +1,0 @@
-//go:build cgo
-
-package coldstore
-
-// CacheInHeap tells whether the bytes of a Cache are part of the Go heap. With cgo, Pebble takes them from malloc.
-const CacheInHeap = false
