@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/limits"
 	"github.com/carillon-timers/carillon/node/internal/liveness"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/node/internal/router"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -75,27 +75,27 @@ func (q localQueues) Consumers(namespace string) map[string]int {
 // state again. Until then the view goes by what node.json remembers.
 type clusterView struct {
 	*liveness.View
-	directory *directory.Store
-	dataDir   *datadir.Dir
+	metadata *metadata.Store
+	dataDir  *datadir.Dir
 }
 
 func (n *Node) clusterView() clusterView {
-	return clusterView{View: n.liveness, directory: n.directory, dataDir: n.dataDir}
+	return clusterView{View: n.liveness, metadata: n.metadata, dataDir: n.dataDir}
 }
 
-func (v clusterView) Layout() directory.Layout {
-	if state := v.directory.State(); state.Formed() {
+func (v clusterView) Layout() metadata.Layout {
+	if state := v.metadata.State(); state.Formed() {
 		return state.Layout()
 	}
 	if stored := v.dataDir.Record(); len(stored.Replicas) > 0 {
-		return directory.Layout{Initial: stored.Shards, Count: stored.Shards}
+		return metadata.Layout{Initial: stored.Shards, Count: stored.Shards}
 	}
-	return directory.Layout{}
+	return metadata.Layout{}
 }
 
-func (v clusterView) Level() uint32 { return max(v.directory.State().Level, v.dataDir.Record().Level) }
+func (v clusterView) Level() uint32 { return max(v.metadata.State().Level, v.dataDir.Record().Level) }
 
-func (v clusterView) ReplicasOf(shard int) []string { return v.directory.State().ReplicasOf(shard) }
+func (v clusterView) ReplicasOf(shard int) []string { return v.metadata.State().ReplicasOf(shard) }
 
 // storedMembers implements liveness.Stored.
 type storedMembers struct{ dir *datadir.Dir }

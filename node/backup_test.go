@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // chain schedules one timer after the other until stop is called, which returns how many.
@@ -114,7 +114,7 @@ func TestBackupAndRestore(t *testing.T) {
 		released := time.Now().Add(-time.Millisecond)
 		to.await(cl.ReleaseRestore(ctx))
 		for _, d := range worker.wait(t, "due/", 7) {
-			if d.ID == "due/0" || d.Epoch < directory.TermLeap || d.HandedOut.Before(released) || len(d.Payload) != 60<<10 {
+			if d.ID == "due/0" || d.Epoch < metadata.TermLeap || d.HandedOut.Before(released) || len(d.Payload) != 60<<10 {
 				t.Errorf("%s came under epoch %d, %v after the release", d.ID, d.Epoch, d.HandedOut.Sub(released))
 			}
 		}
@@ -156,7 +156,7 @@ func TestScheduledBackupIsMerged(t *testing.T) {
 			t.Fatalf("%+v, %v", merged, err)
 		}
 		for _, d := range worker.wait(t, "due/", 2) {
-			if d.ID == "due/both" || d.Epoch < directory.TermLeap || d.Revision < directory.TermLeap {
+			if d.ID == "due/both" || d.Epoch < metadata.TermLeap || d.Revision < metadata.TermLeap {
 				t.Errorf("%s came under epoch %d and revision %d", d.ID, d.Epoch, d.Revision)
 			}
 		}

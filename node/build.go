@@ -12,7 +12,6 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/deadlines"
 	"github.com/carillon-timers/carillon/node/internal/delivery"
 	"github.com/carillon-timers/carillon/node/internal/diagnostics"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
@@ -25,6 +24,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/listen"
 	"github.com/carillon-timers/carillon/node/internal/liveness"
 	"github.com/carillon-timers/carillon/node/internal/membership"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/metrics"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
@@ -62,7 +62,7 @@ type components struct {
 	clockSync  *clocksync.Monitor
 	fence      *fence.Fence
 	reports    *nodereport.Collector
-	directory  *directory.Store
+	metadata   *metadata.Store
 	replicas   *replica.Manager
 	membership *membership.Manager
 
@@ -117,7 +117,7 @@ func (n *Node) open() error {
 	n.buildLiveness()
 	n.buildClockSync()
 	n.buildFence()
-	n.buildDirectory()
+	n.buildMetadata()
 	n.buildReplicas()
 	n.buildMembership()
 

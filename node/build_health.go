@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/carillon-timers/carillon/node/internal/clusterapi"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/health"
 	"github.com/carillon-timers/carillon/node/internal/health/history"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/listen"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport/convert"
 	"github.com/carillon-timers/carillon/transport/tracing"
@@ -43,7 +43,7 @@ func (n *Node) buildHealth() {
 	}, overview.Deps{
 		Peers:      n.peers,
 		Reports:    n.reports,
-		Directory:  n.directory,
+		Metadata:   n.metadata,
 		Liveness:   n.liveness,
 		Gossip:     n.gossip,
 		Fence:      n.fence,
@@ -56,7 +56,7 @@ func (n *Node) buildHealth() {
 	n.watcher = overview.NewWatcher(overview.WatcherDeps{
 		Status:     n.overview.Status,
 		Down:       func() []string { return n.liveness.DownMembers(n.state()) },
-		Restoring:  func() bool { return n.state().Restore.Phase != directory.NoRestore },
+		Restoring:  func() bool { return n.state().Restore.Phase != metadata.NoRestore },
 		CheckReady: n.health.Check,
 		Monotonic:  n.mono,
 		Logger:     n.log,
@@ -65,7 +65,7 @@ func (n *Node) buildHealth() {
 
 func (n *Node) buildReadiness() {
 	n.health = health.NewReadiness(n.config.ID, health.ReadinessDeps{
-		Directory:    n.directory,
+		Metadata:     n.metadata,
 		Replicas:     checkedReplicas{n.replicas},
 		Fence:        n.fence,
 		Membership:   n.membership,

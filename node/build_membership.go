@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/membership"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 )
 
@@ -33,13 +33,13 @@ func (n *Node) buildMembership() {
 			DefaultReplicas: ReplicasPerShard,
 		},
 	}, membership.Deps{
-		DataDir:   n.dataDir,
-		Directory: n.directory,
-		Peers:     n.peers,
-		Reports:   n.reports,
-		Gossip:    n.gossip,
-		Liveness:  n.liveness,
-		Replicas:  n.replicas,
+		DataDir:  n.dataDir,
+		Metadata: n.metadata,
+		Peers:    n.peers,
+		Reports:  n.reports,
+		Gossip:   n.gossip,
+		Liveness: n.liveness,
+		Replicas: n.replicas,
 		Checks: membership.Checks{
 			Bootstrap: n.fence.CheckBootstrap,
 			Reachable: n.checkReach,
@@ -51,24 +51,24 @@ func (n *Node) buildMembership() {
 	})
 }
 
-func (n *Node) buildDirectory() {
+func (n *Node) buildMetadata() {
 	n.reports = nodereport.New(nodereport.Deps{Peers: n.peers, Running: n.liveness.Running, Logger: n.log})
-	n.directory = directory.New(directory.Deps{
+	n.metadata = metadata.New(metadata.Deps{
 		Peers:         n.peers,
 		MembersBelow:  n.liveness.MembersBelow,
 		LevelHeld:     n.levelHeld,
 		Spread:        n.reports.Spread,
-		CheckWritable: n.fence.CheckDirectory,
+		CheckWritable: n.fence.CheckMetadata,
 	})
 }
 
-// state is the cluster's metadata, as far as this node has heard. Components that are built before the directory get it
+// state is the cluster's metadata, as far as this node has heard. Components that are built before its store get it
 // through this method.
-func (n *Node) state() *directory.State { return n.directory.State() }
+func (n *Node) state() *metadata.State { return n.metadata.State() }
 
 // self is this node as it introduces itself to the others.
-func (n *Node) self() directory.Member {
-	return directory.Member{
+func (n *Node) self() metadata.Member {
+	return metadata.Member{
 		ID:            n.config.ID,
 		Boot:          n.boot,
 		Disk:          n.dataDir.Record().DiskUUID,

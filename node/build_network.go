@@ -9,12 +9,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/carillon-timers/carillon/node/internal/clocksync"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gcpacer"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/httpserver"
 	"github.com/carillon-timers/carillon/node/internal/listen"
 	"github.com/carillon-timers/carillon/node/internal/liveness"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -30,8 +30,8 @@ func (n *Node) openPorts() error {
 	c := n.config
 	config := listen.Config{
 		Node: c.ID,
-		Bind: directory.Addrs{Client: c.ClientAddr, Peer: c.PeerAddr, Gossip: c.GossipAddr, HTTP: c.HTTPAddr},
-		Advertise: directory.Addrs{
+		Bind: metadata.Addrs{Client: c.ClientAddr, Peer: c.PeerAddr, Gossip: c.GossipAddr, HTTP: c.HTTPAddr},
+		Advertise: metadata.Addrs{
 			Client: c.AdvertiseClientAddr,
 			Peer:   c.AdvertisePeerAddr,
 			Gossip: c.AdvertiseGossipAddr,
@@ -162,7 +162,7 @@ func (n *Node) buildClockSync() {
 		Peers:     n.peers,
 		Liveness:  n.liveness,
 		Gossiping: n.gossip.Peers,
-		TransferLeaderships: func(ctx context.Context, successor func(*directory.State, int) string) {
+		TransferLeaderships: func(ctx context.Context, successor func(*metadata.State, int) string) {
 			n.replicas.TransferLeaderships(ctx, successor) // the replicas are built later
 		},
 	})

@@ -42,7 +42,7 @@ func (n *Node) buildBackups() {
 		ClockGuard:  n.config.ClockGuard,
 	}, backup.Deps{
 		Peers:    n.peers,
-		Metadata: n.directory,
+		Metadata: n.metadata,
 		Reports:  n.reports,
 		Router:   n.router,
 		Shard: func(id int) (backup.Shard, bool) {
@@ -82,7 +82,7 @@ func (n *Node) buildRebalancer() {
 		ReplaceDeadAfter: n.config.ReplaceDeadAfter,
 	}, rebalance.Deps{
 		Peers:     n.peers,
-		Metadata:  n.directory,
+		Metadata:  n.metadata,
 		Reports:   n.reports,
 		Liveness:  n.liveness,
 		Gossip:    n.gossip,

@@ -7,10 +7,10 @@ import (
 	"strconv"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/fdlimit"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/disk"
@@ -89,7 +89,7 @@ func (n *Node) buildReplicas() {
 	}
 	n.replicas = replica.New(config, replica.Deps{
 		DataDir:      n.dataDir,
-		Directory:    n.directory,
+		Metadata:     n.metadata,
 		Peers:        n.peers,
 		Reports:      n.reports,
 		Network:      n.mux,
@@ -98,13 +98,13 @@ func (n *Node) buildReplicas() {
 		SetUpShard:   n.setUpShard,
 		ReleaseShard: n.releaseShard,
 		MayLead:      func() bool { return !n.stopping.Load() && n.clock.Healthy() },
-		BeforePlacing: func(state *directory.State) error {
+		BeforePlacing: func(state *metadata.State) error {
 			if err := n.checkShards(state.Shards); err != nil {
 				return err
 			}
 			return n.limits.RememberRules(state)
 		},
-		AfterPlacing: func(state *directory.State) { n.membership.AnnounceCluster(state.ClusterID) },
+		AfterPlacing: func(state *metadata.State) { n.membership.AnnounceCluster(state.ClusterID) },
 		Go:           n.goroutines.Go,
 		Now:          n.now,
 		Monotonic:    n.mono,

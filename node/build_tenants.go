@@ -20,13 +20,13 @@ const rulesWait = 30 * time.Second
 
 func (n *Node) buildLimits() {
 	n.limits = limits.New(limits.Config{TimeoutScale: n.config.Timeouts, RulesWait: rulesWait}, limits.Deps{
-		Directory: n.directory,
-		DataDir:   n.dataDir,
-		Peers:     n.peers,
-		Liveness:  n.liveness,
-		Router:    n.router,
-		Shards:    limitsShards{n.replicas},
-		Loops:     n.loops,
+		Metadata: n.metadata,
+		DataDir:  n.dataDir,
+		Peers:    n.peers,
+		Liveness: n.liveness,
+		Router:   n.router,
+		Shards:   limitsShards{n.replicas},
+		Loops:    n.loops,
 		Ready: func(source executor.Source, queue executor.Queue) {
 			n.dispatcher.Ready(source, queue) // the dispatcher is built later
 		},
@@ -39,7 +39,7 @@ func (n *Node) buildLimits() {
 
 func (n *Node) buildRecurring() {
 	n.recurring = recurring.New(recurring.Config{TimeoutScale: n.config.Timeouts, RulesWait: rulesWait}, recurring.Deps{
-		Directory:      n.directory,
+		Metadata:       n.metadata,
 		Peers:          n.peers,
 		RunningMembers: n.liveness.RunningMembers,
 		Shards: func() map[int]recurring.Shard {
@@ -65,18 +65,18 @@ func (n *Node) buildTenants() error {
 	c := n.config.Auth
 	onlyTokensGiveAdmin := c.Required && c.AdminTokenFile == "" && c.JWTIssuer == ""
 	n.admin = tenant.NewAdmin(tenant.AdminConfig{KeepLastAdmin: onlyTokensGiveAdmin}, tenant.AdminDeps{
-		Directory:     n.directory,
+		Metadata:      n.metadata,
 		Usage:         n.limits.Usage,
 		WebhookOrigin: n.webhooks.Policy().CheckURL,
 		Now:           n.now,
 	})
 	n.deleter = tenant.NewDeleter(tenant.DeleterDeps{
-		Directory: n.directory,
-		Router:    n.router,
-		Logger:    n.log,
+		Metadata: n.metadata,
+		Router:   n.router,
+		Logger:   n.log,
 	})
 	n.queues = queues.New(queues.Deps{
-		Directory:      n.directory,
+		Metadata:       n.metadata,
 		Peers:          n.peers,
 		Local:          localQueues{replicas: n.replicas, hub: func() *hub.Hub { return n.server.Hub() }},
 		RunningMembers: n.liveness.RunningMembers,
@@ -87,10 +87,10 @@ func (n *Node) buildTenants() error {
 		},
 	})
 	n.calendars = calendars.New(calendars.Deps{
-		Directory: n.directory,
-		Zones:     n.zones,
-		Rearm:     n.recurring.RearmAll,
-		TimeOf:    n.clocks.Now,
+		Metadata: n.metadata,
+		Zones:    n.zones,
+		Rearm:    n.recurring.RearmAll,
+		TimeOf:   n.clocks.Now,
 	})
 	return nil
 }
@@ -107,7 +107,7 @@ func (n *Node) buildAuthenticator() error {
 	}
 	config := tenant.AuthConfig{Required: c.Required, AdminSecret: secret, Provider: provider}
 	n.auth = tenant.NewAuthenticator(config, tenant.AuthDeps{
-		Directory:  n.directory,
+		Metadata:   n.metadata,
 		FirstToken: n.deps.FirstToken,
 		Now:        n.now,
 		Monotonic:  n.mono,

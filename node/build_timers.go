@@ -39,7 +39,7 @@ func (n *Node) buildRouter() {
 
 func (n *Node) buildJobs() {
 	n.jobs = jobs.New(jobs.Config{CommitTimeout: n.peers.CommitTimeout()}, jobs.Deps{
-		Directory: n.directory,
+		Metadata:  n.metadata,
 		Router:    n.router,
 		Quotas:    n.limits,
 		Now:       n.now,
@@ -74,7 +74,7 @@ func (n *Node) testClock() func(namespace string) int64 {
 func (n *Node) newClockService() *testclock.Service {
 	return testclock.NewService(testclock.Deps{
 		Clocks: n.clocks,
-		State:  n.directory.State,
+		State:  n.metadata.State,
 		Local: func(id int) testclock.Shard {
 			if open := n.replicas.Shard(id); open != nil {
 				return open

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/shard/disk"
@@ -20,11 +20,11 @@ const (
 	// DefaultShards is the shard count of a cluster that is created without one.
 	DefaultShards = 16
 	// MaxShards bounds the shard count.
-	MaxShards = directory.MaxShards
+	MaxShards = metadata.MaxShards
 	// MaxNodeIDBytes bounds a node ID: 1 to 63 bytes of [A-Za-z0-9._-].
 	MaxNodeIDBytes = 63
 	// MaxDirectoryVoters bounds the voters of the metadata group; further nodes are non-voters.
-	MaxDirectoryVoters = directory.MaxVoters
+	MaxDirectoryVoters = metadata.MaxVoters
 	// ReplicasPerShard is how many replicas a shard has by default, if the cluster has as many nodes.
 	ReplicasPerShard = 3
 	// MaxClusterNameBytes bounds the name of a cluster.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
@@ -45,7 +45,7 @@ func (c Config) Validate() error {
 		limit := fmt.Sprintf("1 to %d bytes of [A-Za-z0-9._-], such as prod-eu", MaxClusterNameBytes)
 		return invalid("Cluster", strconv.Quote(c.Cluster), limit)
 	}
-	if c.Copies != 0 && !directory.ValidReplicationFactor(c.Copies) {
+	if c.Copies != 0 && !metadata.ValidReplicationFactor(c.Copies) {
 		return invalid("Copies", c.Copies, "1, 3 or 5")
 	}
 	if len(c.Version) > 64 {

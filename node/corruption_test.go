@@ -148,7 +148,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	})
 }
 
-// A damaged file of the directory ended the process at its start, in a goroutine of the database.
+// A damaged file of the metadata group ended the process at its start, in a goroutine of the database.
 func TestDamagedDirectory(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

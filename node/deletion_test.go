@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -119,8 +119,8 @@ func TestDeletionSurvivesRestore(t *testing.T) {
 		must(from.client().ScheduleBatch(ctx, timersIn(time.Hour, 3)))
 
 		n := from.nodes["n1"].Node
-		must(n.directory.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
-			directory.ByName(all.Namespaces, "shop").Deleting = true
+		must(n.metadata.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
+			metadata.ByName(all.Namespaces, "shop").Deleting = true
 			return nil
 		}))
 		var file bytes.Buffer

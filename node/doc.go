@@ -4,7 +4,7 @@
 // The package has no logic of its own. It turns a Config into components, connects them, and starts and stops them in
 // order. Each component is a package under node/internal that can be read, and is tested, without this one:
 //
-//	directory    the replicated metadata: members, placement, tenants
+//	metadata     the replicated metadata: members, placement, tenants
 //	datadir      the data directory: node.json and the Raft logs
 //	replica      this node's Raft replicas: opening, repairing and deleting them
 //	router       brings a call to the leader of its shard

@@ -139,7 +139,7 @@ func TestNodeCutOff(t *testing.T) {
 			return nil
 		})
 		c.network.HealAll()
-		state, _ := c.nodes["n2"].directory.Watch()
+		state, _ := c.nodes["n2"].metadata.Watch()
 		want := 0
 		for s := range state.Shards {
 			if state.ReplicasOf(s)[0] == "n1" {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -80,7 +80,7 @@ func (c *testCluster) movesMetadataLog(id string) {
 	t := c.t
 	t.Helper()
 	c.old = false
-	before, _ := c.nodes[id].directory.Watch()
+	before, _ := c.nodes[id].metadata.Watch()
 	if format := c.nodes[id].dataDir.Record().Format; format != datadir.FormatSharedLog {
 		t.Errorf("format %d: an older version could not have opened the data directory before the level rose", format)
 	}
@@ -97,13 +97,13 @@ func (c *testCluster) movesMetadataLog(id string) {
 		t.Errorf("format %d after a start at a new level", format)
 	}
 	poller.Eventually(t, func() error { // its log is being read
-		if after, _ := n.directory.Watch(); after.Version < before.Version || len(after.Members) != 3 {
+		if after, _ := n.metadata.Watch(); after.Version < before.Version || len(after.Members) != 3 {
 			return fmt.Errorf("the directory has version %d and %d members, had %d", after.Version, len(after.Members), before.Version)
 		}
 		return nil
 	})
 	var out strings.Builder
-	if err := Inspect(&out, n.dataDir.LogFile(directory.Group), Look{Shard: -1}); err != nil {
+	if err := Inspect(&out, n.dataDir.LogFile(metadata.Group), Look{Shard: -1}); err != nil {
 		t.Fatal(err)
 	}
 	got := out.String()
@@ -137,7 +137,7 @@ func TestHeldLevelRisesOnlyWhenFinalized(t *testing.T) {
 		start("n3", 3, MinHeldLevel)
 		c.waitReady()
 		expect(MinHeldLevel, true)
-		if err := c.nodes["n1"].directory.RequireLevel(raftfsm.NewestLevel); !strings.Contains(fmt.Sprint(err), "cluster finalize") {
+		if err := c.nodes["n1"].metadata.RequireLevel(raftfsm.NewestLevel); !strings.Contains(fmt.Sprint(err), "cluster finalize") {
 			t.Errorf("what needs the new level: %v", err)
 		}
 		// The SDK refuses this by itself, because a node of the old version would take a merge for a restore.

@@ -98,7 +98,7 @@ func TestJoinAndWipedDisk(t *testing.T) {
 		if err != nil || len(resp.Results) != 2 || resp.Results[0].GetOk() == nil || resp.Results[1].GetOk() == nil {
 			t.Errorf("through the proxy: %v, %v", resp, err)
 		}
-		state, _ := c.nodes["n5"].directory.Watch()
+		state, _ := c.nodes["n5"].metadata.Watch()
 		if m, known := state.Members["n5"]; !known || m.Voter || len(state.ShardsOf("n5")) != 0 {
 			t.Errorf("member %+v, shards %v", m, state.ShardsOf("n5"))
 		}
@@ -115,7 +115,7 @@ func TestJoinAndWipedDisk(t *testing.T) {
 		if err := c.start(twin).mustEnd(t); !errors.Is(err, peerrpc.ErrRefused) || !strings.Contains(err.Error(), "is that of n2") {
 			t.Errorf("another node's address: %v", err)
 		}
-		if state, _ := c.nodes["n1"].directory.Watch(); state.Members["n7"].ID != "" {
+		if state, _ := c.nodes["n1"].metadata.Watch(); state.Members["n7"].ID != "" {
 			t.Error("a node that nobody can reach became a member")
 		}
 		// A voter that lost its disk comes back under its ID: it could vote twice in a term, and older versions

@@ -18,7 +18,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		c.startAll(3)
 		cl := c.client()
 		before := c.epochs(t, cl)
-		version := func() uint64 { state, _ := c.nodes["n1"].directory.Watch(); return state.Version }
+		version := func() uint64 { state, _ := c.nodes["n1"].metadata.Watch(); return state.Version }
 		leads := func() (leaders []string) {
 			shards, err := cl.Shards(t.Context())
 			if err != nil {
@@ -30,7 +30,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 			return leaders
 		}
 		poller.Eventually(t, func() error { // no leadership transfer to a preferred node is on its way
-			state, _ := c.nodes["n1"].directory.Watch()
+			state, _ := c.nodes["n1"].metadata.Watch()
 			for s, leader := range leads() {
 				if want := state.ReplicasOf(s)[0]; leader != want {
 					return fmt.Errorf("%s leads shard %d, not %s", leader, s, want)
@@ -63,7 +63,7 @@ func TestGossipAloneMovesNothing(t *testing.T) {
 		if after := c.epochs(t, cl); !slices.Equal(before, after) || version() != map0 { // each leader has its own epoch
 			t.Errorf("epochs %v, then %v; map %d, then %d", before, after, map0, version())
 		}
-		if state, _ := c.nodes["n1"].directory.Watch(); state.Members["n2"].ID != "n2" {
+		if state, _ := c.nodes["n1"].metadata.Watch(); state.Members["n2"].ID != "n2" {
 			t.Error("n2 is no member any more")
 		}
 		poller.Eventually(t, func() error {

@@ -11,7 +11,7 @@ import (
 // forTests lists the packages that only tests, jepsen-lite and other such packages may import.
 var forTests = []string{
 	"jepsen-lite/poll",
-	"node/internal/directory/directorytest",
+	"node/internal/metadata/metadatatest",
 	"node/internal/peerrpc/peerrpctest",
 	"raftfsm/farstore/farstoretest",
 	"shard/group/grouptest",

@@ -17,7 +17,7 @@ const componentsDir = "node/internal/"
 var layers = [][]string{
 	{"loop", "stringset"},
 	{"peerrpc", "gcpacer", "fdlimit", "memory", "detour"},
-	{"directory"},
+	{"metadata"},
 	{"datadir", "gossip", "router", "nodereport"},
 	{"liveness", "clocksync", "listen", "inspect", "scan"},
 	{"replica", "resources", "fartimers", "limits"},

@@ -14,7 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // The JWT of a tenant whose namespace was deleted went on, and without quotas.
@@ -39,7 +39,7 @@ func TestJWTEndsWithItsNamespace(t *testing.T) {
 	expect("401 TOKEN_REVOKED")
 	poller.Eventually(t, func() error {
 		if l.state().Tenancy.Namespaces["shop"].GetDeleting() {
-			return directory.DeletingError("namespace", "shop")
+			return metadata.DeletingError("namespace", "shop")
 		}
 		return nil
 	})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // startThreeNodes starts the nodes of a cluster and returns their configurations.
@@ -77,7 +77,7 @@ func TestALostDisk(t *testing.T) {
 		old.Dir = kept
 		n3 := c.restart(old)
 		<-n3.done
-		if !errors.Is(n3.err, directory.ErrDiskChanged) {
+		if !errors.Is(n3.err, metadata.ErrDiskChanged) {
 			t.Errorf("the lost disk came back: %v", n3.err)
 		}
 		delete(c.nodes, "n3")
@@ -86,7 +86,7 @@ func TestALostDisk(t *testing.T) {
 	})
 }
 
-// A replica whose log is damaged, or gone, begins anew by itself. So does the directory's.
+// A replica whose log is damaged, or gone, begins anew by itself. So does the metadata group's.
 func TestALostLog(t *testing.T) {
 	t.Parallel()
 	for store, damage := range map[string]map[string]func(path string) error{

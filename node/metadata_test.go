@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
@@ -19,7 +19,7 @@ func TestOneEntryForEachChange(t *testing.T) {
 		c.startAll(3)
 		entries := func() (applied, version uint64) {
 			for _, n := range c.nodes {
-				applied = max(applied, n.directory.Replica().Status().Applied)
+				applied = max(applied, n.metadata.Replica().Status().Applied)
 				version = max(version, n.state().Version)
 			}
 			return applied, version
@@ -29,8 +29,8 @@ func TestOneEntryForEachChange(t *testing.T) {
 			for i := range changes {
 				calls.Go(func() {
 					queue := &logv1.Queue{Namespace: "default", Name: fmt.Sprint("q", i), Concurrency: 1}
-					err := c.nodes[fmt.Sprint("n", 1+i%3)].directory.UpdateRecords(t.Context(), "default", func(all *logv1.Tenancy) error {
-						return directory.AddFromBackup(all, &logv1.Tenancy{Queues: []*logv1.Queue{queue}})
+					err := c.nodes[fmt.Sprint("n", 1+i%3)].metadata.UpdateRecords(t.Context(), "default", func(all *logv1.Tenancy) error {
+						return metadata.AddFromBackup(all, &logv1.Tenancy{Queues: []*logv1.Queue{queue}})
 					})
 					if err != nil {
 						t.Error(err)
@@ -57,21 +57,21 @@ func TestDirectoryIsOpenedAgain(t *testing.T) {
 		c := newTestCluster(t, 1)
 		c.startAll(3)
 		n := c.nodes["n1"]
-		before, _ := n.directory.Watch()
-		first := n.directory.Replica()
+		before, _ := n.metadata.Watch()
+		first := n.metadata.Replica()
 		first.Fail(errors.New("the disk hangs"))
 		poller.Eventually(t, func() error {
-			if state, _ := n.directory.Watch(); state.Version < before.Version {
+			if state, _ := n.metadata.Watch(); state.Version < before.Version {
 				t.Fatalf("version %d after %d", state.Version, before.Version)
 			}
-			if d := n.directory.Replica(); d == nil || d == first {
+			if d := n.metadata.Replica(); d == nil || d == first {
 				return errors.New("it is not open again")
 			}
 			return n.readiness()
 		})
 		poller.Eventually(t, func() error {
-			after, _ := n.directory.Watch()
-			if other, _ := c.nodes["n2"].directory.Watch(); after.Version != other.Version {
+			after, _ := n.metadata.Watch()
+			if other, _ := c.nodes["n2"].metadata.Watch(); after.Version != other.Version {
 				return fmt.Errorf("version %d, the other node has %d", after.Version, other.Version)
 			}
 			return nil

@@ -102,9 +102,9 @@ func (n *Node) readClusterMetrics() metrics.Cluster {
 	for _, member := range n.knownMembers() {
 		cluster.Running[member] = n.liveness.RunsAsMember(member)
 	}
-	if metadata := n.directory.Replica(); metadata != nil {
-		cluster.LeadsMetadata = metadata.Holds()
-		cluster.MetadataLeader = metadata.Leader()
+	if metadataReplica := n.metadata.Replica(); metadataReplica != nil {
+		cluster.LeadsMetadata = metadataReplica.Holds()
+		cluster.MetadataLeader = metadataReplica.Leader()
 	}
 	return cluster
 }

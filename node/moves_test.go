@@ -13,7 +13,7 @@ import (
 
 	"github.com/carillon-timers/carillon/client"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // await waits until a change is carried out.
@@ -60,7 +60,7 @@ func TestADeadNodeIsReplaced(t *testing.T) {
 		c.await(change, err)
 		c.awaitInSync(20)
 
-		if err := c.restart(configs[2]).mustEnd(t); !errors.Is(err, directory.ErrDiskChanged) && !errors.Is(err, directory.ErrRemoved) {
+		if err := c.restart(configs[2]).mustEnd(t); !errors.Is(err, metadata.ErrDiskChanged) && !errors.Is(err, metadata.ErrRemoved) {
 			t.Errorf("the removed node came back: %v", err)
 		}
 		delete(c.nodes, "n3")
@@ -118,7 +118,7 @@ func TestReplicasGoAndComeBack(t *testing.T) {
 		}
 		delete(c.nodes, "n2")
 		c.await(c.client().Remove(t.Context(), "n2", client.LeaveOptions{}))
-		if err := n2.mustEnd(t); !errors.Is(err, directory.ErrDiskChanged) && !errors.Is(err, directory.ErrRemoved) {
+		if err := n2.mustEnd(t); !errors.Is(err, metadata.ErrDiskChanged) && !errors.Is(err, metadata.ErrRemoved) {
 			t.Errorf("the removed node: %v", err)
 		}
 		c.stop("n1")

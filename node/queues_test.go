@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -136,7 +136,7 @@ func TestBackupHasSettings(t *testing.T) {
 			t.Errorf("namespaces: %v", got)
 		}
 		to.stopAll()
-		n.directory = directorytest.NewStore(new(peerrpctest.Network).Node("n1")) // as after a start: no metadata yet
+		n.metadata = metadatatest.NewStore(new(peerrpctest.Network).Node("n1")) // as after a start: no metadata yet
 		if n.clusterView().Level() != raftfsm.NewestLevel || n.dataDir.Record().RulesVersion == 0 {
 			t.Error("the data directory has not kept the feature level, or that there are rules to wait for")
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -67,7 +67,7 @@ func testQuotas(t *testing.T, c *testCluster) {
 			for id, n := range c.nodes {
 				has := int64(0)
 				for _, s := range must(peerrpc.Usage.Call(ctx, n.peers, id, &logv1.UsageQuery{Namespace: "shop"})).Shards {
-					has += directory.ByName(s.Namespaces, "shop").GetTimers()
+					has += metadata.ByName(s.Namespaces, "shop").GetTimers()
 				}
 				if has != timers {
 					return fmt.Errorf("%s has %d", id, has)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // prepare has the data directories of nodes that are down prepared for a recovery.
@@ -54,7 +54,7 @@ func TestRecoveryTakesTheFurthestCopy(t *testing.T) {
 		})
 		c.restart(configs[1])
 		c.recovered(20)
-		if err := c.restart(configs[2]).mustEnd(t); !errors.Is(err, directory.ErrDiskChanged) {
+		if err := c.restart(configs[2]).mustEnd(t); !errors.Is(err, metadata.ErrDiskChanged) {
 			t.Errorf("a lost node came back: %v", err)
 		}
 	})

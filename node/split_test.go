@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/client"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -53,7 +53,7 @@ func TestSplit(t *testing.T) {
 			}
 		}
 		for _, d := range worker.wait(t, "chain/", 20) {
-			if d.Shard != carillonv1.ShardOf("", d.ID, 4) || d.Shard > 0 && d.Epoch < directory.TermLeap {
+			if d.Shard != carillonv1.ShardOf("", d.ID, 4) || d.Shard > 0 && d.Epoch < metadata.TermLeap {
 				t.Errorf("%s came from shard %d under epoch %d", d.ID, d.Shard, d.Epoch)
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // tasks are the running components, grouped and ordered as stop ends them.
@@ -99,7 +99,7 @@ func (n *Node) start(name string, run func(ctx context.Context) error) *task {
 		err := run(ctx)
 		switch {
 		case err == nil:
-		case ctx.Err() == nil && errors.Is(err, directory.ErrDiskChanged):
+		case ctx.Err() == nil && errors.Is(err, metadata.ErrDiskChanged):
 			n.fail(err) // it concerns the whole node, whichever task has noticed it
 		case ctx.Err() == nil:
 			n.fail(fmt.Errorf("%s: %w", name, err))

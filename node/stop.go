@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -78,7 +78,7 @@ func (n *Node) stop(t tasks) error {
 
 // successor chooses who leads a shard after this node: a replica on a node that is staying, if possible one whose clock
 // is right. It is empty if there is none.
-func (n *Node) successor(state *directory.State, shard int) string {
+func (n *Node) successor(state *metadata.State, shard int) string {
 	staying := stringset.Filter(state.ReplicasOf(shard), n.liveness.Stays)
 	if len(staying) == 0 {
 		return ""

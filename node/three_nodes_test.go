@@ -287,7 +287,7 @@ func (c *testCluster) serveHTTP(t *testing.T) {
 // stopAndBack stops the node that leads most: its leaderships go to others, and come back once it is back and has caught up.
 func (c *testCluster) stopAndBack(t *testing.T) {
 	cl := c.client()
-	state, _ := c.nodes["n1"].directory.Watch()
+	state, _ := c.nodes["n1"].metadata.Watch()
 	preferred := map[string]int{}
 	for s := range state.Shards {
 		preferred[state.ReplicasOf(s)[0]]++
@@ -339,9 +339,9 @@ func (c *testCluster) restartAll(t *testing.T) {
 			t.Errorf("%s: state %v, %v", id, s.State, err)
 		}
 	}
-	poller.Eventually(t, func() error { // the directory has learnt the new addresses
+	poller.Eventually(t, func() error { // the metadata group has learnt the new addresses
 		members, err := cl.Members(t.Context())
-		state, _ := c.nodes["n1"].directory.Watch()
+		state, _ := c.nodes["n1"].metadata.Watch()
 		for _, m := range members {
 			if at := state.Members[m.ID].Client; at != c.nodes[m.ID].Addrs().Client {
 				return fmt.Errorf("%s is recorded at %s", m.ID, at)

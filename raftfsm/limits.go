@@ -90,8 +90,8 @@ const (
 	RunBytes = 256
 )
 
-// NewestLevel is the highest feature level that this version knows. What the log, snapshots and the directory may hold
-// depends on the level, see docs/internals/cluster-changes.md#feature-levels.
+// NewestLevel is the highest feature level that this version knows. What the log, snapshots and the metadata group may
+// hold depends on the level, see docs/internals/cluster-changes.md#feature-levels.
 const NewestLevel = 5
 
 // Above names a setting in a message of the log for which a level has no place yet, and its value; the name is empty if

@@ -9,7 +9,7 @@ import (
 )
 
 // A removal or a split placed new replicas on a node that was dead, and then waited for it although others had room.
-// The plan must also be stable: the directory's leader plans again and again.
+// The plan must also be stable: the metadata group's leader plans again and again.
 func TestReplanGivesNothingToNodesThatAreDown(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -46,7 +46,7 @@ func (f *fakeShard) Hold(time.Duration) (*raftfsm.Snapshot, func(context.Context
 // cluster is one node that leads all shards.
 type cluster struct {
 	*Service
-	store  *directory.Store
+	store  *metadata.Store
 	shards []*fakeShard
 	// unavailable is how many more commands of Apply fail.
 	unavailable int
@@ -55,10 +55,10 @@ type cluster struct {
 func newCluster(t *testing.T, shards int) *cluster { return newNamedCluster(t, "test-cluster", shards) }
 
 func newNamedCluster(t *testing.T, id string, shards int) *cluster {
-	state := directorytest.State(shards, "n1")
+	state := metadatatest.State(shards, "n1")
 	state.ClusterID = id
 	peers := new(peerrpctest.Network).Node("n1")
-	c := &cluster{store: directorytest.Start(t, peers, state)}
+	c := &cluster{store: metadatatest.Start(t, peers, state)}
 	for id := range shards {
 		c.shards = append(c.shards, &fakeShard{fsm: raftfsm.New(raftfsm.Options{Shard: uint32(id)})})
 	}
@@ -74,7 +74,7 @@ func newNamedCluster(t *testing.T, id string, shards int) *cluster {
 	return c
 }
 
-func (c *cluster) Gather(context.Context, *directory.State) nodereport.Reports {
+func (c *cluster) Gather(context.Context, *metadata.State) nodereport.Reports {
 	report := &logv1.NodeReport{}
 	for id, s := range c.shards {
 		leading := !time.Now().Before(s.leaderlessUntil)
@@ -164,8 +164,8 @@ func TestRestoreIntoOtherShards(t *testing.T) {
 		from.schedule(t, "shop", "later", time.Hour, &logv1.Extra{AtMostOnce: true})
 		from.schedule(t, "closing", "left-out", time.Hour, nil)
 		_, err := from.store.UpdateTenancy(t.Context(), func(all *logv1.Tenancy) error {
-			directory.BeginDeletion(all, "closing", raftfsm.NewestLevel)
-			return directory.Queues.Put(all, &logv1.Queue{Namespace: "shop", Name: "q", Concurrency: 3})
+			metadata.BeginDeletion(all, "closing", raftfsm.NewestLevel)
+			return metadata.Queues.Put(all, &logv1.Queue{Namespace: "shop", Name: "q", Concurrency: 3})
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -176,7 +176,7 @@ func TestRestoreIntoOtherShards(t *testing.T) {
 		if err != nil || restored.Timers != 22 || restored.Paused != 1 {
 			t.Fatalf("got %v and %v, want 22 timers of which 1 is paused", restored, err)
 		}
-		if state := to.store.State(); state.Restore.Phase != directory.RestoreHeld || state.FirstTerms[2] < directory.TermLeap {
+		if state := to.store.State(); state.Restore.Phase != metadata.RestoreHeld || state.FirstTerms[2] < metadata.TermLeap {
 			t.Errorf("got %+v and the first terms %v", state.Restore, state.FirstTerms)
 		}
 		if _, err := to.EndRestore(t.Context(), &carillonv1.EndRestoreRequest{}); err != nil {

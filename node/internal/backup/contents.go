@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
@@ -29,7 +29,7 @@ func (s *Service) openContents(from io.Reader) (*contents, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &contents{file: file, tenancy: tenancy, deleted: directory.FinishAllDeletions(tenancy)}, nil
+	return &contents{file: file, tenancy: tenancy, deleted: metadata.FinishAllDeletions(tenancy)}, nil
 }
 
 // TenancyOf returns the namespaces, records and tokens of a backup.
@@ -45,7 +45,7 @@ func (s *Service) addSettings(ctx context.Context, backup *logv1.Tenancy) (token
 	}
 	_, err = s.deps.Metadata.UpdateTenancy(ctx, func(cluster *logv1.Tenancy) error {
 		before := len(cluster.Tokens)
-		err := directory.AddFromBackup(cluster, backup)
+		err := metadata.AddFromBackup(cluster, backup)
 		tokens = max(tokens, int32(len(cluster.Tokens)-before)) // a repetition may find them there
 		return err
 	})
@@ -57,7 +57,7 @@ func (s *Service) addSettings(ctx context.Context, backup *logv1.Tenancy) (token
 func (s *Service) firedUpTo() int64 { return s.deps.Now().Add(2 * s.config.ClockGuard).UnixMilli() }
 
 // highestTerm is the highest term that a backup names, or that a cluster has set for its shards.
-func highestTerm(header *logv1.BackupHeader, state *directory.State) uint64 {
+func highestTerm(header *logv1.BackupHeader, state *metadata.State) uint64 {
 	highest := header.Epoch
 	for _, term := range state.FirstTerms {
 		highest = max(highest, term)

@@ -8,7 +8,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -130,7 +130,7 @@ func (r *reader) nextFrame() (*logv1.BackupFrame, error) {
 		return nil, r.damaged("the checksum does not match")
 	}
 	if frame.HasUnknown() {
-		return nil, r.damaged("%v", directory.ErrNewer)
+		return nil, r.damaged("%v", metadata.ErrNewer)
 	}
 	return frame, nil
 }

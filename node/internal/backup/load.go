@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -26,7 +26,7 @@ type shardLoad struct {
 }
 
 // load closes the shards, and brings the timers, the namespaces and their records into the cluster.
-func (r *restore) load(ctx context.Context, state *directory.State) error {
+func (r *restore) load(ctx context.Context, state *metadata.State) error {
 	r.shards = make([]shardLoad, len(state.Placement))
 	err := loop.Each(len(r.shards), func(id int) error {
 		return r.fence(ctx, id, &logv1.Gate{Step: raftfsm.FenceClose, Copy: r.attempt})

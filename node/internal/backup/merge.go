@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -53,7 +53,7 @@ func (s *Service) Merge(
 	}
 	m := &merge{Service: s, contents: backup, options: options, response: &carillonv1.RestoreResponse{}}
 	if options.Namespace != "" {
-		directory.KeepOnlyNamespace(m.tenancy, options.Namespace)
+		metadata.KeepOnlyNamespace(m.tenancy, options.Namespace)
 	}
 	if err := m.file.eachRecord(func(record *logv1.Record) error { return m.add(ctx, record) }); err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (m *merge) send(ctx context.Context) error {
 	for i, item := range m.batch {
 		commands[i] = item.command
 		if name := item.command.GetMerge().Namespace; namespaces[name].GetDeleting() {
-			return directory.DeletingError("namespace", name)
+			return metadata.DeletingError("namespace", name)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.deps.Peers.CommitTimeout())
@@ -181,7 +181,7 @@ func (m *merge) prepare(ctx context.Context) error {
 // raiseTerms makes each shard go on in a term above all that the backup's cluster can have used, so that the fencing
 // tokens of the merged timers keep growing. That costs each shard an election. It is not needed for a backup of this
 // cluster, nor if the terms were raised after the backup was taken, as by an earlier attempt at this merge.
-func (m *merge) raiseTerms(next *directory.State) error {
+func (m *merge) raiseTerms(next *metadata.State) error {
 	if err := next.CheckIdle(); err != nil {
 		return err
 	}
@@ -189,8 +189,8 @@ func (m *merge) raiseTerms(next *directory.State) error {
 	if next.ClusterID == header.ClusterId {
 		return nil
 	}
-	needed := directory.TermAbove(header.Epoch, time.UnixMilli(header.TakenMs))
-	term := max(needed, directory.TermAbove(highestTerm(header, next), m.deps.Now()))
+	needed := metadata.TermAbove(header.Epoch, time.UnixMilli(header.TakenMs))
+	term := max(needed, metadata.TermAbove(highestTerm(header, next), m.deps.Now()))
 	for id := range next.Placement {
 		if next.FirstTerms[id] < needed {
 			next.FirstTerms[id] = term
@@ -201,7 +201,7 @@ func (m *merge) raiseTerms(next *directory.State) error {
 
 // dropWhatWasRemoved is for a backup of this very cluster. A token or a queue setting that the cluster lacks was then
 // removed on purpose: a queue that was resumed must not be paused again. Only a deleted namespace gets its queues back.
-func (m *merge) dropWhatWasRemoved(cluster directory.Tenancy) {
+func (m *merge) dropWhatWasRemoved(cluster metadata.Tenancy) {
 	m.tenancy.Tokens = nil
-	directory.Queues.DeleteFunc(m.tenancy, func(queue *logv1.Queue) bool { return !cluster.IsDeleted(queue.Namespace) })
+	metadata.Queues.DeleteFunc(m.tenancy, func(queue *logv1.Queue) bool { return !cluster.IsDeleted(queue.Namespace) })
 }

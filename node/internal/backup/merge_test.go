@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -70,7 +70,7 @@ func TestMergeIntoAnotherCluster(t *testing.T) {
 		to.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog"},
 			&carillonv1.RestoreResponse{Timers: 2, Paused: 1, Tokens: 1})
 		state := to.store.State()
-		if state.FirstTerms[2] < directory.TermLeap || state.Tenancy.Queue("blog", "q") == nil ||
+		if state.FirstTerms[2] < metadata.TermLeap || state.Tenancy.Queue("blog", "q") == nil ||
 			state.Tenancy.Queue("shop", "q") != nil {
 			t.Errorf("got the first terms %v and %v", state.FirstTerms, state.Tenancy.Stored)
 		}
@@ -96,21 +96,21 @@ func TestMergeIntoItsOwnCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.change(t, func(all *logv1.Tenancy) {
-			directory.Queues.Delete(all, "shop", "q") // resumed
-			directory.BeginDeletion(all, "blog", raftfsm.NewestLevel)
+			metadata.Queues.Delete(all, "shop", "q") // resumed
+			metadata.BeginDeletion(all, "blog", raftfsm.NewestLevel)
 		})
 		_, err := c.Merge(t.Context(), bytes.NewReader(file), &carillonv1.MergeOptions{Namespace: "blog"})
 		if !strings.Contains(fmt.Sprint(err), "being deleted") {
 			t.Errorf("into a namespace that is being deleted: %v", err)
 		}
-		c.change(t, func(all *logv1.Tenancy) { directory.FinishDeletion(all, "blog") })
+		c.change(t, func(all *logv1.Tenancy) { metadata.FinishDeletion(all, "blog") })
 
 		c.merge(t, file, &carillonv1.MergeOptions{},
 			&carillonv1.RestoreResponse{Existing: 2*raftfsm.MaxBatchItems + 2, Cancelled: 1})
 		c.merge(t, file, &carillonv1.MergeOptions{Namespace: "blog", IncludeCancelled: true},
 			&carillonv1.RestoreResponse{Timers: 1, Existing: 1})
 		state := c.store.State()
-		revoked := directory.ByName(state.Tenancy.Stored.Tokens, "blog").Revoked
+		revoked := metadata.ByName(state.Tenancy.Stored.Tokens, "blog").Revoked
 		if len(state.FirstTerms) > 0 || state.Tenancy.Queue("shop", "q") != nil ||
 			state.Tenancy.Queue("blog", "q") == nil || !revoked {
 			t.Errorf("got the first terms %v and %v", state.FirstTerms, state.Tenancy.Stored)

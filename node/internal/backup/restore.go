@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -19,7 +19,7 @@ type restore struct {
 	*Service
 	*contents
 
-	// attempt is directory.Restore.Attempt, and firstTerm the term from which the restored timers fire.
+	// attempt is metadata.Restore.Attempt, and firstTerm the term from which the restored timers fire.
 	attempt, firstTerm uint64
 	shards             []shardLoad
 	paused, leftOut    int64
@@ -33,20 +33,20 @@ func (s *Service) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 		return nil, err
 	}
 	r := &restore{Service: s, contents: backup}
-	state, err := s.deps.Metadata.Update(ctx, func(next *directory.State) error { return r.begin(ctx, next) })
+	state, err := s.deps.Metadata.Update(ctx, func(next *metadata.State) error { return r.begin(ctx, next) })
 	if err != nil {
 		return nil, err
 	}
 
 	loadErr := r.load(ctx, state)
-	phase := directory.RestoreOpening
+	phase := metadata.RestoreOpening
 	if loadErr != nil {
-		phase = directory.RestoreDiscarding
+		phase = metadata.RestoreDiscarding
 	} else if hold {
-		phase = directory.RestoreHeld
+		phase = metadata.RestoreHeld
 	}
 	// The shards are closed, so the decision is recorded even if the caller has gone.
-	state, err = s.deps.Metadata.Update(context.WithoutCancel(ctx), func(next *directory.State) error { return r.decide(next, phase) })
+	state, err = s.deps.Metadata.Update(context.WithoutCancel(ctx), func(next *metadata.State) error { return r.decide(next, phase) })
 	if loadErr != nil {
 		return nil, loadErr
 	}
@@ -60,8 +60,8 @@ func (s *Service) Restore(ctx context.Context, from io.Reader, hold bool) (*cari
 }
 
 // begin records that a restore is loading. It takes the place of one that was cut off, or is being undone.
-func (r *restore) begin(ctx context.Context, next *directory.State) error {
-	if phase := next.Restore.Phase; phase != directory.RestoreLoading && phase != directory.RestoreDiscarding {
+func (r *restore) begin(ctx context.Context, next *metadata.State) error {
+	if phase := next.Restore.Phase; phase != metadata.RestoreLoading && phase != metadata.RestoreDiscarding {
 		if err := next.CheckIdle(); err != nil {
 			return err
 		}
@@ -74,21 +74,21 @@ func (r *restore) begin(ctx context.Context, next *directory.State) error {
 		}
 	}
 	r.attempt = next.Version
-	r.firstTerm = directory.TermAbove(highestTerm(r.file.header, next), r.deps.Now()) + r.attempt // no other restore has the same
-	next.Restore = directory.Restore{Attempt: r.attempt, Phase: directory.RestoreLoading}
+	r.firstTerm = metadata.TermAbove(highestTerm(r.file.header, next), r.deps.Now()) + r.attempt // no other restore has the same
+	next.Restore = metadata.Restore{Attempt: r.attempt, Phase: metadata.RestoreLoading}
 	return nil
 }
 
 // decide records what becomes of the loaded timers.
-func (r *restore) decide(next *directory.State, phase directory.RestorePhase) error {
-	if next.Restore != (directory.Restore{Attempt: r.attempt, Phase: directory.RestoreLoading}) {
+func (r *restore) decide(next *metadata.State, phase metadata.RestorePhase) error {
+	if next.Restore != (metadata.Restore{Attempt: r.attempt, Phase: metadata.RestoreLoading}) {
 		if next.FirstTerms[0] == r.firstTerm {
 			return nil // it was recorded, and the answer was lost
 		}
 		return apierr.InvalidBecause("restore", fmt.Sprint(r.attempt), "it was aborted, or another has begun")
 	}
 	next.Restore.Phase = phase
-	if phase != directory.RestoreDiscarding {
+	if phase != metadata.RestoreDiscarding {
 		for id := range next.Placement {
 			next.FirstTerms[id] = r.firstTerm
 		}
@@ -96,7 +96,7 @@ func (r *restore) decide(next *directory.State, phase directory.RestorePhase) er
 	return nil
 }
 
-func errNotEmpty(state *directory.State) error {
+func errNotEmpty(state *metadata.State) error {
 	return apierr.InvalidBecause("cluster", apierr.Quote(state.ClusterID),
 		"it has timers or dead letters; restore into an empty cluster, or add --merge")
 }
@@ -104,16 +104,16 @@ func errNotEmpty(state *directory.State) error {
 // EndRestore releases a held restore, or aborts one that is loading or held.
 func (s *Service) EndRestore(ctx context.Context, request *carillonv1.EndRestoreRequest) (*carillonv1.ChangeResponse, error) {
 	proposed := false
-	state, err := s.deps.Metadata.Update(ctx, func(next *directory.State) error {
+	state, err := s.deps.Metadata.Update(ctx, func(next *metadata.State) error {
 		switch phase := next.Restore.Phase; {
-		case phase == directory.NoRestore && proposed:
+		case phase == metadata.NoRestore && proposed:
 			// The answer to this call's own update was lost, and the restore has ended since.
-		case phase == directory.NoRestore:
+		case phase == metadata.NoRestore:
 			return apierr.InvalidBecause("cluster", apierr.Quote(next.ClusterID), "no restore is held or under way")
-		case request.Abort && phase != directory.RestoreOpening:
-			next.Restore.Phase = directory.RestoreDiscarding
-		case !request.Abort && (phase == directory.RestoreHeld || phase == directory.RestoreOpening):
-			next.Restore.Phase = directory.RestoreOpening
+		case request.Abort && phase != metadata.RestoreOpening:
+			next.Restore.Phase = metadata.RestoreDiscarding
+		case !request.Abort && (phase == metadata.RestoreHeld || phase == metadata.RestoreOpening):
+			next.Restore.Phase = metadata.RestoreOpening
 		default:
 			return apierr.InvalidBecause("cluster", apierr.Quote(next.ClusterID), phase.String())
 		}
@@ -128,12 +128,12 @@ func (s *Service) EndRestore(ctx context.Context, request *carillonv1.EndRestore
 
 // Finish opens the shards, or has them discard what they loaded, once the metadata says which. The leader of the metadata
 // group calls it with the latest state, again and again; at other times it does nothing.
-func (s *Service) Finish(ctx context.Context, leader *directory.Replica, state *directory.State) error {
+func (s *Service) Finish(ctx context.Context, leader *metadata.Replica, state *metadata.State) error {
 	var step uint32
 	switch state.Restore.Phase {
-	case directory.RestoreOpening:
+	case metadata.RestoreOpening:
 		step = raftfsm.FenceOpen
-	case directory.RestoreDiscarding:
+	case metadata.RestoreDiscarding:
 		step = raftfsm.FenceDiscard
 	default:
 		return nil
@@ -149,7 +149,7 @@ func (s *Service) Finish(ctx context.Context, leader *directory.Replica, state *
 		return err
 	}
 	next := state.Next()
-	next.Restore = directory.Restore{}
+	next.Restore = metadata.Restore{}
 	return leader.Commit(ctx, next)
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -23,18 +23,18 @@ type Config struct {
 	ClockGuard time.Duration
 }
 
-// Metadata is the cluster's metadata, a *directory.Store.
+// Metadata is the cluster's metadata, a *metadata.Store.
 type Metadata interface {
-	State() *directory.State
-	Latest(ctx context.Context) (*directory.State, error)
+	State() *metadata.State
+	Latest(ctx context.Context) (*metadata.State, error)
 	RequireLevel(level uint32) error
-	Update(ctx context.Context, change func(*directory.State) error) (*directory.State, error)
-	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (directory.Tenancy, error)
+	Update(ctx context.Context, change func(*metadata.State) error) (*metadata.State, error)
+	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (metadata.Tenancy, error)
 }
 
 // Reports finds out who leads the shards, and whether they have timers.
 type Reports interface {
-	Gather(ctx context.Context, state *directory.State) nodereport.Reports
+	Gather(ctx context.Context, state *metadata.State) nodereport.Reports
 }
 
 // Router brings commands to the leaders of the shards, a *router.Router.

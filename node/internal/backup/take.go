@@ -6,8 +6,8 @@ import (
 	"maps"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -36,7 +36,7 @@ type attempt struct {
 func (s *Service) Backup(
 	ctx context.Context, request *carillonv1.BackupRequest, send func(*carillonv1.BackupChunk) error,
 ) error {
-	if err := s.deps.Metadata.RequireLevel(directory.UpdatesLevel); err != nil {
+	if err := s.deps.Metadata.RequireLevel(metadata.UpdatesLevel); err != nil {
 		return err
 	}
 	election, cancel := context.WithTimeout(ctx, s.deps.Peers.CommitTimeout())
@@ -82,7 +82,7 @@ func (a *attempt) snapshot(ctx context.Context) error {
 	for _, frame := range held {
 		addToHeader(a.header, frame.Header)
 	}
-	if before.Level >= directory.RecordsLevel {
+	if before.Level >= metadata.RecordsLevel {
 		a.header.Level = before.Level
 		saved := before.Tenancy.ForBackup()
 		if a.includeTokens {
@@ -104,7 +104,7 @@ func (a *attempt) snapshot(ctx context.Context) error {
 }
 
 // readMetadata returns the latest state. A partial backup makes do with this node's, if there is no leader to ask.
-func (a *attempt) readMetadata(ctx context.Context) (*directory.State, error) {
+func (a *attempt) readMetadata(ctx context.Context) (*metadata.State, error) {
 	state, err := a.deps.Metadata.Latest(ctx)
 	if err != nil && a.allowPartial {
 		a.missing.StaleSettings = true
@@ -113,7 +113,7 @@ func (a *attempt) readMetadata(ctx context.Context) (*directory.State, error) {
 	return state, err
 }
 
-func (a *attempt) findLeaders(ctx context.Context, state *directory.State) error {
+func (a *attempt) findLeaders(ctx context.Context, state *metadata.State) error {
 	byLeader := map[string][]uint32{}
 	for id, leader := range nodereport.Leaders(len(state.Placement), a.deps.Reports.Gather(ctx, state)) {
 		switch {
@@ -136,13 +136,13 @@ func (a *attempt) leaders() []string { return stringset.Keys(a.shardsByLeader) }
 
 // checkUndisturbed fails if a split, a restore or the deletion of a namespace began or ended around the snapshots. They
 // would then not fit the metadata in the header.
-func (a *attempt) checkUndisturbed(ctx context.Context, before *directory.State) error {
+func (a *attempt) checkUndisturbed(ctx context.Context, before *metadata.State) error {
 	after, err := a.readMetadata(ctx)
 	if err != nil {
 		return err
 	}
-	if after.CheckIdle() != nil || !maps.Equal(after.FirstTerms, before.FirstTerms) || !directory.SameDeletions(after, before) {
-		return fmt.Errorf("%w: %w", shard.ErrUnavailable, directory.ErrChanged)
+	if after.CheckIdle() != nil || !maps.Equal(after.FirstTerms, before.FirstTerms) || !metadata.SameDeletions(after, before) {
+		return fmt.Errorf("%w: %w", shard.ErrUnavailable, metadata.ErrChanged)
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/transport/peer"
@@ -47,7 +47,7 @@ type Deps struct {
 	// Gossiping returns the processes that gossip sees, which includes nodes that are not members yet.
 	Gossiping func() map[string]gossip.Peer
 	// TransferLeaderships gives each shard that this node leads to the node that pick names, in bounded time.
-	TransferLeaderships func(ctx context.Context, pick func(state *directory.State, shard int) string)
+	TransferLeaderships func(ctx context.Context, pick func(state *metadata.State, shard int) string)
 }
 
 // Monitor compares the clock with those of the other nodes, and keeps a node with a skewed clock from leading.
@@ -104,7 +104,7 @@ func (m *Monitor) compareWithAll(ctx context.Context) error {
 		refused, isRefusal := errors.AsType[*peer.HandshakeError](err)
 		if isRefusal && refused.Code == peer.RefusedDisk {
 			return fmt.Errorf("this node was removed from its cluster, or %w (%s). If it was removed, disable its service. "+
-				"Otherwise %s", directory.ErrDiskChanged, refused.Message, datadir.StartEmptyAdvice)
+				"Otherwise %s", metadata.ErrDiskChanged, refused.Message, datadir.StartEmptyAdvice)
 		}
 	}
 	return nil
@@ -149,7 +149,7 @@ func (m *Monitor) CanLead(node string) bool {
 }
 
 // Successor is the first node with a replica of the shard that CanLead. It is empty if there is none.
-func (m *Monitor) Successor(state *directory.State, shard int) string {
+func (m *Monitor) Successor(state *metadata.State, shard int) string {
 	for _, node := range state.ReplicasOf(shard) {
 		if m.CanLead(node) {
 			return node

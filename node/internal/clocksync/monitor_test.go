@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 )
@@ -24,7 +24,7 @@ type testNode struct {
 	successor atomic.Value // to whom it last gave shard 0
 }
 
-var threeNodes = directorytest.State(1, "n1", "n2", "n3")
+var threeNodes = metadatatest.State(1, "n1", "n2", "n3")
 
 func (n *testNode) RunningPeers() []string { return stringset.Without(threeNodes.MemberIDs(), n.id) }
 func (n *testNode) StoredPeers() []string  { return n.RunningPeers() }
@@ -42,7 +42,7 @@ func startNode(t *testing.T, network *peerrpctest.Network, id string) *testNode 
 		Peers:     network.Node(id),
 		Liveness:  n,
 		Gossiping: func() map[string]gossip.Peer { return nil },
-		TransferLeaderships: func(_ context.Context, pick func(*directory.State, int) string) {
+		TransferLeaderships: func(_ context.Context, pick func(*metadata.State, int) string) {
 			n.successor.Store(pick(threeNodes, 0))
 		},
 	})

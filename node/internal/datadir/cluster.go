@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // UUIDLength is the length of what NewUUID returns.
@@ -81,7 +81,7 @@ func (d *Dir) SetClusterName(name string) error {
 
 // SaveMembers records the members' addresses and the feature level. After a start the metadata group replays its older
 // states, whose addresses are ignored.
-func (d *Dir) SaveMembers(state *directory.State) error {
+func (d *Dir) SaveMembers(state *metadata.State) error {
 	members := make(map[string]MemberAddrs, len(state.Members))
 	for id, member := range state.Members {
 		members[id] = MemberAddrs{Peer: member.Peer, Gossip: member.Gossip}
@@ -133,8 +133,8 @@ func (d *Dir) SaveTestClocks(read func() map[string]int64) error {
 	return d.update(func(next *Record) { next.TestClocks = read() })
 }
 
-// DiskChangedError refuses a node that the cluster knows with another disk UUID. It wraps directory.ErrDiskChanged.
+// DiskChangedError refuses a node that the cluster knows with another disk UUID. It wraps metadata.ErrDiskChanged.
 func DiskChangedError(node, known, disk string) error {
 	return fmt.Errorf("%w: %s is known with disk %s, not %s: its data directory was lost or replaced, and a voter that "+
-		"has forgotten its votes could vote twice in one term; %s", directory.ErrDiskChanged, node, known, disk, StartEmptyAdvice)
+		"has forgotten its votes could vote twice in one term; %s", metadata.ErrDiskChanged, node, known, disk, StartEmptyAdvice)
 }

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -129,7 +129,7 @@ func (d *Dir) create(nodeID string) error {
 // restore them. Otherwise it refuses the directory.
 func (d *Dir) findLostLogs(record *Record) (anyLost bool, err error) {
 	for _, group := range record.OpenedGroups() {
-		if group >= directory.MaxShards && group != directory.Group {
+		if group >= metadata.MaxShards && group != metadata.Group {
 			return false, fmt.Errorf("%s is damaged: replica %d", RecordFile, int32(group))
 		}
 		_, err := d.fsys.Stat(d.LogFile(group))
@@ -139,7 +139,7 @@ func (d *Dir) findLostLogs(record *Record) (anyLost bool, err error) {
 			anyLost = true
 		case err != nil:
 			replica := GroupName(group)
-			if group == directory.Group {
+			if group == metadata.Group {
 				replica = "the metadata group"
 			}
 			return false, fmt.Errorf("%s is recorded in %s but %s is missing: the node could vote twice in one term; %s",

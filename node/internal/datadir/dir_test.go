@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
@@ -90,15 +90,15 @@ func TestOpenRefuses(t *testing.T) {
 			}
 		}, "n1", "shard 7 is recorded"},
 		"a lost metadata log": {func(t *testing.T, d *Dir) {
-			if err := d.PrepareReplicas(directory.Group); err != nil {
+			if err := d.PrepareReplicas(metadata.Group); err != nil {
 				t.Fatal(err)
 			}
-			if err := d.MarkOpened(directory.Group); err != nil {
+			if err := d.MarkOpened(metadata.Group); err != nil {
 				t.Fatal(err)
 			}
 		}, "n1", "the metadata group is recorded"},
 		"stores without a name": {func(t *testing.T, d *Dir) {
-			if err := d.PrepareReplicas(directory.Group); err != nil {
+			if err := d.PrepareReplicas(metadata.Group); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.Remove(filepath.Join(d.Path(), RecordFile)); err != nil {
@@ -244,8 +244,8 @@ func TestOldMapsDoNotReplaceStoredAddresses(t *testing.T) {
 	t.Parallel()
 	d := mustOpen(t, t.TempDir(), "n1")
 	for _, version := range []uint64{9, 2} {
-		members := map[string]directory.Member{"n2": {Addrs: directory.Addrs{Peer: fmt.Sprint("host:", version)}}}
-		if err := d.SaveMembers(&directory.State{Version: version, Members: members}); err != nil {
+		members := map[string]metadata.Member{"n2": {Addrs: metadata.Addrs{Peer: fmt.Sprint("host:", version)}}}
+		if err := d.SaveMembers(&metadata.State{Version: version, Members: members}); err != nil {
 			t.Fatal(err)
 		}
 	}

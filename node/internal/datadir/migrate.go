@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/raftlib"
@@ -30,8 +30,8 @@ func (d *Dir) separateMetadataLog(log *slog.Logger) error {
 	if record.Format != FormatSharedLog || record.Level == 0 || !d.takesBolt() {
 		return nil
 	}
-	if record.LogStoreOf(directory.Group) == LogStoreSegment {
-		from, err := d.Stores(directory.Group)
+	if record.LogStoreOf(metadata.Group) == LogStoreSegment {
+		from, err := d.Stores(metadata.Group)
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (d *Dir) separateMetadataLog(log *slog.Logger) error {
 
 // copySteps copy the metadata group's log to its file. After a crash between two steps the segment log still counts.
 func (d *Dir) copySteps(from *group.Stores) []func() error {
-	file := filepath.Join(d.GroupDir(directory.Group), BoltFile)
+	file := filepath.Join(d.GroupDir(metadata.Group), BoltFile)
 	return []func() error{
 		func() error { return copyToBolt(file+".new", from) },
 		func() error { return disk.Rename(disk.OS, file+".new", file) },
@@ -65,7 +65,7 @@ func (d *Dir) ForgetOldMetadataLog() error {
 	if d.segments == nil || d.Record().Format == FormatSharedLog {
 		return nil
 	}
-	old := d.segments.Group(directory.Group)
+	old := d.segments.Group(metadata.Group)
 	if _, err := old.Get([]byte(raftlib.KeyCurrentTerm)); err != nil {
 		return nil // there is nothing, or the log is damaged and frees no space
 	}

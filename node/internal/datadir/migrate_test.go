@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/group"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -125,7 +125,7 @@ func openWithLog(t *testing.T, dir string) *loggedDir {
 
 // metadataStores opens the log of the metadata group, wherever that is.
 func (f *loggedDir) metadataStores() (*group.Stores, error) {
-	s, err := f.Stores(directory.Group)
+	s, err := f.Stores(metadata.Group)
 	if s != nil {
 		s.Close = func() error { return nil }
 	}
@@ -135,7 +135,7 @@ func (f *loggedDir) metadataStores() (*group.Stores, error) {
 	if err := f.ForgetOldMetadataLog(); err != nil {
 		return nil, err
 	}
-	bolt, err := group.OpenBolt(f.LogFile(directory.Group))
+	bolt, err := group.OpenBolt(f.LogFile(metadata.Group))
 	return &group.Stores{Log: bolt, Stable: bolt, Close: bolt.Close}, err
 }
 
@@ -177,7 +177,7 @@ func TestMetadataLogMovesWhole(t *testing.T) {
 					t.Fatal(err)
 				}
 				f.run(t)
-				if err := f.PrepareReplicas(directory.Group); err != nil {
+				if err := f.PrepareReplicas(metadata.Group); err != nil {
 					t.Fatal(err)
 				}
 				s, err := f.metadataStores()
@@ -188,16 +188,16 @@ func TestMetadataLogMovesWhole(t *testing.T) {
 				if got := promisesOf(t, s); !reflect.DeepEqual(got, want) {
 					t.Fatalf("life %d: got %+v, want %+v", life, got, want)
 				}
-				_, err = f.segments.Group(directory.Group).Get([]byte("CurrentTerm"))
+				_, err = f.segments.Group(metadata.Group).Get([]byte("CurrentTerm"))
 				if (err == nil) != (life > 0 && f.Record().Format == FormatSharedLog) {
 					t.Errorf("life %d, format %d: what the segment log has of it: %v", life, f.Record().Format, err)
 				}
 				want.live(t, s, random)
-				if err := f.MarkOpened(directory.Group); err != nil {
+				if err := f.MarkOpened(metadata.Group); err != nil {
 					t.Fatal(err)
 				}
 				if life >= 2 { // the metadata group has told its state
-					if err := f.SaveMembers(&directory.State{Level: 1}); err != nil {
+					if err := f.SaveMembers(&metadata.State{Level: 1}); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -213,7 +213,7 @@ func TestMetadataLogMovesWhole(t *testing.T) {
 // crash does some steps of the move, and may leave the last file half written.
 func crash(t *testing.T, f *loggedDir, random *rand.Rand) {
 	t.Helper()
-	from, err := f.Stores(directory.Group)
+	from, err := f.Stores(metadata.Group)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +224,7 @@ func crash(t *testing.T, f *loggedDir, random *rand.Rand) {
 			t.Fatal(err)
 		}
 	}
-	half := filepath.Join(f.GroupDir(directory.Group), BoltFile+".new")
+	half := filepath.Join(f.GroupDir(metadata.Group), BoltFile+".new")
 	if info, err := os.Stat(half); err == nil && random.IntN(2) == 0 {
 		if err := os.Truncate(half, random.Int64N(info.Size())); err != nil {
 			t.Fatal(err)
@@ -238,7 +238,7 @@ func TestMetadataLogStaysWithoutDiskSpace(t *testing.T) {
 	dir := t.TempDir()
 	f := openWithLog(t, dir)
 	f.run(t)
-	if err := f.PrepareReplicas(directory.Group); err != nil {
+	if err := f.PrepareReplicas(metadata.Group); err != nil {
 		t.Fatal(err)
 	}
 	s, err := f.metadataStores()
@@ -247,10 +247,10 @@ func TestMetadataLogStaysWithoutDiskSpace(t *testing.T) {
 	}
 	want := promises{Entries: map[uint64]string{}}
 	want.live(t, s, rand.New(rand.NewPCG(1, 1)))
-	if err := errors.Join(f.MarkOpened(directory.Group), f.SaveMembers(&directory.State{Level: 1})); err != nil {
+	if err := errors.Join(f.MarkOpened(metadata.Group), f.SaveMembers(&metadata.State{Level: 1})); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.MkdirAll(filepath.Join(f.GroupDir(directory.Group), BoltFile+".new", "in the way"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(f.GroupDir(metadata.Group), BoltFile+".new", "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	f.close(t)

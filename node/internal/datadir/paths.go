@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -23,7 +23,7 @@ const (
 
 // GroupName is a Raft group's name in the output of inspect and recover.
 func GroupName(group uint32) string {
-	if group == directory.Group {
+	if group == metadata.Group {
 		return "directory"
 	}
 	return fmt.Sprintf("shard %d", group)
@@ -31,7 +31,7 @@ func GroupName(group uint32) string {
 
 // GroupDirName is the directory of a Raft group, relative to the data directory.
 func GroupDirName(group uint32) string {
-	if group == directory.Group {
+	if group == metadata.Group {
 		return MetadataDir
 	}
 	return filepath.Join(ShardsDir, strconv.Itoa(int(group)))

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // The formats of a data directory.
@@ -101,14 +101,14 @@ func (r *Record) clone() *Record {
 }
 
 func (r *Record) phase(group uint32) Phase {
-	if group == directory.Group {
+	if group == metadata.Group {
 		return r.Metadata
 	}
 	return r.Replicas[int(group)]
 }
 
 func (r *Record) setPhase(group uint32, phase Phase) {
-	if group == directory.Group {
+	if group == metadata.Group {
 		r.Metadata = phase
 	} else {
 		r.Replicas[int(group)] = phase
@@ -124,14 +124,14 @@ func (r *Record) OpenedGroups() []uint32 {
 		}
 	}
 	if r.Metadata == PhaseOpened {
-		groups = append(groups, directory.Group)
+		groups = append(groups, metadata.Group)
 	}
 	return groups
 }
 
 // LogStoreOf returns the log store that holds a group's log.
 func (r *Record) LogStoreOf(group uint32) string {
-	if group == directory.Group && r.Format != FormatSharedLog {
+	if group == metadata.Group && r.Format != FormatSharedLog {
 		return LogStoreBolt
 	}
 	return cmp.Or(r.LogStore, LogStoreBolt)

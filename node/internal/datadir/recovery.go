@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/disk"
@@ -143,8 +143,8 @@ func checkRecovery(record *Record, keep []string, confirm string) error {
 	keepsStranger := len(stringset.Minus(keep, members)) > 0
 	keepsAll := len(stringset.Minus(members, keep)) == 0
 	switch {
-	case record.Level < directory.UpdatesLevel:
-		return apierr.Invalid("feature level", fmt.Sprint(record.Level), fmt.Sprintf("%d or higher", directory.UpdatesLevel))
+	case record.Level < metadata.UpdatesLevel:
+		return apierr.Invalid("feature level", fmt.Sprint(record.Level), fmt.Sprintf("%d or higher", metadata.UpdatesLevel))
 	case !slices.Contains(keep, record.NodeID) || keepsStranger || keepsAll:
 		expected := fmt.Sprintf("some but not all of the members %s, with %s among them",
 			strings.Join(members, ", "), record.NodeID)
@@ -167,7 +167,7 @@ func (d *Dir) takeInventory(id uint32) (replica ReplicaInventory, lastWrite time
 		if err != nil {
 			return err
 		}
-		if id != directory.Group {
+		if id != metadata.Group {
 			lastWrite = lastWriteTime(stores.Log, replica.LastIndex)
 		}
 		replica.Voters, err = stores.Voters()

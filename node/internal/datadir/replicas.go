@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
@@ -31,7 +31,7 @@ func (d *Dir) PrepareReplicas(groups ...uint32) error {
 
 // PrepareShards is PrepareReplicas for the shards that a state places on this node. It first records the state's
 // version if a replica is new or on its way here, so that a replay of older states cannot delete that replica.
-func (d *Dir) PrepareShards(state *directory.State) error {
+func (d *Dir) PrepareShards(state *metadata.State) error {
 	self := d.Record().NodeID
 	var groups []uint32
 	err := d.update(func(next *Record) {

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 )
 
 // openWithShard returns a directory with an opened replica of shard 0, in a bolt file.
@@ -55,9 +55,9 @@ func TestReplicaThatComesBackIsLost(t *testing.T) {
 	if record := d.Record(); len(record.Replicas) > 0 || record.MapVersion != 7 || !d.absent(d.GroupDir(0)) {
 		t.Fatalf("after the deletion: %+v", record)
 	}
-	state := directorytest.State(2, "n1")
+	state := metadatatest.State(2, "n1")
 	state.Version = 9
-	state.Moves[0] = directory.Move{Joining: []string{"n1"}, Founded: true}
+	state.Moves[0] = metadata.Move{Joining: []string{"n1"}, Founded: true}
 	if err := errors.Join(d.PrepareShards(state), d.MarkOpened(1)); err != nil {
 		t.Fatal(err)
 	}

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
 )
@@ -41,7 +41,7 @@ type Gossip interface {
 type Deps struct {
 	DataDir DataDir
 	Gossip  Gossip
-	State   func() *directory.State
+	State   func() *metadata.State
 	// Connected reports whether a node has a connection to the peer port.
 	Connected    func(node string) bool
 	RunsAsMember func(node string) bool
@@ -83,8 +83,8 @@ func (f *Fence) CheckShard(id int, commands []*raftfsm.Command) error {
 // isFenceable is false for acks and nacks.
 func isFenceable(c *raftfsm.Command) bool { return c.GetComplete() == nil && c.GetRetry() == nil }
 
-// CheckDirectory refuses a change of the metadata that must not be acknowledged.
-func (f *Fence) CheckDirectory() error { return f.check(f.deps.State().Voters()) }
+// CheckMetadata refuses a change of the metadata that must not be acknowledged.
+func (f *Fence) CheckMetadata() error { return f.check(f.deps.State().Voters()) }
 
 func (f *Fence) check(replicas []string) error {
 	if reason := f.SecondCluster(); reason != "" {

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -41,7 +41,7 @@ func (w *world) fence(pinned string) *Fence {
 	return New(Config{Node: "n1", PinnedCluster: pinned}, Deps{
 		DataDir:      w,
 		Gossip:       w,
-		State:        func() *directory.State { return directorytest.State(1, "n1", "n2", "n3") },
+		State:        func() *metadata.State { return metadatatest.State(1, "n1", "n2", "n3") },
 		Connected:    func(string) bool { return w.connected },
 		RunsAsMember: func(node string) bool { return node != w.down },
 		Monotonic:    time.Now,
@@ -82,7 +82,7 @@ func TestWritesNeedAMajorityOfIntactReplicas(t *testing.T) {
 		if got := f.DataGone(); !slices.Equal(got, c.gone) {
 			t.Errorf("%s: the data of %v is gone, want %v", name, got, c.gone)
 		}
-		for _, err := range []error{f.CheckShard(0, aWrite), f.CheckDirectory()} {
+		for _, err := range []error{f.CheckShard(0, aWrite), f.CheckMetadata()} {
 			if errors.Is(err, shard.ErrUnavailable) != c.refused {
 				t.Errorf("%s: a write gets %v", name, err)
 			}

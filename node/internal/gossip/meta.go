@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // clusterIDLength is the number of hexadecimal digits in a cluster's ID.
@@ -17,7 +17,7 @@ const clusterIDLength = 32
 
 // Meta is what a process announces about itself. Its JSON keys are short because it must fit into 512 bytes.
 type Meta struct {
-	directory.Member
+	metadata.Member
 	// Cluster is the cluster's ID. It is empty until the node has seen that its cluster exists.
 	Cluster string `json:"k,omitempty"`
 	// Expect and Shards describe the cluster that an empty node is willing to bootstrap: its nodes and its shards.

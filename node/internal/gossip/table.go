@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 )
 
@@ -127,7 +127,7 @@ func (t *table) Leaving(node string) bool {
 }
 
 // Absence is for how long no process has been seen on a member's disk. It is at most the age of this process.
-func (t *table) Absence(member directory.Member) time.Duration {
+func (t *table) Absence(member metadata.Member) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.alive {
@@ -144,7 +144,7 @@ func (t *table) Absence(member directory.Member) time.Duration {
 
 // LevelOf is the feature level that a member last announced. If this process has never seen the member, it is the level
 // that the metadata has.
-func (t *table) LevelOf(member directory.Member) uint32 {
+func (t *table) LevelOf(member metadata.Member) uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if last := t.lastSaid[member.ID]; last.Disk == member.Disk {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 func testDeps(seeds ...string) Deps {
@@ -23,7 +23,7 @@ func testDeps(seeds ...string) Deps {
 }
 
 func metaOf(node, boot, disk, cluster string) Meta {
-	return Meta{Member: directory.Member{ID: node, Boot: boot, Disk: disk}, Cluster: cluster}
+	return Meta{Member: metadata.Member{ID: node, Boot: boot, Disk: disk}, Cluster: cluster}
 }
 
 func processOf(m Meta) *memberlist.Node {
@@ -71,7 +71,7 @@ func TestWhatIsRememberedOfAProcessThatIsGone(t *testing.T) {
 		d := delegate{newTable(metaOf("n1", "1", "d1", "c"), testDeps())}
 		changed := loop.NewSignal()
 		d.OnChange(changed)
-		stored := directory.Member{ID: "n2", Disk: "d2", Level: 2}
+		stored := metadata.Member{ID: "n2", Disk: "d2", Level: 2}
 		time.Sleep(time.Minute)
 		if d.Absence(stored) != time.Minute || d.LevelOf(stored) != 2 {
 			t.Errorf("never seen: absent for %v, level %d", d.Absence(stored), d.LevelOf(stored))

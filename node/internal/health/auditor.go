@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/shard/histogram"
@@ -26,14 +26,14 @@ type AuditorConfig struct {
 // AuditedReplicas is what an Auditor needs of *replica.Manager.
 type AuditedReplicas interface {
 	// Compare checks the replicas against the other nodes' reports, and remembers how far those nodes have come.
-	Compare(state *directory.State, reports nodereport.Reports)
+	Compare(state *metadata.State, reports nodereport.Reports)
 	Totals() replica.Totals
 }
 
 // AuditorDeps are what an Auditor needs from the rest of the node.
 type AuditorDeps struct {
-	State     func() *directory.State
-	Gather    func(context.Context, *directory.State) nodereport.Reports
+	State     func() *metadata.State
+	Gather    func(context.Context, *metadata.State) nodereport.Reports
 	Gossiping func() map[string]gossip.Peer
 	Replicas  AuditedReplicas
 	Logger    *slog.Logger

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
@@ -44,29 +44,29 @@ type fakeNode struct {
 	comparisons                                                   int
 }
 
-func (f *fakeNode) MetadataFailure() string                      { return f.metadataFailure }
-func (f *fakeNode) MetadataClosedReason() string                 { return nodereport.NotOpen }
-func (f *fakeNode) FollowsLeader(node string) bool               { return node == "n2" }
-func (f *fakeNode) CheckCaughtUp(context.Context)                {}
-func (f *fakeNode) StoodStill() bool                             { return f.stoodStill }
-func (f *fakeNode) AnyJoining() bool                             { return false }
-func (f *fakeNode) Diverged() string                             { return "" }
-func (f *fakeNode) SecondCluster() string                        { return f.secondCluster }
-func (f *fakeNode) DataDirProblem() string                       { return f.dataDir }
-func (f *fakeNode) NotJoined() error                             { return errors.New("not joined") }
-func (f *fakeNode) AddressPending() error                        { return f.addressPending }
-func (f *fakeNode) StoredPeers() []string                        { return []string{"n2", "n3"} }
-func (f *fakeNode) Undialable() []string                         { return f.undialable }
-func (f *fakeNode) Problem() (string, bool)                      { return f.clock, f.clock != "" }
-func (f *fakeNode) Stats() (time.Duration, uint64)               { return time.Second, 0 }
-func (f *fakeNode) Totals() replica.Totals                       { return f.totals }
-func (f *fakeNode) Compare(*directory.State, nodereport.Reports) { f.comparisons++ }
-func (f *fakeNode) FillReport(report *logv1.NodeReport)          { report.DirectoryApplied = 9 }
-func (f *fakeNode) ProgressOf(string) map[uint32]uint64          { return map[uint32]uint64{0: 7} }
-func (f *fakeNode) Disk() resources.Disk                         { return resources.Disk{FreeBytes: 100} }
-func (f *fakeNode) DiskProblem() string                          { return "disk" }
-func (f *fakeNode) MemoryProblem() string                        { return "memory" }
-func (f *fakeNode) peers() map[string]gossip.Peer                { return f.gossiping }
+func (f *fakeNode) MetadataFailure() string                     { return f.metadataFailure }
+func (f *fakeNode) MetadataClosedReason() string                { return nodereport.NotOpen }
+func (f *fakeNode) FollowsLeader(node string) bool              { return node == "n2" }
+func (f *fakeNode) CheckCaughtUp(context.Context)               {}
+func (f *fakeNode) StoodStill() bool                            { return f.stoodStill }
+func (f *fakeNode) AnyJoining() bool                            { return false }
+func (f *fakeNode) Diverged() string                            { return "" }
+func (f *fakeNode) SecondCluster() string                       { return f.secondCluster }
+func (f *fakeNode) DataDirProblem() string                      { return f.dataDir }
+func (f *fakeNode) NotJoined() error                            { return errors.New("not joined") }
+func (f *fakeNode) AddressPending() error                       { return f.addressPending }
+func (f *fakeNode) StoredPeers() []string                       { return []string{"n2", "n3"} }
+func (f *fakeNode) Undialable() []string                        { return f.undialable }
+func (f *fakeNode) Problem() (string, bool)                     { return f.clock, f.clock != "" }
+func (f *fakeNode) Stats() (time.Duration, uint64)              { return time.Second, 0 }
+func (f *fakeNode) Totals() replica.Totals                      { return f.totals }
+func (f *fakeNode) Compare(*metadata.State, nodereport.Reports) { f.comparisons++ }
+func (f *fakeNode) FillReport(report *logv1.NodeReport)         { report.DirectoryApplied = 9 }
+func (f *fakeNode) ProgressOf(string) map[uint32]uint64         { return map[uint32]uint64{0: 7} }
+func (f *fakeNode) Disk() resources.Disk                        { return resources.Disk{FreeBytes: 100} }
+func (f *fakeNode) DiskProblem() string                         { return "disk" }
+func (f *fakeNode) MemoryProblem() string                       { return "memory" }
+func (f *fakeNode) peers() map[string]gossip.Peer               { return f.gossiping }
 
 func (f *fakeNode) ShardProblem(int) (string, bool) {
 	if time.Now().Before(f.caughtUpAt) {
@@ -75,9 +75,9 @@ func (f *fakeNode) ShardProblem(int) (string, bool) {
 	return f.shardProblem, f.shardFailed
 }
 
-func (f *fakeNode) readiness(store *directory.Store) *Readiness {
+func (f *fakeNode) readiness(store *metadata.Store) *Readiness {
 	return NewReadiness("n1", ReadinessDeps{
-		Directory:    store,
+		Metadata:     store,
 		Replicas:     f,
 		Fence:        f,
 		Membership:   f,
@@ -96,7 +96,7 @@ func newPeers() *peerrpc.Peers { return new(peerrpctest.Network).Node("n1") }
 func TestEachFaultMakesTheNodeUnready(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := directorytest.Start(t, newPeers(), directorytest.State(1, "n1"))
+		store := metadatatest.Start(t, newPeers(), metadatatest.State(1, "n1"))
 		for want, node := range map[string]fakeNode{
 			"<nil>":                             {},
 			"stopping":                          {stopping: true, dataDir: "deleted"},
@@ -115,7 +115,7 @@ func TestEachFaultMakesTheNodeUnready(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
-		if err := new(fakeNode).readiness(directorytest.NewStore(newPeers())).Check(); fmt.Sprint(err) != "not joined" {
+		if err := new(fakeNode).readiness(metadatatest.NewStore(newPeers())).Check(); fmt.Sprint(err) != "not joined" {
 			t.Errorf("without a metadata replica: %v", err)
 		}
 	})
@@ -124,7 +124,7 @@ func TestEachFaultMakesTheNodeUnready(t *testing.T) {
 func TestRecoveryIsAdvisedOnlyIfAMajorityRunsEmpty(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := directorytest.Start(t, newPeers(), nil)
+		store := metadatatest.Start(t, newPeers(), nil)
 		for clusterOfN3, want := range map[string]bool{"": true, "c": false} {
 			node := fakeNode{gossiping: map[string]gossip.Peer{"n2": {}, "n3": {Meta: gossip.Meta{Cluster: clusterOfN3}}}}
 			if err := node.readiness(store).Check(); err == nil || strings.Contains(err.Error(), RecoverAdvice) != want {
@@ -137,7 +137,7 @@ func TestRecoveryIsAdvisedOnlyIfAMajorityRunsEmpty(t *testing.T) {
 func TestOnlyAnUndialableLeaderPartitionsTheNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := directorytest.Start(t, newPeers(), directorytest.State(1, "n1"))
+		store := metadatatest.Start(t, newPeers(), metadatatest.State(1, "n1"))
 		for undialable, want := range map[string]bool{"n2": true, "n3": false} {
 			node := fakeNode{undialable: []string{undialable}}
 			if got := node.readiness(store).Partitioned(); got != want {
@@ -160,7 +160,7 @@ func runFor(t *testing.T, duration time.Duration, run func(context.Context) erro
 func TestTheFirstReadyComesAtOnceAndOnlyOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := directorytest.Start(t, newPeers(), directorytest.State(1, "n1"))
+		store := metadatatest.Start(t, newPeers(), metadatatest.State(1, "n1"))
 		node := &fakeNode{caughtUpAt: time.Now().Add(1010 * time.Millisecond)}
 		readiness := node.readiness(store)
 		var changes []bool
@@ -197,8 +197,8 @@ func TestTheAuditorComparesAlwaysAndWarnsOnce(t *testing.T) {
 		}
 		var log bytes.Buffer
 		auditor := NewAuditor(AuditorConfig{Timeouts: 1, LeaseTimeout: 400 * time.Millisecond}, AuditorDeps{
-			State:     func() *directory.State { return directorytest.State(1, "n1") },
-			Gather:    func(context.Context, *directory.State) nodereport.Reports { return nil },
+			State:     func() *metadata.State { return metadatatest.State(1, "n1") },
+			Gather:    func(context.Context, *metadata.State) nodereport.Reports { return nil },
 			Gossiping: node.peers,
 			Replicas:  node,
 			Logger:    slog.New(slog.NewTextHandler(&log, nil)),
@@ -219,7 +219,7 @@ func startReporter(level *slog.LevelVar) *peerrpc.Peers {
 	peers := newPeers()
 	NewReporter(ReporterConfig{Node: "n1"}, ReporterDeps{
 		Peers:           peers,
-		State:           func() *directory.State { return directorytest.State(1, "n1") },
+		State:           func() *metadata.State { return metadatatest.State(1, "n1") },
 		Record:          func() *datadir.Record { return &datadir.Record{MapVersion: 2, RulesVersion: 5} },
 		Replicas:        node,
 		Resources:       node,

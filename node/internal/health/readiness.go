@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 )
 
@@ -53,10 +53,10 @@ type Membership interface {
 	AddressPending() error
 }
 
-// Directory is what Readiness needs of *directory.Store.
-type Directory interface {
-	State() *directory.State
-	Replica() *directory.Replica
+// Metadata is what Readiness needs of *metadata.Store.
+type Metadata interface {
+	State() *metadata.State
+	Replica() *metadata.Replica
 	RequireLevel(level uint32) error
 }
 
@@ -73,7 +73,7 @@ type Clock interface {
 
 // ReadinessDeps are what Readiness needs from the rest of the node.
 type ReadinessDeps struct {
-	Directory  Directory
+	Metadata   Metadata
 	Replicas   Replicas
 	Fence      Fence
 	Membership Membership
@@ -129,7 +129,7 @@ func (r *Readiness) Run(ctx context.Context) error {
 }
 
 func (r *Readiness) pause(everReady bool) time.Duration {
-	state := r.deps.Directory.State()
+	state := r.deps.Metadata.State()
 	switch {
 	case !everReady:
 		return startingPause
@@ -151,12 +151,12 @@ func (r *Readiness) Check() error {
 	if problem := r.deps.Fence.DataDirProblem(); problem != "" {
 		return errors.New(problem)
 	}
-	state := r.deps.Directory.State()
+	state := r.deps.Metadata.State()
 	if err := r.checkMetadataGroup(state); err != nil {
 		return err
 	}
 	if r.deps.AwaitsTokens() {
-		levelTooLow := r.deps.Directory.RequireLevel(directory.UpdatesLevel)
+		levelTooLow := r.deps.Metadata.RequireLevel(metadata.UpdatesLevel)
 		return errors.Join(errors.New("the tokens of the cluster are not known yet"), levelTooLow)
 	}
 	if r.deps.Replicas.StoodStill() {
@@ -174,12 +174,12 @@ func (r *Readiness) Check() error {
 	return r.checkShards(state)
 }
 
-func (r *Readiness) checkMetadataGroup(state *directory.State) error {
+func (r *Readiness) checkMetadataGroup(state *metadata.State) error {
 	if failure := r.deps.Replicas.MetadataFailure(); failure != "" {
 		return errors.New("the metadata replica has failed: " + failure)
 	}
-	metadata := r.deps.Directory.Replica()
-	if metadata == nil {
+	metadataReplica := r.deps.Metadata.Replica()
+	if metadataReplica == nil {
 		if reason := r.deps.Replicas.MetadataClosedReason(); reason != nodereport.NotOpen {
 			return errors.New("the metadata replica " + reason)
 		}
@@ -188,15 +188,15 @@ func (r *Readiness) checkMetadataGroup(state *directory.State) error {
 	switch {
 	case !state.Formed():
 		return errors.New("the state of the metadata group is not known yet" + r.emptyMajorityHint())
-	case metadata.Leader() == "":
+	case metadataReplica.Leader() == "":
 		return errors.New("the metadata group has no leader" + r.emptyMajorityHint())
-	case r.deps.IsLost(directory.Group):
+	case r.deps.IsLost(metadata.Group):
 		return errors.New("the metadata replica " + nodereport.NotRestored)
 	}
 	return nil
 }
 
-func (r *Readiness) checkShards(state *directory.State) error {
+func (r *Readiness) checkShards(state *metadata.State) error {
 	for _, shard := range state.ShardsOf(r.node) {
 		// Nothing relies on a replica that is being moved, or on a shard that a split has not finished.
 		if state.Moves[shard].Has(r.node) || shard >= state.ShardCount() {
@@ -234,7 +234,7 @@ func (r *Readiness) emptyMajorityHint() string {
 // the node stays ready, so that a load balancer passes on the command that ends the restore.
 func (r *Readiness) Remark() string {
 	remark := r.deps.Replicas.Diverged()
-	if phase := r.deps.Directory.State().Restore.Phase; phase != 0 {
+	if phase := r.deps.Metadata.State().Restore.Phase; phase != 0 {
 		remark += "; writes are refused and nothing fires: " + phase.String()
 	}
 	return remark
@@ -242,8 +242,8 @@ func (r *Readiness) Remark() string {
 
 // Partitioned reports whether timers may be due that this node cannot deliver, so that its workers should try another.
 func (r *Readiness) Partitioned() bool {
-	metadata := r.deps.Directory.Replica()
-	if metadata == nil || metadata.Leader() == "" {
+	metadataReplica := r.deps.Metadata.Replica()
+	if metadataReplica == nil || metadataReplica.Leader() == "" {
 		return true
 	}
 	// The due timers of a shard cannot be fetched from a leader that cannot be dialed.

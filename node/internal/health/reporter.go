@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/node/internal/resources"
@@ -56,7 +56,7 @@ type MeasuredClock interface {
 // ReporterDeps are what a Reporter needs from the rest of the node.
 type ReporterDeps struct {
 	Peers       *peerrpc.Peers
-	State       func() *directory.State
+	State       func() *metadata.State
 	Record      func() *datadir.Record
 	Replicas    ReplicaReports
 	Resources   Resources

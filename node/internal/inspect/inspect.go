@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
 
@@ -60,7 +60,7 @@ func File(ctx context.Context, w io.Writer, path string, filter Filter) (err err
 		err = segment.Inspect(path, p.printRecord)
 	case magic == snapshotMagic:
 		err = p.printSnapshot(f)
-	case directory.IsEnvelope(header):
+	case metadata.IsEnvelope(header):
 		err = p.printMetadataSnapshot(f)
 	case binary.NativeEndian.Uint32(header[boltMagicOffset:]) == boltMagic:
 		err = p.printBolt(path)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/segment"
 )
@@ -83,8 +83,8 @@ func (p *printer) printEntry(l line, entry *raft.Log) error {
 
 // decodeCommand decodes an entry of a shard or of the metadata group.
 func decodeCommand(data []byte) (proto.Message, error) {
-	if directory.IsEnvelope(data) {
-		return directory.DecodeEntry(data)
+	if metadata.IsEnvelope(data) {
+		return metadata.DecodeEntry(data)
 	}
 	entry, err := raftfsm.DecodeEntry(data)
 	if err != nil {
@@ -94,7 +94,7 @@ func decodeCommand(data []byte) (proto.Message, error) {
 }
 
 func (p *printer) printMetadataSnapshot(r io.Reader) error {
-	message, err := directory.ReadSnapshot(r)
+	message, err := metadata.ReadSnapshot(r)
 	if err != nil {
 		return err
 	}

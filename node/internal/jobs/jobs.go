@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/scan"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -35,20 +35,20 @@ type Config struct {
 	CommitTimeout time.Duration
 }
 
-// Metadata is the cluster's metadata, a *directory.Store. It holds the jobs.
+// Metadata is the cluster's metadata, a *metadata.Store. It holds the jobs.
 type Metadata interface {
-	State() *directory.State
-	Watch() (*directory.State, <-chan struct{})
-	Latest(ctx context.Context) (*directory.State, error)
+	State() *metadata.State
+	Watch() (*metadata.State, <-chan struct{})
+	Latest(ctx context.Context) (*metadata.State, error)
 	RequireLevel(level uint32) error
-	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (directory.Tenancy, error)
+	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (metadata.Tenancy, error)
 	UpdateRecords(ctx context.Context, namespace string, change func(*logv1.Tenancy) error) error
-	RunAsLeader(ctx context.Context, task func(context.Context, *directory.Replica))
+	RunAsLeader(ctx context.Context, task func(context.Context, *metadata.Replica))
 }
 
 // Deps are what a Manager needs from the rest of the node.
 type Deps struct {
-	Directory Metadata
+	Metadata  Metadata
 	Router    Router
 	Quotas    Quotas
 	Now       func() time.Time

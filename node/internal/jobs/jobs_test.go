@@ -13,8 +13,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -120,7 +120,7 @@ func withFixture(t *testing.T, test func(t *testing.T, f *fixture)) {
 			cluster.ApplyShardBatch(t.Context(), s, commands)
 		}
 		manager := New(Config{CommitTimeout: time.Second}, Deps{
-			Directory: directorytest.Start(t, new(peerrpctest.Network).Node("n1"), directorytest.State(2, "n1")),
+			Metadata:  metadatatest.Start(t, new(peerrpctest.Network).Node("n1"), metadatatest.State(2, "n1")),
 			Router:    cluster,
 			Quotas:    cluster,
 			Now:       time.Now,
@@ -292,7 +292,7 @@ func TestAnEndedJobExpires(t *testing.T) {
 			t.Errorf("undo: %v", err)
 		}
 		sure(f.Start(t.Context(), cancelAll))
-		if stored := directory.Jobs.All(f.deps.Directory.State().Tenancy.Stored); len(stored) != 1 || f.onlyJob().Name == name {
+		if stored := metadata.Jobs.All(f.deps.Metadata.State().Tenancy.Stored); len(stored) != 1 || f.onlyJob().Name == name {
 			t.Errorf("the metadata has %v", stored)
 		}
 	})
@@ -321,10 +321,10 @@ func TestAnUndoStopsAtTheQuota(t *testing.T) {
 // lateFollower has not heard of any change since it was made.
 type lateFollower struct {
 	Metadata
-	state *directory.State
+	state *metadata.State
 }
 
-func (f lateFollower) State() *directory.State { return f.state }
+func (f lateFollower) State() *metadata.State { return f.state }
 
 // Right after one node had said that a job was done, another still listed it as running.
 func TestAJobThatHasEndedIsNotListedAsRunning(t *testing.T) {
@@ -332,7 +332,7 @@ func TestAJobThatHasEndedIsNotListedAsRunning(t *testing.T) {
 		f.stopRunner()
 		sure(f.Start(t.Context(), &carillonv1.JobRequest{Action: "cancel", All: true}))
 		deps := f.deps
-		deps.Directory = lateFollower{Metadata: deps.Directory, state: deps.Directory.State()}
+		deps.Metadata = lateFollower{Metadata: deps.Metadata, state: deps.Metadata.State()}
 		f.startRunner()
 		f.onlyJob()
 		list := sure(New(f.config, deps).List(t.Context(), &carillonv1.ListJobsRequest{}))

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/scan"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -99,7 +99,7 @@ func isTransient(failed transport.Outcome) bool {
 
 // writeReport writes the counts into a job's record. They stay as they are while the job is undone.
 func (m *Manager) writeReport(job *logv1.Job, p *progress) {
-	if job.Undo || m.deps.Directory.State().Level < reportLevel {
+	if job.Undo || m.deps.Metadata.State().Level < reportLevel {
 		return
 	}
 	job.InFlight = max(job.InFlight, p.inFlight)
@@ -109,7 +109,7 @@ func (m *Manager) writeReport(job *logv1.Job, p *progress) {
 
 // saveReport keeps the count of timers in flight from being lost with this leader.
 func (m *Manager) saveReport(ctx context.Context, job *logv1.Job, p *progress) error {
-	if p.inFlight <= job.InFlight || m.deps.Directory.State().Level < reportLevel {
+	if p.inFlight <= job.InFlight || m.deps.Metadata.State().Level < reportLevel {
 		return nil
 	}
 	now := m.deps.Monotonic()
@@ -117,8 +117,8 @@ func (m *Manager) saveReport(ctx context.Context, job *logv1.Job, p *progress) e
 		return nil
 	}
 	p.savedAt = now
-	_, err := m.deps.Directory.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
-		if stored := directory.Jobs.Find(tenancy, job.Namespace, job.Name); stored != nil {
+	_, err := m.deps.Metadata.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
+		if stored := metadata.Jobs.Find(tenancy, job.Namespace, job.Name); stored != nil {
 			m.writeReport(stored, p)
 		}
 		return nil

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/scan"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -29,7 +29,7 @@ const (
 
 // runName names one run of a job. Its undo is another run.
 type runName struct {
-	job  directory.RecordName
+	job  metadata.RecordName
 	undo bool
 }
 
@@ -48,19 +48,19 @@ type progress struct {
 
 // Run runs the jobs whenever this node leads the metadata group, until the context ends.
 func (m *Manager) Run(ctx context.Context) error {
-	m.deps.Directory.RunAsLeader(ctx, m.lead)
+	m.deps.Metadata.RunAsLeader(ctx, m.lead)
 	return nil
 }
 
 // lead does one piece of each running job in turn, so that a large job holds up no small one.
-func (m *Manager) lead(ctx context.Context, leader *directory.Replica) {
+func (m *Manager) lead(ctx context.Context, leader *metadata.Replica) {
 	runs := map[runName]*progress{}
 	for ctx.Err() == nil {
-		state, changed := m.deps.Directory.Watch()
+		state, changed := m.deps.Metadata.Watch()
 		earlier := runs
 		runs = map[runName]*progress{} // this drops the runs that have ended
 		pause := idlePause
-		for _, job := range directory.Jobs.All(state.Tenancy.Stored) {
+		for _, job := range metadata.Jobs.All(state.Tenancy.Stored) {
 			if !isRunning(job) {
 				continue
 			}
@@ -68,7 +68,7 @@ func (m *Manager) lead(ctx context.Context, leader *directory.Replica) {
 			if !leader.Holds() {
 				break
 			}
-			name := runName{job: directory.RecordName{Namespace: job.Namespace, Name: job.Name}, undo: job.Undo}
+			name := runName{job: metadata.RecordName{Namespace: job.Namespace, Name: job.Name}, undo: job.Undo}
 			p := earlier[name]
 			if p == nil {
 				p = &progress{inFlight: job.InFlight, excepted: job.Excepted}
@@ -138,7 +138,7 @@ func (m *Manager) reserveQuota(
 	if fit == len(ids) {
 		return timers, release
 	}
-	quota := m.deps.Directory.State().Tenancy.Namespaces[job.Namespace].GetMaxTimers()
+	quota := m.deps.Metadata.State().Tenancy.Namespaces[job.Namespace].GetMaxTimers()
 	p.atQuota = true
 	p.refusal = fmt.Sprintf("namespace %s is at its quota of %s: make room, and undo again",
 		job.Namespace, input.Count(quota, "timer"))
@@ -156,8 +156,8 @@ func (m *Manager) finish(ctx context.Context, job *logv1.Job, p *progress) error
 	if err != nil {
 		return err
 	}
-	_, err = m.deps.Directory.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
-		stored := directory.Jobs.Find(tenancy, job.Namespace, job.Name)
+	_, err = m.deps.Metadata.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
+		stored := metadata.Jobs.Find(tenancy, job.Namespace, job.Name)
 		if !proto.Equal(stored, job) {
 			return nil // a client has changed the job meanwhile; the next round decides again
 		}

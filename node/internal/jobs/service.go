@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -38,11 +38,11 @@ func (m *Manager) plan(ctx context.Context, request *carillonv1.JobRequest) (*lo
 	if err != nil {
 		return nil, nil, err
 	}
-	level := uint32(directory.RecordsLevel)
+	level := uint32(metadata.RecordsLevel)
 	if job.Action == actionFire {
 		level = fireLevel
 	}
-	if err := m.deps.Directory.RequireLevel(level); err != nil {
+	if err := m.deps.Metadata.RequireLevel(level); err != nil {
 		return nil, nil, err
 	}
 	query := timersQuery(job)
@@ -69,9 +69,9 @@ func (m *Manager) Start(ctx context.Context, request *carillonv1.JobRequest) (*c
 	job.Planned = plan.Count
 	job.StartedMs = m.nowMillis()
 	job.RequestId = request.RequestId
-	err = m.deps.Directory.UpdateRecords(ctx, job.Namespace, func(tenancy *logv1.Tenancy) error {
-		directory.Jobs.DeleteFunc(tenancy, m.isExpired)
-		for _, other := range directory.Jobs.Of(tenancy, job.Namespace) {
+	err = m.deps.Metadata.UpdateRecords(ctx, job.Namespace, func(tenancy *logv1.Tenancy) error {
+		metadata.Jobs.DeleteFunc(tenancy, m.isExpired)
+		for _, other := range metadata.Jobs.Of(tenancy, job.Namespace) {
 			// The name is there already if this update is repeated after a lost answer.
 			sameRequest := job.RequestId != "" && other.RequestId == job.RequestId && other.Action == job.Action
 			if other.Name == job.Name || sameRequest {
@@ -79,7 +79,7 @@ func (m *Manager) Start(ctx context.Context, request *carillonv1.JobRequest) (*c
 				return nil
 			}
 		}
-		return directory.Jobs.Put(tenancy, job)
+		return metadata.Jobs.Put(tenancy, job)
 	})
 	if err != nil {
 		return nil, err
@@ -89,19 +89,19 @@ func (m *Manager) Start(ctx context.Context, request *carillonv1.JobRequest) (*c
 
 // List returns the jobs of a namespace that run, or have ended recently.
 func (m *Manager) List(ctx context.Context, request *carillonv1.ListJobsRequest) (*carillonv1.ListJobsResponse, error) {
-	state := m.deps.Directory.State()
+	state := m.deps.Metadata.State()
 	if !state.Formed() {
-		return nil, directory.ErrNotReady
+		return nil, metadata.ErrNotReady
 	}
 	namespace := convert.Namespace(request.Namespace)
 	// Another node may have told the caller already that a job has ended. Without a leader to ask, no job ends.
-	if slices.ContainsFunc(directory.Jobs.Of(state.Tenancy.Stored, namespace), isRunning) {
-		if latest, err := m.deps.Directory.Latest(ctx); err == nil {
+	if slices.ContainsFunc(metadata.Jobs.Of(state.Tenancy.Stored, namespace), isRunning) {
+		if latest, err := m.deps.Metadata.Latest(ctx); err == nil {
 			state = latest
 		}
 	}
 	response := &carillonv1.ListJobsResponse{}
-	for _, job := range directory.Jobs.Of(state.Tenancy.Stored, namespace) {
+	for _, job := range metadata.Jobs.Of(state.Tenancy.Stored, namespace) {
 		if !m.isExpired(job) {
 			response.Jobs = append(response.Jobs, m.describe(ctx, job))
 		}
@@ -126,7 +126,7 @@ func (m *Manager) Stop(ctx context.Context, request *carillonv1.JobName) (*caril
 			return nil, err
 		}
 		// This node's state may not have the job yet.
-		if latest := directory.Jobs.Find(m.deps.Directory.State().Tenancy.Stored, job.Namespace, job.Name); latest != nil {
+		if latest := metadata.Jobs.Find(m.deps.Metadata.State().Tenancy.Stored, job.Namespace, job.Name); latest != nil {
 			job = latest
 		}
 	}
@@ -159,13 +159,13 @@ func (m *Manager) Undo(ctx context.Context, request *carillonv1.JobName) (*caril
 
 // update changes the record of a job, and returns it.
 func (m *Manager) update(ctx context.Context, name *carillonv1.JobName, change func(*logv1.Job) error) (*logv1.Job, error) {
-	if err := m.deps.Directory.RequireLevel(directory.RecordsLevel); err != nil {
+	if err := m.deps.Metadata.RequireLevel(metadata.RecordsLevel); err != nil {
 		return nil, err
 	}
 	namespace := convert.Namespace(name.Namespace)
 	var job *logv1.Job
-	_, err := m.deps.Directory.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
-		job = directory.Jobs.Find(tenancy, namespace, name.Name)
+	_, err := m.deps.Metadata.UpdateTenancy(ctx, func(tenancy *logv1.Tenancy) error {
+		job = metadata.Jobs.Find(tenancy, namespace, name.Name)
 		if job == nil || m.isExpired(job) {
 			const expected = "a job of namespace %s that runs, or ended within the last hour (carillon bulk list)"
 			return apierr.Invalid("name", apierr.Quote(name.Name), fmt.Sprintf(expected, namespace))

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/limits/quota"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -25,7 +25,7 @@ var errSendFirst = errors.New("the admitted commands must be sent first")
 // Apply routes the commands that their namespaces admit, and refuses the others. It gives new timers the defaults of
 // their namespace. The outcomes are in the order of the commands.
 func (l *Limiter) Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome {
-	state := l.deps.Directory.State()
+	state := l.deps.Metadata.State()
 	if len(state.Tenancy.Namespaces) == 0 {
 		return l.deps.Router.Apply(ctx, commands)
 	}
@@ -51,7 +51,7 @@ func (l *Limiter) Apply(ctx context.Context, commands []*raftfsm.Command) []tran
 // round is the part of a call that is booked and then sent together. It is for one goroutine.
 type round struct {
 	limiter *Limiter
-	state   *directory.State
+	state   *metadata.State
 	began   time.Time
 	booked  map[*quota.Account]raftfsm.Usage
 	// commands are those that the call has left; nil if the caller cannot send some of them first.
@@ -60,7 +60,7 @@ type round struct {
 	existing map[string]existingTimers
 }
 
-func (l *Limiter) beginRound(state *directory.State) *round {
+func (l *Limiter) beginRound(state *metadata.State) *round {
 	return &round{limiter: l, state: state, began: l.deps.Monotonic(), booked: map[*quota.Account]raftfsm.Usage{}}
 }
 
@@ -186,7 +186,7 @@ func limitsCapacity(ns *logv1.Namespace) bool { return ns.MaxTimers != 0 || ns.M
 // take charges a number of schedules to a namespace's rate and books what they add, or does neither.
 func (r *round) take(ctx context.Context, ns *logv1.Namespace, adds raftfsm.Usage, schedules int64) error {
 	if ns.Deleting {
-		return directory.DeletingError("namespace", ns.Name)
+		return metadata.DeletingError("namespace", ns.Name)
 	}
 	if err := r.limiter.spendRate(ns, schedules); err != nil {
 		return err

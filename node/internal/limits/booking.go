@@ -18,7 +18,7 @@ type Booking struct {
 
 // BeginBooking opens a Booking. The caller must End it.
 func (l *Limiter) BeginBooking(namespace string) Booking {
-	state := l.deps.Directory.State()
+	state := l.deps.Metadata.State()
 	return Booking{round: l.beginRound(state), namespace: state.Tenancy.Namespaces[namespace]}
 }
 

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -25,7 +25,7 @@ const (
 func (l *Limiter) runClaims(ctx context.Context) {
 	var lastSweep time.Time
 	for ctx.Err() == nil {
-		_, changed := l.deps.Directory.Watch()
+		_, changed := l.deps.Metadata.Watch()
 		l.unsent.Review()
 		sweep := l.deps.Monotonic().Sub(lastSweep) >= claimEvery
 		if sweep {
@@ -150,6 +150,6 @@ func (l *Limiter) countedThrottles() throttlesByQueue {
 	return throttles
 }
 
-func queueOf(claim *logv1.Claim) directory.RecordName {
-	return directory.RecordName{Namespace: claim.Namespace, Name: claim.Queue}
+func queueOf(claim *logv1.Claim) metadata.RecordName {
+	return metadata.RecordName{Namespace: claim.Namespace, Name: claim.Queue}
 }

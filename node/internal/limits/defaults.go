@@ -17,7 +17,7 @@ const (
 
 // Retention returns for how many milliseconds a namespace keeps finished timers; 0 if it has no retention.
 func (l *Limiter) Retention(namespace string) int64 {
-	return l.deps.Directory.State().Tenancy.Namespaces[namespace].GetRetentionMs()
+	return l.deps.Metadata.State().Tenancy.Namespaces[namespace].GetRetentionMs()
 }
 
 // setDefaults gives a new timer the settings of its namespace.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -18,12 +18,12 @@ const PausedForever = math.MaxInt64
 
 // QueueWaitReason names the limit of its queue that holds a due timer; empty if none does.
 func (l *Limiter) QueueWaitReason(record *raftfsm.Record) string {
-	name := directory.RecordName{Namespace: record.Namespace, Name: record.Queue}
+	name := metadata.RecordName{Namespace: record.Namespace, Name: record.Queue}
 	throttle := l.throttles.current()[name]
 	if throttle == nil {
 		return ""
 	}
-	settings := l.deps.Directory.State().Tenancy.Queues[name]
+	settings := l.deps.Metadata.State().Tenancy.Queues[name]
 	queue := raftfsm.PublicQueue(record.Queue)
 	key := record.Extra.GetKey()
 	switch limit := throttle.Holds(raftfsm.KeyOf(record.ID, key)); limit {
@@ -43,7 +43,7 @@ func (l *Limiter) QueueWaitReason(record *raftfsm.Record) string {
 
 // QuotaWaitReason says why the namespace of a due timer makes no deliveries now; empty if it does.
 func (l *Limiter) QuotaWaitReason(record *raftfsm.Record) string {
-	ns := l.deps.Directory.State().Tenancy.Namespaces[record.Namespace]
+	ns := l.deps.Metadata.State().Tenancy.Namespaces[record.Namespace]
 	switch {
 	case ns.GetDeleting():
 		return fmt.Sprintf("namespace %s is being deleted", ns.Name)
@@ -55,7 +55,7 @@ func (l *Limiter) QuotaWaitReason(record *raftfsm.Record) string {
 
 // DescribeQueue lists the settings of a queue in words; empty if it has none.
 func (l *Limiter) DescribeQueue(namespace, queue string) string {
-	settings := l.deps.Directory.State().Tenancy.Queue(namespace, queue)
+	settings := l.deps.Metadata.State().Tenancy.Queue(namespace, queue)
 	var parts []string
 	if n := settings.GetConcurrency(); n != 0 {
 		parts = append(parts, fmt.Sprintf("%s %d", executor.HoldConcurrency, n))

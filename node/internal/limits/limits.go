@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -25,10 +25,10 @@ type Config struct {
 	RulesWait time.Duration
 }
 
-// Directory is this node's view of the cluster's metadata. *directory.Store implements it.
-type Directory interface {
-	State() *directory.State
-	Watch() (state *directory.State, changed <-chan struct{})
+// Metadata is this node's view of the cluster's metadata. *metadata.Store implements it.
+type Metadata interface {
+	State() *metadata.State
+	Watch() (state *metadata.State, changed <-chan struct{})
 	AwaitLatest(ctx context.Context)
 }
 
@@ -50,7 +50,7 @@ type Router interface {
 	Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome
 	// ApplyRemaining skips the commands whose outcome has an error already.
 	ApplyRemaining(ctx context.Context, commands []*raftfsm.Command, outcomes []transport.Outcome)
-	Layout() directory.Layout
+	Layout() metadata.Layout
 }
 
 // Shard is a replica on this node, leader or not. *shard.Shard implements it.
@@ -71,12 +71,12 @@ type LocalShards interface {
 
 // Deps is what a Limiter needs of its node.
 type Deps struct {
-	Directory Directory
-	DataDir   DataDir
-	Peers     *peerrpc.Peers
-	Liveness  Liveness
-	Router    Router
-	Shards    LocalShards
+	Metadata Metadata
+	DataDir  DataDir
+	Peers    *peerrpc.Peers
+	Liveness Liveness
+	Router   Router
+	Shards   LocalShards
 	// Loops are the node's timer loops. A new throttle counts their deliveries in flight.
 	Loops []*executor.Loop
 	// Ready tells a queue's consumers that a source has timers for them.
@@ -113,7 +113,7 @@ func New(config Config, deps Deps) *Limiter {
 	l := &Limiter{config: config, deps: deps, wake: loop.NewSignal()}
 	l.accounts = newAccounts(deps.Monotonic, l.countForQuota)
 	l.throttles = &throttles{
-		directory:     deps.Directory,
+		metadata:      deps.Metadata,
 		timeOf:        deps.TimeOf,
 		monotonic:     deps.Monotonic,
 		wantsShare:    l.Wake,
@@ -128,7 +128,7 @@ func New(config Config, deps Deps) *Limiter {
 			return !l.caughtUp.Load() || l.Throttle(queue).Paused()
 		},
 		Deleted: func(namespace string) bool {
-			return deps.Directory.State().Tenancy.Namespaces[namespace].GetDeleting()
+			return deps.Metadata.State().Tenancy.Namespaces[namespace].GetDeleting()
 		},
 		Logger: deps.Logger,
 	})
@@ -142,7 +142,7 @@ func New(config Config, deps Deps) *Limiter {
 func (l *Limiter) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() {
-		l.deps.Directory.AwaitLatest(ctx)
+		l.deps.Metadata.AwaitLatest(ctx)
 		l.caughtUp.Store(true)
 		loop.Every(ctx, demandEvery, func() { l.announceDemand(ctx) })
 	})
@@ -159,7 +159,7 @@ func (l *Limiter) Unsent() *executor.Unsent { return l.unsent }
 func (l *Limiter) Wake() { l.wake.Notify() }
 
 // RememberRules notes in the data directory whether the next start has rules to wait for, and their version.
-func (l *Limiter) RememberRules(state *directory.State) error {
+func (l *Limiter) RememberRules(state *metadata.State) error {
 	stored := l.deps.DataDir.Record().RulesVersion
 	version := state.Version
 	if !state.Tenancy.GovernsFiring() {

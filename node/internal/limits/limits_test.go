@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -37,7 +37,7 @@ var nodes = []string{"n1", "n2", "n3"}
 type cluster struct {
 	t        *testing.T
 	network  peerrpctest.Network
-	store    *directory.Store
+	store    *metadata.Store
 	shard    *fakeShard
 	follower *fakeShard
 	limiters map[string]*Limiter
@@ -46,9 +46,9 @@ type cluster struct {
 func newCluster(t *testing.T, tenancy *logv1.Tenancy) *cluster {
 	c := &cluster{t: t, shard: &fakeShard{bytes: map[string]int64{}}, limiters: map[string]*Limiter{}}
 	c.follower = &fakeShard{bytes: map[string]int64{}, follows: true}
-	state := directorytest.State(1, nodes...)
-	state.Tenancy = directory.NewTenancy(tenancy)
-	c.store = directorytest.Start(t, new(peerrpctest.Network).Node("n1"), state)
+	state := metadatatest.State(1, nodes...)
+	state.Tenancy = metadata.NewTenancy(tenancy)
+	c.store = metadatatest.Start(t, new(peerrpctest.Network).Node("n1"), state)
 	for _, node := range nodes {
 		c.limiters[node] = c.newLimiter(node, c.store, openDataDir(t, node))
 	}
@@ -70,10 +70,10 @@ func openDataDir(t *testing.T, node string) *datadir.Dir {
 	return dir
 }
 
-func (c *cluster) newLimiter(node string, store Directory, dir DataDir) *Limiter {
+func (c *cluster) newLimiter(node string, store Metadata, dir DataDir) *Limiter {
 	local := map[string]fakeShards{"n1": {c.shard}, "n3": {c.follower}}[node]
 	return New(Config{TimeoutScale: 1, RulesWait: rulesWait}, Deps{
-		Directory: store,
+		Metadata:  store,
 		DataDir:   dir,
 		Peers:     c.network.Node(node),
 		Liveness:  allRunning(node),
@@ -125,7 +125,7 @@ type fakeShard struct {
 	follows bool
 }
 
-func (s *fakeShard) Layout() directory.Layout { return directory.Layout{Initial: 1, Count: 1} }
+func (s *fakeShard) Layout() metadata.Layout { return metadata.Layout{Initial: 1, Count: 1} }
 
 func (s *fakeShard) Apply(ctx context.Context, commands []*raftfsm.Command) []transport.Outcome {
 	outcomes := make([]transport.Outcome, len(commands))
@@ -345,7 +345,7 @@ func TestRestartedNodeWaitsForItsRules(t *testing.T) {
 			if err := before.RememberRules(c.store.State()); err != nil {
 				t.Fatal(err)
 			}
-			empty := directorytest.NewStore(new(peerrpctest.Network).Node("n1"))
+			empty := metadatatest.NewStore(new(peerrpctest.Network).Node("n1"))
 			restarted := c.newLimiter("n1", empty, before.deps.DataDir)
 			if held := restarted.Throttle(queue).Paused(); held != test.held {
 				t.Errorf("%s: the queue is held: %v, want %v", name, held, test.held)

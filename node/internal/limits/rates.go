@@ -24,7 +24,7 @@ func (l *Limiter) spendRate(ns *logv1.Namespace, schedules int64) error {
 	if ns.ScheduleRate == 0 || schedules == 0 {
 		return nil
 	}
-	spent, interval := l.accounts.spendSchedules(ns, len(l.deps.Directory.State().Members), schedules)
+	spent, interval := l.accounts.spendSchedules(ns, len(l.deps.Metadata.State().Members), schedules)
 	if spent {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (l *Limiter) Allow(namespace string) (deliveries int, limited bool) {
 	if !l.caughtUp.Load() {
 		return 0, true
 	}
-	state := l.deps.Directory.State()
+	state := l.deps.Metadata.State()
 	ns := state.Tenancy.Namespaces[namespace]
 	if ns.GetDeleting() {
 		return 0, true
@@ -69,7 +69,7 @@ func (l *Limiter) Spend(namespace string, deliveries int) {
 
 // announceDemand tells the other nodes which rates this node is using.
 func (l *Limiter) announceDemand(ctx context.Context) {
-	state := l.deps.Directory.State()
+	state := l.deps.Metadata.State()
 	l.accounts.keepOnly(state.Tenancy.Namespaces)
 	demand := l.accounts.demandSince(l.deps.Monotonic().Add(-2 * demandEvery))
 	if demand.SizeVT() == 0 {

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -14,12 +14,12 @@ import (
 // rulesRecheck is how soon a queue that waits for the rules is looked at again.
 const rulesRecheck = 20 * time.Millisecond
 
-type throttlesByQueue map[directory.RecordName]*executor.Throttle
+type throttlesByQueue map[metadata.RecordName]*executor.Throttle
 
 // throttles keeps one executor.Throttle for each queue that has settings.
 type throttles struct {
 	// These are set before sharing.
-	directory  Directory
+	metadata   Metadata
 	timeOf     func(namespace string) int64
 	monotonic  func() time.Time
 	wantsShare func()
@@ -38,8 +38,8 @@ type throttles struct {
 
 // Throttle returns the throttle of a queue; nil if the queue has no limits.
 func (l *Limiter) Throttle(queue executor.Queue) *executor.Throttle {
-	name := directory.RecordName{Namespace: queue.Namespace, Name: queue.Name}
-	state := l.deps.Directory.State()
+	name := metadata.RecordName{Namespace: queue.Namespace, Name: queue.Name}
+	state := l.deps.Metadata.State()
 	switch {
 	case l.throttles.awaitsRules(state):
 		return l.throttles.holdEarly(name)
@@ -49,12 +49,12 @@ func (l *Limiter) Throttle(queue executor.Queue) *executor.Throttle {
 	return l.throttles.current()[name]
 }
 
-func (t *throttles) awaitsRules(state *directory.State) bool {
+func (t *throttles) awaitsRules(state *metadata.State) bool {
 	return state.Version < t.rulesVersion && t.monotonic().Before(t.rulesDeadline)
 }
 
 // find returns the throttle that a queue has already, or nil. The caller holds mu.
-func (t *throttles) find(name directory.RecordName) *executor.Throttle {
+func (t *throttles) find(name metadata.RecordName) *executor.Throttle {
 	if throttle := t.byQueue[name]; throttle != nil {
 		return throttle
 	}
@@ -62,7 +62,7 @@ func (t *throttles) find(name directory.RecordName) *executor.Throttle {
 }
 
 // holdEarly returns a throttle that pauses a queue whose settings are not known yet.
-func (t *throttles) holdEarly(name directory.RecordName) *executor.Throttle {
+func (t *throttles) holdEarly(name metadata.RecordName) *executor.Throttle {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if known := t.find(name); known != nil {
@@ -79,7 +79,7 @@ func (t *throttles) holdEarly(name directory.RecordName) *executor.Throttle {
 
 // current brings the throttles up to date with the metadata, and returns them.
 func (t *throttles) current() throttlesByQueue {
-	state := t.directory.State()
+	state := t.metadata.State()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if state.Version <= t.version || t.awaitsRules(state) {

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // Bound returns the addresses on which the node listens.
-func (p *Ports) Bound() directory.Addrs { return p.bound }
+func (p *Ports) Bound() metadata.Addrs { return p.bound }
 
 // Advertised returns the addresses at which others reach the node.
-func (p *Ports) Advertised() directory.Addrs { return p.advertised }
+func (p *Ports) Advertised() metadata.Addrs { return p.advertised }
 
 // SetGossipAddr records where gossip listens, which is known late if it picks its port. Call it before sharing.
 func (p *Ports) SetGossipAddr(bound string) {
 	p.bound.Gossip = bound
 	given := p.config.Advertise
-	p.advertised = directory.Addrs{
+	p.advertised = metadata.Addrs{
 		Client: p.advertise(p.bound.Client, given.Client),
 		Peer:   p.advertise(p.bound.Peer, given.Peer),
 		Gossip: p.advertise(p.bound.Gossip, given.Gossip),

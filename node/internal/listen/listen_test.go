@@ -19,7 +19,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/transport/certs"
 )
 
@@ -40,7 +40,7 @@ func (l fakeListener) Close() error {
 }
 
 func (n *fakeNetwork) openPorts(change func(*Config)) (*Ports, error) {
-	config := Config{Node: "n1", Bind: directory.Addrs{Client: ":7400", Peer: ":7401", Gossip: ":7402", HTTP: ":7480"}}
+	config := Config{Node: "n1", Bind: metadata.Addrs{Client: ":7400", Peer: ":7401", Gossip: ":7402", HTTP: ":7480"}}
 	change(&config)
 	return Open(config, Deps{
 		Listen: func(network, addr string) (net.Listener, error) {
@@ -88,7 +88,7 @@ func TestAdvertisedAddresses(t *testing.T) {
 		c.Bind.HTTP = ""
 	})
 	p.SetGossipAddr("0.0.0.0:9")
-	want := directory.Addrs{Client: "balancer.example:443", Peer: "node.example:7401", Gossip: "node.example:9"}
+	want := metadata.Addrs{Client: "balancer.example:443", Peer: "node.example:7401", Gossip: "node.example:9"}
 	if got := p.Advertised(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/transport/certs"
 )
 
@@ -19,10 +19,10 @@ import (
 type Config struct {
 	Node string
 	// Bind are the addresses to listen on. HTTP may be empty. Package gossip opens the gossip port.
-	Bind directory.Addrs
+	Bind metadata.Addrs
 	// Advertise are the addresses that others are told. An empty one is made of AdvertiseHost, or else of the bound host,
 	// and the bound port.
-	Advertise     directory.Addrs
+	Advertise     metadata.Addrs
 	AdvertiseHost string
 	TLS           TLS
 	// ReplicaFiles is how many files the replicas keep open.
@@ -53,7 +53,7 @@ type Ports struct {
 	// These are set before sharing.
 	config            Config
 	deps              Deps
-	bound, advertised directory.Addrs
+	bound, advertised metadata.Addrs
 	certs             *certs.Store        // nil without TLS
 	keyring           *memberlist.Keyring // nil without TLS
 	descriptorLimit   int

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/detour"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 )
@@ -15,7 +15,7 @@ import (
 type Gossip interface {
 	Find(node string) (gossip.Peer, bool)
 	Leaving(node string) bool
-	LevelOf(member directory.Member) uint32
+	LevelOf(member metadata.Member) uint32
 	AskSeedsNow()
 }
 
@@ -38,7 +38,7 @@ type Deps struct {
 	Gossip    Gossip
 	Network   Network
 	Stored    Stored
-	State     func() *directory.State
+	State     func() *metadata.State
 	Peers     *peerrpc.Peers
 	Monotonic func() time.Time
 	Logger    *slog.Logger
@@ -101,7 +101,7 @@ func (v *View) RunningMembers() []string {
 func (v *View) RunningPeers() []string { return stringset.Without(v.RunningMembers(), v.self) }
 
 // DownMembers lists the members of a state that do not run as members, sorted.
-func (v *View) DownMembers(state *directory.State) []string {
+func (v *View) DownMembers(state *metadata.State) []string {
 	return stringset.Filter(state.MemberIDs(), func(id string) bool { return !v.RunsAsMember(id) })
 }
 
@@ -110,7 +110,7 @@ func (v *View) StoredPeers() []string { return stringset.Without(v.deps.Stored.M
 
 // MembersBelow lists the members whose version does not know a feature level, sorted. A member that is down counts with
 // what it last announced.
-func (v *View) MembersBelow(state *directory.State, level uint32) []string {
+func (v *View) MembersBelow(state *metadata.State, level uint32) []string {
 	return stringset.Filter(state.MemberIDs(), func(id string) bool {
 		return v.deps.Gossip.LevelOf(state.Members[id]) < level
 	})

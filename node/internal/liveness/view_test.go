@@ -9,15 +9,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 )
 
 // sources is all that one node knows of the others. It does not change while a View uses it.
 type sources struct {
-	state       *directory.State
+	state       *metadata.State
 	gossip      map[string]gossip.Meta
 	heard       []string
 	unreachable []string
@@ -28,23 +28,23 @@ func (s *sources) Find(node string) (gossip.Peer, bool) {
 	return gossip.Peer{Meta: meta}, found
 }
 
-func (s *sources) Leaving(node string) bool          { return s.gossip[node].Leaving }
-func (s *sources) LevelOf(m directory.Member) uint32 { return m.Level }
-func (s *sources) AskSeedsNow()                      { /* there are no seeds */ }
-func (s *sources) Probe(context.Context, string)     { /* the result is fixed */ }
-func (s *sources) SetDetour(string, string)          { /* Cuts shows it */ }
-func (s *sources) Unreachable(node string) bool      { return slices.Contains(s.unreachable, node) }
-func (s *sources) Hears(node string) bool            { return slices.Contains(s.heard, node) }
-func (s *sources) HearsMember(node string) bool      { return s.Hears(node) }
-func (s *sources) MemberIDs() []string               { return s.state.MemberIDs() }
-func (s *sources) PeerAddr(node string) string       { return "stored-" + node }
+func (s *sources) Leaving(node string) bool         { return s.gossip[node].Leaving }
+func (s *sources) LevelOf(m metadata.Member) uint32 { return m.Level }
+func (s *sources) AskSeedsNow()                     { /* there are no seeds */ }
+func (s *sources) Probe(context.Context, string)    { /* the result is fixed */ }
+func (s *sources) SetDetour(string, string)         { /* Cuts shows it */ }
+func (s *sources) Unreachable(node string) bool     { return slices.Contains(s.unreachable, node) }
+func (s *sources) Hears(node string) bool           { return slices.Contains(s.heard, node) }
+func (s *sources) HearsMember(node string) bool     { return s.Hears(node) }
+func (s *sources) MemberIDs() []string              { return s.state.MemberIDs() }
+func (s *sources) PeerAddr(node string) string      { return "stored-" + node }
 
 func (s *sources) viewOf(node string, network *peerrpctest.Network) *View {
 	return New(Deps{
 		Gossip:    s,
 		Network:   s,
 		Stored:    s,
-		State:     func() *directory.State { return s.state },
+		State:     func() *metadata.State { return s.state },
 		Peers:     network.Node(node),
 		Monotonic: time.Now,
 		Logger:    slog.New(slog.DiscardHandler),
@@ -54,11 +54,11 @@ func (s *sources) viewOf(node string, network *peerrpctest.Network) *View {
 func TestWhoRuns(t *testing.T) {
 	t.Parallel()
 	s := &sources{
-		state: directorytest.State(1, "self", "gossiping", "heard", "leaving", "empty", "down"),
+		state: metadatatest.State(1, "self", "gossiping", "heard", "leaving", "empty", "down"),
 		gossip: map[string]gossip.Meta{
-			"gossiping": {Cluster: "c", Member: directory.Member{Addrs: directory.Addrs{Peer: "moved"}}},
+			"gossiping": {Cluster: "c", Member: metadata.Member{Addrs: metadata.Addrs{Peer: "moved"}}},
 			"leaving":   {Cluster: "c", Leaving: true},
-			"empty":     {Member: directory.Member{Disk: "new"}},
+			"empty":     {Member: metadata.Member{Disk: "new"}},
 		},
 		heard: []string{"heard"},
 	}
@@ -93,7 +93,7 @@ func TestCutsAreReportedForRunningMembersOnly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var network peerrpctest.Network
-		state := directorytest.State(1, "self", "relay", "behind", "firewalled", "down")
+		state := metadatatest.State(1, "self", "relay", "behind", "firewalled", "down")
 		relay := &sources{state: state, heard: []string{"behind"}}
 		relay.viewOf("relay", &network)
 		own := &sources{

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -15,9 +15,9 @@ import (
 // applicant is a node that asks to be admitted.
 type applicant struct {
 	// Member is the record that the node would have.
-	directory.Member
+	metadata.Member
 	// previous is the record that its ID has now, if any.
-	previous directory.Member
+	previous metadata.Member
 	// replacesDisk says that the ID is a member's, and the disk is not.
 	replacesDisk bool
 }
@@ -26,12 +26,12 @@ type applicant struct {
 func (m *Manager) serveRegister(
 	ctx context.Context, from peerrpc.Caller, asked *logv1.DirectoryMember,
 ) (*logv1.Registered, error) {
-	node := directory.MemberFromProto(asked)
+	node := metadata.MemberFromProto(asked)
 	admitted, err := m.admit(ctx, node)
 	if err != nil {
 		m.deps.Logger.Debug("node not admitted", "node", node.ID, "from", from.Node, "error", err)
 	}
-	if errors.Is(err, directory.ErrDiskChanged) {
+	if errors.Is(err, metadata.ErrDiskChanged) {
 		err = peerrpc.Refuse(err)
 	}
 	return admitted, err
@@ -39,15 +39,15 @@ func (m *Manager) serveRegister(
 
 // admit makes a node a member, and a non-voter of the metadata group. Only the leader can. Any other member refuses what
 // can never be admitted, and otherwise names the leader.
-func (m *Manager) admit(ctx context.Context, node directory.Member) (*logv1.Registered, error) {
+func (m *Manager) admit(ctx context.Context, node metadata.Member) (*logv1.Registered, error) {
 	if err := m.deps.Checks.NodeID(node.ID); err != nil {
 		return nil, fmt.Errorf("%w: %w", peerrpc.ErrRefused, err)
 	}
-	replica := m.deps.Directory.Replica()
+	replica := m.deps.Metadata.Replica()
 	if replica == nil {
 		return nil, shard.ErrUnavailable
 	}
-	state := m.deps.Directory.State()
+	state := m.deps.Metadata.State()
 	a, err := newApplicant(state, node)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (m *Manager) admit(ctx context.Context, node directory.Member) (*logv1.Regi
 
 // newApplicant completes a node's record from the state, and refuses a node that this cluster can never admit. What the
 // node says about its own vote and disk number does not count.
-func newApplicant(state *directory.State, node directory.Member) (applicant, error) {
+func newApplicant(state *metadata.State, node metadata.Member) (applicant, error) {
 	previous, known := state.Members[node.ID]
 	a := applicant{Member: node, previous: previous, replacesDisk: known && previous.Disk != node.Disk}
 	if a.replacesDisk && state.Level == 0 { // older versions do not know how to replace a disk
@@ -105,14 +105,14 @@ func newApplicant(state *directory.State, node directory.Member) (applicant, err
 	return a, nil
 }
 
-func (m *Manager) checkAsLeader(state *directory.State, a applicant) error {
+func (m *Manager) checkAsLeader(state *metadata.State, a applicant) error {
 	if err := m.checkAddresses(a.Member); err != nil {
 		return err
 	}
 	switch {
 	case !state.Formed():
-		return directory.ErrUnformed
-	case m.deps.Replicas.RecoveryPending(state) || state.Departures[a.ID] == directory.Removing:
+		return metadata.ErrUnformed
+	case m.deps.Replicas.RecoveryPending(state) || state.Departures[a.ID] == metadata.Removing:
 		return errors.New("nodes that are lost are being removed first")
 	case a.replacesDisk:
 		return m.checkReplacement(a.previous, a.Member)
@@ -122,7 +122,7 @@ func (m *Manager) checkAsLeader(state *directory.State, a applicant) error {
 }
 
 // checkAddresses refuses a node that advertises the address of another running node: nobody could reach that member.
-func (m *Manager) checkAddresses(node directory.Member) error {
+func (m *Manager) checkAddresses(node metadata.Member) error {
 	taken := func(kind, addr, owner string) error {
 		return fmt.Errorf("%w: its %s address %s is that of %s: give each node an address of its own",
 			peerrpc.ErrRefused, kind, addr, owner)

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -75,7 +75,7 @@ func (j *joiner) bootstrap(ctx context.Context) error {
 }
 
 // collectPromises asks every founder to bind itself to the cluster, and returns the founders as members.
-func (m *Manager) collectPromises(ctx context.Context, stored *datadir.Record) ([]directory.Member, error) {
+func (m *Manager) collectPromises(ctx context.Context, stored *datadir.Record) ([]metadata.Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	proposal := &logv1.Pledge{
@@ -86,37 +86,37 @@ func (m *Manager) collectPromises(ctx context.Context, stored *datadir.Record) (
 		Replicas:  uint32(stored.Bootstrap.Replicas),
 		Level:     stored.Bootstrap.Level,
 	}
-	promised, errs := loop.All(proposal.Nodes, func(node string) (directory.Member, error) {
+	promised, errs := loop.All(proposal.Nodes, func(node string) (metadata.Member, error) {
 		return m.askPromise(ctx, node, proposal)
 	})
-	var founders []directory.Member
+	var founders []metadata.Member
 	var refusals []error
 	for i, node := range proposal.Nodes {
 		founder := promised[node]
-		founder.Voter = i < directory.MaxVoters
+		founder.Voter = i < metadata.MaxVoters
 		founders = append(founders, founder)
 		refusals = append(refusals, errs[node])
 	}
 	return founders, errors.Join(refusals...)
 }
 
-func (m *Manager) askPromise(ctx context.Context, node string, proposal *logv1.Pledge) (directory.Member, error) {
+func (m *Manager) askPromise(ctx context.Context, node string, proposal *logv1.Pledge) (metadata.Member, error) {
 	if node == m.self.ID {
 		return m.self, nil
 	}
 	promise, err := callByAddress(ctx, m, node, peerrpc.Bootstrap, proposal)
 	if err != nil {
-		return directory.Member{}, fmt.Errorf("%s: %w", node, err)
+		return metadata.Member{}, fmt.Errorf("%s: %w", node, err)
 	}
-	var founder directory.Member
+	var founder metadata.Member
 	if promise.Member != nil {
-		founder = directory.MemberFromProto(promise.Member)
+		founder = metadata.MemberFromProto(promise.Member)
 	}
 	if founder.ID != node {
-		return directory.Member{}, fmt.Errorf("%s: the answer is from %q", node, founder.ID)
+		return metadata.Member{}, fmt.Errorf("%s: the answer is from %q", node, founder.ID)
 	}
 	if founder.Level < proposal.Level {
-		return directory.Member{}, tooOldError(founder, proposal.Level)
+		return metadata.Member{}, tooOldError(founder, proposal.Level)
 	}
 	return founder, nil
 }
@@ -154,7 +154,7 @@ func (m *Manager) promise(proposal *logv1.Pledge) error {
 func (m *Manager) checkProposal(p *logv1.Pledge) error {
 	own, want, id := m.deps.DataDir.ClusterID(), m.config.Bootstrap, m.self.ID
 	wellFormed := p.ClusterId != "" &&
-		p.Shards >= 1 && p.Shards <= directory.MaxShards &&
+		p.Shards >= 1 && p.Shards <= metadata.MaxShards &&
 		slices.Contains(p.Nodes, id) &&
 		slices.Contains(p.Nodes, p.Proposer)
 	switch {
@@ -175,10 +175,10 @@ func (m *Manager) checkProposal(p *logv1.Pledge) error {
 
 // createCluster commits the first state. The leader need not be the proposer, so it asks for the promises again, which
 // also tell it the founders' disks and addresses.
-func (m *Manager) createCluster(ctx context.Context, leader *directory.Replica) error {
+func (m *Manager) createCluster(ctx context.Context, leader *metadata.Replica) error {
 	stored := m.deps.DataDir.Record()
 	if stored.Bootstrap == nil {
-		return directory.ErrUnformed
+		return metadata.ErrUnformed
 	}
 	founders, err := m.collectPromises(ctx, stored)
 	if err != nil {
@@ -207,7 +207,7 @@ func (m *Manager) createCluster(ctx context.Context, leader *directory.Replica) 
 		first.Placement = append(first.Placement, &logv1.ShardReplicas{Nodes: nodes})
 	}
 	err = leader.Create(ctx, first)
-	if errors.Is(err, directory.ErrFormed) {
+	if errors.Is(err, metadata.ErrFormed) {
 		return nil
 	}
 	return err

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -88,11 +88,11 @@ func (c *testCluster) start(spec nodeSpec) *testNode {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	self := directory.Member{
+	self := metadata.Member{
 		ID:            spec.id,
 		Boot:          time.Now().Format("15:04:05.000"),
 		Disk:          dir.Record().DiskUUID,
-		Addrs:         directory.Addrs{Peer: spec.addr},
+		Addrs:         metadata.Addrs{Peer: spec.addr},
 		FailureDomain: spec.domain,
 	}
 	if !spec.old {
@@ -121,18 +121,18 @@ func (c *testCluster) start(spec nodeSpec) *testNode {
 	return n
 }
 
-func (n *testNode) newManager(spec nodeSpec, self directory.Member, dir *datadir.Dir) *Manager {
+func (n *testNode) newManager(spec nodeSpec, self metadata.Member, dir *datadir.Dir) *Manager {
 	peers := n.cluster.network.Node(spec.addr)
 	logger := slog.New(slog.DiscardHandler)
 	bootstrap := BootstrapConfig{Expect: spec.expect, Wait: testBootstrapWait, Shards: testShards, DefaultReplicas: 3}
 	return New(Config{Self: self, Bootstrap: bootstrap}, Deps{
-		DataDir:   dir,
-		Directory: directorytest.NewStore(peers),
-		Peers:     peers,
-		Reports:   nodereport.New(nodereport.Deps{Peers: peers, Logger: logger}),
-		Gossip:    n,
-		Liveness:  n,
-		Replicas:  n,
+		DataDir:  dir,
+		Metadata: metadatatest.NewStore(peers),
+		Peers:    peers,
+		Reports:  nodereport.New(nodereport.Deps{Peers: peers, Logger: logger}),
+		Gossip:   n,
+		Liveness: n,
+		Replicas: n,
 		Checks: Checks{
 			Bootstrap: func(string) error { return spec.vetoBootstrap },
 			Reachable: func([]string) error { return nil },
@@ -149,7 +149,7 @@ func (c *testCluster) form(founders ...*testNode) {
 	c.t.Helper()
 	proposer := founders[0]
 	<-proposer.joined
-	directorytest.Lead(c.t, proposer.deps.Directory.(*directory.Store), proposer.self.ID)
+	metadatatest.Lead(c.t, proposer.deps.Metadata.(*metadata.Store), proposer.self.ID)
 	time.Sleep(2 * leaseEvery)
 	if !proposer.state().Formed() {
 		c.t.Fatal("the leader has not created the cluster at once")
@@ -159,7 +159,7 @@ func (c *testCluster) form(founders ...*testNode) {
 	}
 }
 
-func (n *testNode) state() *directory.State { return n.deps.Directory.State() }
+func (n *testNode) state() *metadata.State { return n.deps.Metadata.State() }
 
 func (n *testNode) JoinMetadataGroup(founders []string) error {
 	n.joined <- founders
@@ -191,7 +191,7 @@ func (n *testNode) Twin() (gossip.Peer, bool) {
 	return gossip.Peer{}, false
 }
 
-func (n *testNode) Absence(member directory.Member) time.Duration {
+func (n *testNode) Absence(member metadata.Member) time.Duration {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	if n.cluster.processes[member.Peer].Disk == member.Disk {
@@ -217,7 +217,7 @@ func (n *testNode) PeerAddr(node string) (string, bool) {
 	return p.Peer, seen
 }
 
-func (n *testNode) MembersBelow(state *directory.State, level uint32) []string {
+func (n *testNode) MembersBelow(state *metadata.State, level uint32) []string {
 	peers := n.Peers()
 	return stringset.Filter(state.MemberIDs(), func(id string) bool {
 		member := state.Members[id]
@@ -232,7 +232,7 @@ func (n *testNode) StoredPeers() []string {
 	return stringset.Without(stringset.Keys(n.deps.DataDir.Record().Members), n.self.ID)
 }
 
-func (n *testNode) ConnectedAsMember(node string) bool    { return n.Peers()[node].Cluster != "" }
-func (n *testNode) RecoveryPending(*directory.State) bool { return false }
-func (n *testNode) SeedsAsked() bool                      { return true }
-func (n *testNode) SeenAs() string                        { return "" }
+func (n *testNode) ConnectedAsMember(node string) bool   { return n.Peers()[node].Cluster != "" }
+func (n *testNode) RecoveryPending(*metadata.State) bool { return false }
+func (n *testNode) SeedsAsked() bool                     { return true }
+func (n *testNode) SeenAs() string                       { return "" }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // A second process may be started under a member's ID by mistake, with an empty data directory. It is refused while the
@@ -43,7 +43,7 @@ func (m *Manager) watchDuplicates(ctx context.Context) error {
 		if err := m.checkTwin(); err != nil {
 			return err
 		}
-		members := m.deps.Directory.State().Members
+		members := m.deps.Metadata.State().Members
 		for _, process := range m.deps.Gossip.Processes() {
 			if member, known := members[process.ID]; known && m.isDuplicateOf(member, process) {
 				m.noteDuplicate(process)
@@ -78,7 +78,7 @@ func (m *Manager) yieldsTo(twin gossip.Peer) bool {
 }
 
 // isDuplicateOf reports whether an empty process has been running beside the member whose ID it has.
-func (m *Manager) isDuplicateOf(member directory.Member, process gossip.Peer) bool {
+func (m *Manager) isDuplicateOf(member metadata.Member, process gossip.Peer) bool {
 	if process.Cluster != "" || process.Disk == member.Disk || m.deps.Monotonic().Sub(process.Since) < duplicateOverlap {
 		return false
 	}
@@ -108,7 +108,7 @@ func (m *Manager) lastDuplicate(node string, within time.Duration) (duplicate, b
 }
 
 // checkReplacement refuses to give a member's place to a process with another disk while the member may only be restarting.
-func (m *Manager) checkReplacement(member, candidate directory.Member) error {
+func (m *Manager) checkReplacement(member, candidate metadata.Member) error {
 	absence := m.deps.Gossip.Absence(member)
 	if absence < otherDiskPatience {
 		return fmt.Errorf("%s is known with disk %s, whose process was seen less than %v ago",

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 func (m *Manager) lead(ctx context.Context) error {
 	gossipChanged := loop.NewSignal()
 	m.deps.Gossip.OnChange(gossipChanged)
-	m.deps.Directory.RunAsLeader(ctx, func(ctx context.Context, leader *directory.Replica) {
+	m.deps.Metadata.RunAsLeader(ctx, func(ctx context.Context, leader *metadata.Replica) {
 		logged := "" // each failure is logged once
 		for ctx.Err() == nil {
 			if !leader.Holds() {
@@ -35,7 +35,7 @@ func (m *Manager) lead(ctx context.Context) error {
 				m.deps.Logger.Warn("failed to reconcile membership", "error", err)
 			}
 			pause := reconcileEvery
-			if !m.deps.Directory.State().Formed() {
+			if !m.deps.Metadata.State().Formed() {
 				pause = retryEvery
 			}
 			loop.Wait(ctx, pause, gossipChanged)
@@ -45,8 +45,8 @@ func (m *Manager) lead(ctx context.Context) error {
 }
 
 // reconcile creates the cluster if it does not exist. Otherwise it brings the members and the feature level up to date.
-func (m *Manager) reconcile(ctx context.Context, leader *directory.Replica) error {
-	state := m.deps.Directory.State()
+func (m *Manager) reconcile(ctx context.Context, leader *metadata.Replica) error {
+	state := m.deps.Metadata.State()
 	if !state.Formed() {
 		return m.createCluster(ctx, leader)
 	}
@@ -54,7 +54,7 @@ func (m *Manager) reconcile(ctx context.Context, leader *directory.Replica) erro
 }
 
 // updateMembers records the addresses, versions and failure domains with which members have restarted.
-func (m *Manager) updateMembers(ctx context.Context, leader *directory.Replica, state *directory.State) error {
+func (m *Manager) updateMembers(ctx context.Context, leader *metadata.Replica, state *metadata.State) error {
 	var errs []error
 	for id, process := range m.deps.Gossip.Peers() {
 		recorded, known := state.Members[id]

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -15,8 +15,8 @@ import (
 const levelRaised = "feature level raised; older versions can no longer be started"
 
 // raiseLevel raises the feature level to the highest that all members offer.
-func (m *Manager) raiseLevel(ctx context.Context, leader *directory.Replica) error {
-	state := m.deps.Directory.State()
+func (m *Manager) raiseLevel(ctx context.Context, leader *metadata.Replica) error {
+	state := m.deps.Metadata.State()
 	level := state.Level
 	for level < m.self.Level && len(m.deps.Liveness.MembersBelow(state, level+1)) == 0 {
 		level++
@@ -32,7 +32,7 @@ func (m *Manager) raiseLevel(ctx context.Context, leader *directory.Replica) err
 }
 
 // LevelHolders lists the running members that hold the feature level on purpose, sorted.
-func LevelHolders(state *directory.State, running map[string]gossip.Peer) []string {
+func LevelHolders(state *metadata.State, running map[string]gossip.Peer) []string {
 	return stringset.Filter(state.MemberIDs(), func(id string) bool { return running[id].HoldsLevel(state.Level) })
 }
 
@@ -41,7 +41,7 @@ func LevelHolders(state *directory.State, running map[string]gossip.Peer) []stri
 // A member that is down may be on its way back to the old version, so every member must be running the new one.
 func (m *Manager) Finalize(ctx context.Context, _ *carillonv1.FinalizeRequest) (*carillonv1.ChangeResponse, error) {
 	level, raised := m.config.KnownLevel, false
-	state, err := m.deps.Directory.Update(ctx, func(next *directory.State) error {
+	state, err := m.deps.Metadata.Update(ctx, func(next *metadata.State) error {
 		if next.Level >= level {
 			return nil
 		}
@@ -64,6 +64,6 @@ func (m *Manager) Finalize(ctx context.Context, _ *carillonv1.FinalizeRequest) (
 	if raised {
 		m.deps.Logger.Info(levelRaised, "level", level)
 	}
-	m.deps.Directory.AwaitSpread(ctx, state)
+	m.deps.Metadata.AwaitSpread(ctx, state)
 	return &carillonv1.ChangeResponse{MapVersion: int64(state.Version)}, nil
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -28,7 +28,7 @@ const (
 // Config says who this node is, and which cluster it may create or join.
 type Config struct {
 	// Self is this process. Its Level is the feature level to which it lets the cluster rise by itself.
-	Self directory.Member
+	Self metadata.Member
 	// KnownLevel is the highest feature level that it knows. That is above Self.Level if it holds the level.
 	KnownLevel uint32
 	// Join are the configured seeds. They only appear in messages.
@@ -54,7 +54,7 @@ type Gossip interface {
 	Peers() map[string]gossip.Peer
 	Processes() []gossip.Peer
 	Twin() (gossip.Peer, bool)
-	Absence(member directory.Member) time.Duration
+	Absence(member metadata.Member) time.Duration
 	SeedsAsked() bool
 	SeenAs() string
 	OnChange(signal loop.Signal)
@@ -66,7 +66,7 @@ type Liveness interface {
 	PeerAddr(node string) (addr string, known bool)
 	StoredPeers() []string
 	ConnectedAsMember(node string) bool
-	MembersBelow(state *directory.State, level uint32) []string
+	MembersBelow(state *metadata.State, level uint32) []string
 }
 
 // Reports is what a Manager needs of *nodereport.Collector.
@@ -80,7 +80,7 @@ type Replicas interface {
 	// cluster names founders, who become the group's first configuration.
 	JoinMetadataGroup(founders []string) error
 	// RecoveryPending reports whether a recovery has yet to remove the lost members from a state.
-	RecoveryPending(state *directory.State) bool
+	RecoveryPending(state *metadata.State) bool
 }
 
 // Checks are the rules of other parts of the node that can keep a node out. Each returns nil to agree.
@@ -95,19 +95,19 @@ type Checks struct {
 	NodeID func(id string) error
 }
 
-// Directory is the cluster's metadata, a *directory.Store.
-type Directory interface {
-	State() *directory.State
-	Replica() *directory.Replica
-	RunAsLeader(ctx context.Context, task func(context.Context, *directory.Replica))
-	Update(ctx context.Context, change func(*directory.State) error) (*directory.State, error)
-	AwaitSpread(ctx context.Context, state *directory.State)
+// Metadata is the cluster's metadata, a *metadata.Store.
+type Metadata interface {
+	State() *metadata.State
+	Replica() *metadata.Replica
+	RunAsLeader(ctx context.Context, task func(context.Context, *metadata.Replica))
+	Update(ctx context.Context, change func(*metadata.State) error) (*metadata.State, error)
+	AwaitSpread(ctx context.Context, state *metadata.State)
 }
 
 // Deps are what a Manager needs from the rest of the node.
 type Deps struct {
 	DataDir   *datadir.Dir
-	Directory Directory
+	Metadata  Metadata
 	Peers     *peerrpc.Peers
 	Reports   Reports
 	Gossip    Gossip
@@ -123,7 +123,7 @@ type Manager struct {
 	// These are set before sharing.
 	config Config
 	deps   Deps
-	self   directory.Member
+	self   metadata.Member
 	// wakeJoiner is notified by gossip, and when this node has given its promise.
 	wakeJoiner loop.Signal
 
@@ -199,7 +199,7 @@ func callByAddress[Request, Response any](
 }
 
 // tooOldError is about a node whose version cannot read what the cluster writes.
-func tooOldError(node directory.Member, clusterLevel uint32) error {
+func tooOldError(node metadata.Member, clusterLevel uint32) error {
 	return fmt.Errorf("%s runs a version that knows feature level %d, the cluster is at %d: start a newer version",
 		node.ID, node.Level, clusterLevel)
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -171,7 +171,7 @@ func TestALateNodeJoinsAsANonVoter(t *testing.T) {
 		}
 		says(t, <-c.start(nodeSpec{id: "n4", old: true}).ended, "start a newer version")
 
-		squatter := directory.Member{ID: "n5", Level: raftfsm.NewestLevel, Addrs: directory.Addrs{Peer: "n2"}}
+		squatter := metadata.Member{ID: "n5", Level: raftfsm.NewestLevel, Addrs: metadata.Addrs{Peer: "n2"}}
 		_, err := n1.admit(t.Context(), squatter)
 		says(t, err, "its peer address n2 is that of n2")
 		if got := n1.state().MemberIDs(); len(got) != 3 {
@@ -221,7 +221,7 @@ func TestAnOlderMemberHoldsTheLevelBack(t *testing.T) {
 func TestDomainsAreStoredFromTheirLevelOn(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		n1 := c.start(nodeSpec{id: "n1", expect: 2, domain: "a"})
-		n2 := c.start(nodeSpec{id: "n2", expect: 2, level: directory.DomainsLevel - 1})
+		n2 := c.start(nodeSpec{id: "n2", expect: 2, level: metadata.DomainsLevel - 1})
 		c.form(n1, n2)
 		formed := n1.state()
 		c.start(nodeSpec{id: "n3", domain: "c"})

@@ -3,8 +3,8 @@ package metrics
 import (
 	"slices"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
@@ -62,10 +62,10 @@ func processTable(s *Snapshot) table {
 
 func clusterTable(c *Cluster) table {
 	phases := labeled{
-		"loading":    c.Restore == directory.RestoreLoading,
-		"held":       c.Restore == directory.RestoreHeld,
-		"opening":    c.Restore == directory.RestoreOpening,
-		"discarding": c.Restore == directory.RestoreDiscarding,
+		"loading":    c.Restore == metadata.RestoreLoading,
+		"held":       c.Restore == metadata.RestoreHeld,
+		"opening":    c.Restore == metadata.RestoreOpening,
+		"discarding": c.Restore == metadata.RestoreDiscarding,
 	}
 	var t table
 	t.add("cluster_info", labeled{c.ID: labeled{c.Name: 1}},

@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/backup/schedule"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/health/overview"
 	"github.com/carillon-timers/carillon/node/internal/limits"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/replica"
 	"github.com/carillon-timers/carillon/node/internal/resources"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -90,7 +90,7 @@ type Cluster struct {
 	ForeignGossip  int64
 	MapVersion     uint64
 	LevelHeld      bool
-	Restore        directory.RestorePhase
+	Restore        metadata.RestorePhase
 	SecondCluster  bool
 	LeadsMetadata  bool
 	MetadataLeader string

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -37,7 +37,7 @@ func (c *Collector) Ask(ctx context.Context, node string) (*logv1.NodeReport, er
 }
 
 // Gather asks all running members of a state, within Timeout.
-func (c *Collector) Gather(ctx context.Context, state *directory.State) Reports {
+func (c *Collector) Gather(ctx context.Context, state *metadata.State) Reports {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	running := stringset.Filter(state.MemberIDs(), c.deps.Running)
@@ -49,7 +49,7 @@ func (c *Collector) Gather(ctx context.Context, state *directory.State) Reports 
 }
 
 // Spread reports whether all members that answer have a state, or a newer one.
-func (c *Collector) Spread(ctx context.Context, state *directory.State) bool {
+func (c *Collector) Spread(ctx context.Context, state *metadata.State) bool {
 	for _, report := range c.Gather(ctx, state) {
 		if report.MapVersion < state.Version {
 			return false

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -29,7 +29,7 @@ func TestGatherLeavesOutNodesThatHangOrDoNotRun(t *testing.T) {
 		network.Set("hung", peerrpctest.Hung)
 		running := func(node string) bool { return node != "gone" }
 		c := New(Deps{Peers: peers["n1"], Running: running, Logger: slog.New(slog.DiscardHandler)})
-		state := directorytest.State(1, stringset.Keys(peers)...)
+		state := metadatatest.State(1, stringset.Keys(peers)...)
 
 		began := time.Now()
 		got := stringset.Keys(c.Gather(t.Context(), state))

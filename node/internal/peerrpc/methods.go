@@ -52,8 +52,8 @@ var (
 var (
 	// Report asks a node about its replicas.
 	Report = define(3, none, message[logv1.NodeReport]())
-	// Directory has the leader of the metadata group commit the given state, unless that is empty. It returns the latest.
-	Directory = define(21, message[logv1.DirectoryState](), message[logv1.DirectoryState]())
+	// Metadata has the leader of the metadata group commit the given state, unless that is empty. It returns the latest.
+	Metadata = define(21, message[logv1.DirectoryState](), message[logv1.DirectoryState]())
 	// Backup has a node take one step of a backup for the shards that it leads.
 	Backup = define(22, message[logv1.BackupStep](), message[logv1.BackupFrame]())
 	// ScheduledBackups asks what a node finds in the destination of its backups. A node without one does not serve it.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -40,17 +40,17 @@ type absence struct {
 // deadNodeWatch lasts for one leadership of the metadata group. One goroutine touches it.
 type deadNodeWatch struct {
 	*Rebalancer
-	leader   *directory.Replica
+	leader   *metadata.Replica
 	absences map[string]*absence // of the members that stay, have replicas and are down
 	begun    []string            // the nodes whose replacement this leader has begun, until it ends
 }
 
 // replaceDeadNodes runs while this node leads the metadata group.
-func (r *Rebalancer) replaceDeadNodes(ctx context.Context, leader *directory.Replica) {
+func (r *Rebalancer) replaceDeadNodes(ctx context.Context, leader *metadata.Replica) {
 	defer r.deadNodes.Store(nil)
 	w := &deadNodeWatch{Rebalancer: r, leader: leader, absences: map[string]*absence{}}
 	loop.Every(ctx, deadNodesEvery, func() {
-		if state := r.deps.Metadata.State(); state.Level >= directory.UpdatesLevel && !r.deps.Stopping() {
+		if state := r.deps.Metadata.State(); state.Level >= metadata.UpdatesLevel && !r.deps.Stopping() {
 			dead := w.look(ctx, state)
 			r.deadNodes.Store(&dead)
 		}
@@ -66,13 +66,13 @@ func (r *Rebalancer) FillReport(report *logv1.NodeReport) {
 }
 
 // look begins at most one replacement, and says how it stands with each node that is down.
-func (w *deadNodeWatch) look(ctx context.Context, state *directory.State) (dead []*logv1.DeadNodeReport) {
+func (w *deadNodeWatch) look(ctx context.Context, state *metadata.State) (dead []*logv1.DeadNodeReport) {
 	w.trackAbsences(state)
 	w.logEndedReplacements(state)
 	for _, node := range state.MemberIDs() {
 		if down := w.absences[node]; down != nil {
 			dead = append(dead, w.replaceIfDue(ctx, node, down))
-		} else if state.Departures[node] == directory.Replacing && !w.deps.Liveness.Running(node) {
+		} else if state.Departures[node] == metadata.Replacing && !w.deps.Liveness.Running(node) {
 			dead = append(dead, w.replacementUnderWay(state, node))
 		}
 	}
@@ -93,7 +93,7 @@ func (w *deadNodeWatch) replaceIfDue(ctx context.Context, node string, down *abs
 }
 
 // replacementUnderWay describes a departure that is recorded. An operator may have asked for it before there is a spare.
-func (w *deadNodeWatch) replacementUnderWay(state *directory.State, node string) *logv1.DeadNodeReport {
+func (w *deadNodeWatch) replacementUnderWay(state *metadata.State, node string) *logv1.DeadNodeReport {
 	if slices.Contains(w.ExpectedHosts(state), node) {
 		return blockedReport(node, noSpare(state, node))
 	}
@@ -104,14 +104,14 @@ func blockedReport(node, obstacle string) *logv1.DeadNodeReport {
 	return &logv1.DeadNodeReport{Node: node, Reason: "is not replaced yet: " + obstacle, Blocked: true}
 }
 
-func noSpare(state *directory.State, node string) string {
+func noSpare(state *metadata.State, node string) string {
 	return "there is no spare node; " + successorAdvice(state, node)
 }
 
 // trackAbsences notes since when members are down. A process that only lacks its disk runs, and is about to be rebuilt.
-func (w *deadNodeWatch) trackAbsences(state *directory.State) {
+func (w *deadNodeWatch) trackAbsences(state *metadata.State) {
 	maps.DeleteFunc(w.absences, func(node string, _ *absence) bool {
-		return state.Departures[node] != directory.Staying || !state.HasReplicas(node)
+		return state.Departures[node] != metadata.Staying || !state.HasReplicas(node)
 	})
 	for _, node := range state.MemberIDs() {
 		_, wasDown := w.absences[node]
@@ -119,7 +119,7 @@ func (w *deadNodeWatch) trackAbsences(state *directory.State) {
 		case running && wasDown:
 			delete(w.absences, node)
 			w.deps.Logger.Info("node is back, and will not be replaced", "node", node)
-		case !running && !wasDown && state.Departures[node] == directory.Staying && state.HasReplicas(node):
+		case !running && !wasDown && state.Departures[node] == metadata.Staying && state.HasReplicas(node):
 			w.absences[node] = &absence{since: w.deps.Monotonic()}
 			w.deps.Logger.Warn("node is down, and will be replaced unless it returns",
 				"node", node, "after", w.config.ReplaceDeadAfter)
@@ -131,7 +131,7 @@ func (w *deadNodeWatch) trackAbsences(state *directory.State) {
 func (w *deadNodeWatch) replace(ctx context.Context, node string, downFor time.Duration) (obstacle string) {
 	state := w.deps.Metadata.State() // it has the replacement that this round may have begun already
 	next := state.Next()
-	next.Departures[node] = directory.Replacing
+	next.Departures[node] = metadata.Replacing
 	if obstacle := w.obstacleTo(state, next, w.deps.Reports.Gather(ctx, state), node); obstacle != "" {
 		return obstacle
 	}
@@ -145,7 +145,7 @@ func (w *deadNodeWatch) replace(ctx context.Context, node string, downFor time.D
 }
 
 // obstacleTo says why the state must not be followed by next, in which a node is replaced. It is empty if it may be.
-func (r *Rebalancer) obstacleTo(state, next *directory.State, reports nodereport.Reports, node string) string {
+func (r *Rebalancer) obstacleTo(state, next *metadata.State, reports nodereport.Reports, node string) string {
 	if reports[node] != nil {
 		return "it has just answered"
 	}
@@ -156,8 +156,8 @@ func (r *Rebalancer) obstacleTo(state, next *directory.State, reports nodereport
 	if other := departureUnderWay(state, groups, node); other != "" {
 		return "only one node is replaced at a time, and " + other + " has not left yet"
 	}
-	if state.Level < directory.DomainsLevel && len(domainNames(state.MemberIDs(), r.announcedDomains(state))) > 0 {
-		return fmt.Sprintf("replicas follow failure domains only from feature level %d on", directory.DomainsLevel)
+	if state.Level < metadata.DomainsLevel && len(domainNames(state.MemberIDs(), r.announcedDomains(state))) > 0 {
+		return fmt.Sprintf("replicas follow failure domains only from feature level %d on", metadata.DomainsLevel)
 	}
 	down := r.deps.Liveness.DownMembers(state)
 	hosts := r.ExpectedHosts(next)
@@ -174,7 +174,7 @@ func (r *Rebalancer) obstacleTo(state, next *directory.State, reports nodereport
 //
 // A departure whose successor has died would never end. So the dead node does not wait if groups wait for its vote, and
 // the departing node has nothing left that could move.
-func departureUnderWay(state *directory.State, groups []groupView, dead string) string {
+func departureUnderWay(state *metadata.State, groups []groupView, dead string) string {
 	awaited := func(v *groupView) []string { return stringset.Minus(v.wantVoters, v.servers.GetVoters()) }
 	holdsUp := len(groupsWhere(groups, func(v *groupView) bool { return slices.Contains(awaited(v), dead) })) > 0
 	for _, node := range stringset.Keys(state.Departures) {
@@ -182,7 +182,7 @@ func departureUnderWay(state *directory.State, groups []groupView, dead string) 
 			stuck := slices.ContainsFunc(awaited(v), func(successor string) bool { return v.closed[successor] == noAnswer })
 			return slices.Contains(v.servers.GetVoters(), node) && !slices.Contains(v.wantVoters, node) && !stuck
 		})
-		if state.Departures[node] != directory.Draining && (!holdsUp || len(canMove) > 0) {
+		if state.Departures[node] != metadata.Draining && (!holdsUp || len(canMove) > 0) {
 			return node
 		}
 	}
@@ -191,7 +191,7 @@ func departureUnderWay(state *directory.State, groups []groupView, dead string) 
 
 // unfitSuccessor says why a node that would take over a shard of the dead node should not. A node accepts replicas beyond
 // its limits, so a replacement could take a second node down.
-func unfitSuccessor(state, planned *directory.State, reports nodereport.Reports, dead string) string {
+func unfitSuccessor(state, planned *metadata.State, reports nodereport.Reports, dead string) string {
 	for _, shard := range state.ShardsOf(dead) {
 		for _, node := range stringset.Minus(planned.Placement[shard], state.Placement[shard]) {
 			switch report := reports[node]; {
@@ -215,11 +215,11 @@ func (w *deadNodeWatch) logObstacle(node string, down *absence, obstacle string)
 	}
 }
 
-func (w *deadNodeWatch) logEndedReplacements(state *directory.State) {
+func (w *deadNodeWatch) logEndedReplacements(state *metadata.State) {
 	w.begun = slices.DeleteFunc(w.begun, func(node string) bool {
 		if _, isMember := state.Members[node]; !isMember {
 			w.deps.Logger.Info("dead node replaced", "node", node, "members", strings.Join(state.MemberIDs(), ","))
 		}
-		return state.Departures[node] == directory.Staying
+		return state.Departures[node] == metadata.Staying
 	})
 }

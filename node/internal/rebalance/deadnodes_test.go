@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -150,18 +150,18 @@ func TestAReplacementThatIsCalledOffWaitsItsTimeAgain(t *testing.T) {
 func TestWhatElseHoldsAReplacementUp(t *testing.T) {
 	runReplacing(t, "XYZZ", func(t *testing.T, c *cluster) {
 		c.kill("d")
-		for want, fault := range map[string]func(*directory.State, *logv1.NodeReport){
-			"":                                    func(*directory.State, *logv1.NodeReport) {},
-			"the spare node c is short of memory": func(_ *directory.State, spare *logv1.NodeReport) { spare.Memory = "full" },
-			"the spare node c is short of disk space": func(_ *directory.State, spare *logv1.NodeReport) { spare.Disk = "full" },
-			"replicas follow failure domains only from feature level 4 on": func(state *directory.State, _ *logv1.NodeReport) {
-				state.Level = directory.DomainsLevel - 1
+		for want, fault := range map[string]func(*metadata.State, *logv1.NodeReport){
+			"":                                    func(*metadata.State, *logv1.NodeReport) {},
+			"the spare node c is short of memory": func(_ *metadata.State, spare *logv1.NodeReport) { spare.Memory = "full" },
+			"the spare node c is short of disk space": func(_ *metadata.State, spare *logv1.NodeReport) { spare.Disk = "full" },
+			"replicas follow failure domains only from feature level 4 on": func(state *metadata.State, _ *logv1.NodeReport) {
+				state.Level = metadata.DomainsLevel - 1
 			},
 		} {
 			state, reports := c.store.State().Next(), c.Gather(t.Context(), nil)
 			fault(state, reports["c"])
 			next := state.Next()
-			next.Departures["d"] = directory.Replacing
+			next.Departures["d"] = metadata.Replacing
 			if got := c.obstacleTo(state, next, reports, "d"); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -17,8 +17,8 @@ import (
 )
 
 // label gives the members, in their order, the domains of a text with one letter for each. A dash is no domain.
-func label(state *directory.State, domains string) {
-	state.Level = directory.DomainsLevel
+func label(state *metadata.State, domains string) {
+	state.Level = metadata.DomainsLevel
 	for i, id := range state.MemberIDs() {
 		member := state.Members[id]
 		member.FailureDomain = strings.Trim(domains[i:i+1], "-")
@@ -82,9 +82,9 @@ func TestSurvivalGoesByTheVotersInSync(t *testing.T) {
 		}
 	}
 	label(m.state, "XXYYZZ")
-	m.state.Level = directory.DomainsLevel - 1
+	m.state.Level = metadata.DomainsLevel - 1
 	expect("1 0 any one node; not the loss of a domain: losing ", "(replicas follow domains from feature level 4 on)")
-	m.state.Level = directory.DomainsLevel
+	m.state.Level = metadata.DomainsLevel
 	m.round(t)
 	expect("1 0 any one node; not the loss of a domain: losing ", "(replicas are being moved)")
 	m.settle(t)
@@ -116,7 +116,7 @@ func TestGroupsEndUpSpreadOverDomains(t *testing.T) {
 				}
 				label(m.state, domains)
 			case 2:
-				wish := departure{node: node, how: directory.Departure(random.IntN(2)), fewerReplicas: true}
+				wish := departure{node: node, how: metadata.Departure(random.IntN(2)), fewerReplicas: true}
 				if next := m.state.Next(); wish.record(next, anyNode) == nil {
 					m.state = next
 				}
@@ -149,7 +149,7 @@ func TestAnOldVoterGoesOnceItsDomainHasANewOne(t *testing.T) {
 	t.Parallel()
 	m := labelledGroups(t, "XYZXY", 3)
 	m.state.Placement[0] = []string{"c", "d", "e"}
-	m.state.Moves[0] = directory.Move{Joining: []string{"d", "e"}, Leaving: []string{"a", "b"}, Founded: true}
+	m.state.Moves[0] = metadata.Move{Joining: []string{"d", "e"}, Leaving: []string{"a", "b"}, Founded: true}
 	m.servers[0].Voters = []string{"a", "b", "c", "d"}
 	m.servers[0].Nonvoters = []string{"e"}
 	m.leaders[0] = "a"
@@ -187,7 +187,7 @@ func TestTheLastNodeOfADomainNeedsASuccessor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		groups := labelledGroups(t, "XXYZ", 3)
-		groups.state.Members["e"] = directory.Member{ID: "e", FailureDomain: "Z"}
+		groups.state.Members["e"] = metadata.Member{ID: "e", FailureDomain: "Z"}
 		groups.down = []string{"e"}
 		c := startOver(t, groups, Config{SettleTime: settleTime})
 		_, err := c.Remove(t.Context(), &carillonv1.RemoveRequest{Node: "d"})

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -29,7 +29,7 @@ type leadership struct {
 }
 
 func (r *Rebalancer) returnLeaderships(ctx context.Context) {
-	var leaderships [directory.MaxShards]leadership
+	var leaderships [metadata.MaxShards]leadership
 	loop.Every(ctx, leadersEvery, func() {
 		state := r.deps.Metadata.State()
 		for id := range state.Placement {
@@ -44,7 +44,7 @@ func (r *Rebalancer) returnLeaderships(ctx context.Context) {
 }
 
 // returnLeadership transfers the leadership of one shard if the time has come, and reports whether it has tried.
-func (r *Rebalancer) returnLeadership(ctx context.Context, state *directory.State, id int, l *leadership) (tried bool) {
+func (r *Rebalancer) returnLeadership(ctx context.Context, state *metadata.State, id int, l *leadership) (tried bool) {
 	replica, open := r.deps.Shard(id)
 	if !open || replica.Epoch() == 0 {
 		l.since = time.Time{}

@@ -3,7 +3,7 @@ package rebalance
 import (
 	"slices"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/shard/ring"
 )
@@ -14,13 +14,13 @@ import (
 // hostsOf lists the members over which replicas are spread. A member that has replicas counts also while it is down. One
 // that has none counts once it has arrived. A member that is being replaced counts for as long as the others are too few,
 // or in too few failure domains.
-func hostsOf(state *directory.State, arrived func(node string) bool, down []string) []string {
+func hostsOf(state *metadata.State, arrived func(node string) bool, down []string) []string {
 	staying := stringset.Filter(state.MemberIDs(), func(id string) bool {
-		return state.Departures[id] == directory.Staying && (state.HasReplicas(id) || arrived(id))
+		return state.Departures[id] == metadata.Staying && (state.HasReplicas(id) || arrived(id))
 	})
 	hosts := slices.Clone(staying)
 	for _, id := range stringset.Keys(state.Departures) {
-		if state.Departures[id] != directory.Replacing || !state.HasReplicas(id) {
+		if state.Departures[id] != metadata.Replacing || !state.HasReplicas(id) {
 			continue
 		}
 		tooFew := len(hosts) < state.ReplicationFactor
@@ -32,7 +32,7 @@ func hostsOf(state *directory.State, arrived func(node string) bool, down []stri
 }
 
 // widensSpread reports whether, without a node, the others would have to keep more of a shard's replicas in one domain.
-func widensSpread(state *directory.State, node string, others []string) bool {
+func widensSpread(state *metadata.State, node string, others []string) bool {
 	domains := ring.Domains(state.FailureDomains())
 	with := append(slices.Clone(others), node)
 	return domains.Limit(others, state.ReplicationFactor) > domains.Limit(with, state.ReplicationFactor)
@@ -44,7 +44,7 @@ func anyNode(string) bool { return true }
 // replan returns the next state, in which each group is spread over the failure domains and the hosts have even shares;
 // nil if that is so already. Hosts that are down get new replicas only where the others are too few. A shard that is not
 // known to have had a leader stays where it is, because its new replicas would wait for a group that might never be founded.
-func replan(state *directory.State, hosts, down []string, hasLeader func(shard int) bool) *directory.State {
+func replan(state *metadata.State, hosts, down []string, hasLeader func(shard int) bool) *metadata.State {
 	if len(hosts) == 0 {
 		return nil
 	}
@@ -58,7 +58,7 @@ func replan(state *directory.State, hosts, down []string, hasLeader func(shard i
 		}
 		voting := stringset.Minus(state.Placement[id], before.Joining)
 		next.Placement[id] = nodes
-		next.Moves[id] = directory.Move{
+		next.Moves[id] = metadata.Move{
 			Joining: stringset.Minus(nodes, voting),
 			Leaving: stringset.Minus(state.ReplicasOf(id), nodes),
 			Founded: true,
@@ -84,8 +84,8 @@ func replan(state *directory.State, hosts, down []string, hasLeader func(shard i
 //
 // The group has fewer voters than it could have if only then it survives the loss of a domain. Of four nodes in three
 // domains, three vote: two of four would be no majority.
-func metadataVoters(state *directory.State, hosts ring.Hosts) []string {
-	fewest := max(directory.MinVoters, state.ReplicationFactor)
+func metadataVoters(state *metadata.State, hosts ring.Hosts) []string {
+	fewest := max(metadata.MinVoters, state.ReplicationFactor)
 	newcomers := stringset.Minus(hosts.Nodes, state.Voters())
 	voting := stringset.Minus(hosts.Nodes, newcomers)
 	runningFirst := func(nodes []string) []string {
@@ -98,18 +98,18 @@ func metadataVoters(state *directory.State, hosts ring.Hosts) []string {
 			candidates = append(candidates, node)
 		}
 	}
-	for size := directory.MaxVoters; size >= fewest; size-- {
+	for size := metadata.MaxVoters; size >= fewest; size-- {
 		if hosts.Domains.Protect(candidates, size) {
 			return hosts.Domains.Choose(candidates, size)
 		}
 	}
-	return hosts.Domains.Choose(candidates, directory.MaxVoters)
+	return hosts.Domains.Choose(candidates, metadata.MaxVoters)
 }
 
 // removeDeparted ends the membership of the nodes that are to go and have no replica left.
-func removeDeparted(next *directory.State) (changed bool) {
+func removeDeparted(next *metadata.State) (changed bool) {
 	for id, how := range next.Departures {
-		if how == directory.Draining || next.HasReplicas(id) {
+		if how == metadata.Draining || next.HasReplicas(id) {
 			continue
 		}
 		next.Removed[id] = next.Members[id].DiskNumber + 1
@@ -121,10 +121,10 @@ func removeDeparted(next *directory.State) (changed bool) {
 }
 
 // markFounded notes which of the groups that a split has created have elected a leader.
-func markFounded(next *directory.State, views []groupView) (changed bool) {
+func markFounded(next *metadata.State, views []groupView) (changed bool) {
 	for id, move := range next.Moves {
 		if move.Founding && views[id].leader != "" {
-			next.Moves[id] = directory.Move{Founded: true}
+			next.Moves[id] = metadata.Move{Founded: true}
 			changed = true
 		}
 	}
@@ -132,7 +132,7 @@ func markFounded(next *directory.State, views []groupView) (changed bool) {
 }
 
 // placeNewShard places the next shard of a split, once the one before it is filled and most of its nodes run.
-func placeNewShard(next *directory.State, views []groupView, alive func(node string) bool) (changed bool) {
+func placeNewShard(next *metadata.State, views []groupView, alive func(node string) bool) (changed bool) {
 	child := next.ShardCount()
 	parent := views[child-next.Layout().Doubled()]
 	if !next.Splitting() || child < len(next.Placement) || parent.leader == "" {
@@ -145,8 +145,8 @@ func placeNewShard(next *directory.State, views []groupView, alive func(node str
 		return false
 	}
 	next.Placement = append(next.Placement, nodes)
-	next.Moves[child] = directory.Move{Founding: true}
-	next.FirstTerms[child] = parent.epoch + directory.TermLeap // so that the tokens of the moved timers keep growing
+	next.Moves[child] = metadata.Move{Founding: true}
+	next.FirstTerms[child] = parent.epoch + metadata.TermLeap // so that the tokens of the moved timers keep growing
 	return true
 }
 

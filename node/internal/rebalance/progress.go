@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -13,8 +13,8 @@ import (
 
 // Moves lists what is not yet where it belongs, each with its next step or what it waits for. Any node can tell, because
 // it computes the same steps as the leader.
-func (r *Rebalancer) Moves(state *directory.State, reports nodereport.Reports) []*carillonv1.Move {
-	if state.Level < directory.UpdatesLevel {
+func (r *Rebalancer) Moves(state *metadata.State, reports nodereport.Reports) []*carillonv1.Move {
+	if state.Level < metadata.UpdatesLevel {
 		return nil
 	}
 	var moves []*carillonv1.Move
@@ -27,13 +27,13 @@ func (r *Rebalancer) Moves(state *directory.State, reports nodereport.Reports) [
 	moves = append(moves, groupMoves(state, reports)...)
 	moves = append(moves, r.arrivals(state)...)
 	moves = append(moves, departures(state)...)
-	if phase := state.Restore.Phase; phase != directory.NoRestore {
+	if phase := state.Restore.Phase; phase != metadata.NoRestore {
 		moves = append(moves, &carillonv1.Move{Shard: nodereport.OfNode, Reason: phase.String()})
 	}
 	return moves
 }
 
-func splitProgress(state *directory.State) *carillonv1.Move {
+func splitProgress(state *metadata.State) *carillonv1.Move {
 	child := state.ShardCount()
 	doing := fmt.Sprintf("moves half of its timers to shard %d", child)
 	if !state.Moves[child].Founded {
@@ -45,7 +45,7 @@ func splitProgress(state *directory.State) *carillonv1.Move {
 	}
 }
 
-func groupMoves(state *directory.State, reports nodereport.Reports) (moves []*carillonv1.Move) {
+func groupMoves(state *metadata.State, reports nodereport.Reports) (moves []*carillonv1.Move) {
 	views := groupViews(state, reports)
 	for i, next := range nextSteps(views) {
 		view := views[i]
@@ -69,7 +69,7 @@ func groupMoves(state *directory.State, reports nodereport.Reports) (moves []*ca
 	return moves
 }
 
-func (r *Rebalancer) arrivals(state *directory.State) (moves []*carillonv1.Move) {
+func (r *Rebalancer) arrivals(state *metadata.State) (moves []*carillonv1.Move) {
 	for _, node := range r.ExpectedHosts(state) {
 		wait, _ := r.waitForShare(state, node)
 		if wait > 0 && !state.HasReplicas(node) {
@@ -80,14 +80,14 @@ func (r *Rebalancer) arrivals(state *directory.State) (moves []*carillonv1.Move)
 	return moves
 }
 
-func departures(state *directory.State) (moves []*carillonv1.Move) {
+func departures(state *metadata.State) (moves []*carillonv1.Move) {
 	placed := slices.Concat(state.Placement...)
 	for _, node := range stringset.Keys(state.Departures) {
 		move := &carillonv1.Move{Shard: nodereport.OfNode, From: []string{node}}
 		switch {
 		case state.Members[node].Voter || slices.Contains(placed, node):
 			move.Reason = "waits for a node to take its place: " + successorAdvice(state, node)
-		case state.Departures[node] != directory.Draining:
+		case state.Departures[node] != metadata.Draining:
 			move.Reason = "leaves the cluster when its replicas have moved"
 		default:
 			continue
@@ -98,7 +98,7 @@ func departures(state *directory.State) (moves []*carillonv1.Move) {
 }
 
 // successorAdvice says how to give a node a successor.
-func successorAdvice(state *directory.State, node string) string {
+func successorAdvice(state *metadata.State, node string) string {
 	if domain := state.Members[node].FailureDomain; domain != "" {
 		return fmt.Sprintf("start one with --join, in the failure domain %s or in a new one", domain)
 	}

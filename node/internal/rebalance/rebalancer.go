@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -25,18 +25,18 @@ type Config struct {
 	ReplaceDeadAfter time.Duration
 }
 
-// Metadata is the cluster's metadata, a *directory.Store.
+// Metadata is the cluster's metadata, a *metadata.Store.
 type Metadata interface {
-	Watch() (*directory.State, <-chan struct{})
-	State() *directory.State
-	Update(ctx context.Context, change func(*directory.State) error) (*directory.State, error)
-	RunAsLeader(ctx context.Context, task func(context.Context, *directory.Replica))
+	Watch() (*metadata.State, <-chan struct{})
+	State() *metadata.State
+	Update(ctx context.Context, change func(*metadata.State) error) (*metadata.State, error)
+	RunAsLeader(ctx context.Context, task func(context.Context, *metadata.Replica))
 }
 
 // Reports asks the nodes about their replicas.
 type Reports interface {
 	Ask(ctx context.Context, node string) (*logv1.NodeReport, error)
-	Gather(ctx context.Context, state *directory.State) nodereport.Reports
+	Gather(ctx context.Context, state *metadata.State) nodereport.Reports
 }
 
 // Liveness says which nodes run.
@@ -45,7 +45,7 @@ type Liveness interface {
 	Running(node string) bool
 	// Alive reports whether a node runs and is not stopping.
 	Alive(node string) bool
-	DownMembers(state *directory.State) []string
+	DownMembers(state *metadata.State) []string
 }
 
 // Gossip says since when a node's process has been seen.
@@ -61,7 +61,7 @@ type Router interface {
 // Replicas are this node's replicas.
 type Replicas interface {
 	// StateAfterRecovery is the state that a recovery from a lost majority still has to commit; nil if there is none.
-	StateAfterRecovery(state *directory.State) *directory.State
+	StateAfterRecovery(state *metadata.State) *metadata.State
 	SendInFlightToNewShard(ctx context.Context, id int, inFlight shard.Outstanding) error
 }
 
@@ -100,7 +100,7 @@ type Deps struct {
 	// CanLead reports whether a node is another one, is staying, and has a clock that is right.
 	CanLead func(node string) bool
 	// FinishRestore is the leader's part of a restore. It runs in the same loop as the moves, on the latest state.
-	FinishRestore func(ctx context.Context, leader *directory.Replica, state *directory.State) error
+	FinishRestore func(ctx context.Context, leader *metadata.Replica, state *metadata.State) error
 	// Stopping reports whether this node has begun to stop. It then starts nothing new.
 	Stopping  func() bool
 	Monotonic func() time.Time

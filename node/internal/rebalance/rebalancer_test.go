@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
@@ -30,7 +30,7 @@ const settleTime = 5 * time.Second
 type cluster struct {
 	*Rebalancer
 	Replicas
-	store   *directory.Store
+	store   *metadata.Store
 	started time.Time
 
 	mu     sync.Mutex
@@ -49,7 +49,7 @@ func startOver(t *testing.T, groups *modelGroups, config Config) *cluster {
 		peers[id] = network.Node(id)
 		peerrpc.Reconfigure.Handle(peers[id], c.onStep)
 	}
-	c.store = directorytest.Start(t, peers["a"], c.groups.state)
+	c.store = metadatatest.Start(t, peers["a"], c.groups.state)
 	c.Rebalancer = New(config, Deps{
 		Peers:         peers["a"],
 		Metadata:      c.store,
@@ -59,7 +59,7 @@ func startOver(t *testing.T, groups *modelGroups, config Config) *cluster {
 		Replicas:      c,
 		Shard:         func(id int) (Shard, bool) { return modelShard{cluster: c, id: id}, true },
 		CanLead:       func(node string) bool { return node != "a" && c.Alive(node) },
-		FinishRestore: func(context.Context, *directory.Replica, *directory.State) error { return nil },
+		FinishRestore: func(context.Context, *metadata.Replica, *metadata.State) error { return nil },
 		Stopping:      func() bool { return false },
 		Monotonic:     time.Now,
 		Logger:        slog.New(slog.DiscardHandler),
@@ -84,7 +84,7 @@ func (c *cluster) onStep(_ context.Context, from peerrpc.Caller, s *logv1.Step) 
 	return peerrpc.None{}, nil
 }
 
-func (c *cluster) Gather(context.Context, *directory.State) (reports nodereport.Reports) {
+func (c *cluster) Gather(context.Context, *metadata.State) (reports nodereport.Reports) {
 	c.with(func(m *modelGroups) { reports = m.reports() })
 	return reports
 }
@@ -110,7 +110,7 @@ func (c *cluster) Alive(node string) (alive bool) {
 
 func (c *cluster) Running(node string) bool { return c.Alive(node) }
 
-func (c *cluster) DownMembers(state *directory.State) []string {
+func (c *cluster) DownMembers(state *metadata.State) []string {
 	return stringset.Filter(state.MemberIDs(), func(node string) bool { return !c.Alive(node) })
 }
 
@@ -118,7 +118,7 @@ func (c *cluster) Find(node string) (gossip.Peer, bool) {
 	return gossip.Peer{Meta: gossip.Meta{Member: c.store.State().Members[node]}, Since: c.started}, c.Alive(node)
 }
 
-func (c *cluster) StateAfterRecovery(*directory.State) *directory.State { return nil }
+func (c *cluster) StateAfterRecovery(*metadata.State) *metadata.State { return nil }
 
 func (c *cluster) moves() string {
 	return fmt.Sprint(c.Moves(c.store.State(), c.Gather(context.Background(), nil)))

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -25,12 +25,12 @@ const (
 )
 
 // reconcile brings the Raft groups to what the metadata says. It runs while this node leads the metadata group.
-func (r *Rebalancer) reconcile(ctx context.Context, leader *directory.Replica) {
-	var settled *directory.State // the last state in which there was nothing to do
+func (r *Rebalancer) reconcile(ctx context.Context, leader *metadata.Replica) {
+	var settled *metadata.State // the last state in which there was nothing to do
 	var settledAt time.Time
 	for ctx.Err() == nil {
 		state, changed := r.deps.Metadata.Watch()
-		mayAct := leader.Holds() && state.Level >= directory.UpdatesLevel && !r.deps.Stopping()
+		mayAct := leader.Holds() && state.Level >= metadata.UpdatesLevel && !r.deps.Stopping()
 		verifiedLately := state == settled && r.deps.Monotonic().Sub(settledAt) < verifyEvery
 		if !mayAct || verifiedLately && r.plan(state, anyShard) == nil {
 			loop.Wait(ctx, idleEvery, changed)
@@ -50,7 +50,7 @@ func (r *Rebalancer) reconcile(ctx context.Context, leader *directory.Replica) {
 
 // reconcileOnce commits a new placement if one is due. Otherwise it takes a step for each group, and commits what has
 // been completed.
-func (r *Rebalancer) reconcileOnce(ctx context.Context, leader *directory.Replica, state *directory.State) (busy bool, err error) {
+func (r *Rebalancer) reconcileOnce(ctx context.Context, leader *metadata.Replica, state *metadata.State) (busy bool, err error) {
 	views := groupViews(state, r.deps.Reports.Gather(ctx, state))
 	// The order matters. The state is confirmed as the latest after the Raft configurations were read, and each step names
 	// its configuration. So a leader that has been replaced meanwhile changes nothing.
@@ -78,7 +78,7 @@ func (r *Rebalancer) reconcileOnce(ctx context.Context, leader *directory.Replic
 		case !view.isShard(): // it comes last, so the shards' moves have been cleared
 			changed = removeDeparted(next) || changed
 		case state.Moves[i].UnderWay():
-			next.Moves[i] = directory.Move{Founded: true}
+			next.Moves[i] = metadata.Move{Founded: true}
 			changed = true
 		}
 	}
@@ -92,7 +92,7 @@ func (r *Rebalancer) reconcileOnce(ctx context.Context, leader *directory.Replic
 //
 // A group that looks finished gets the zero step, with which its leader confirms that the reported configuration is
 // committed and still current. Only then may a leaving node delete its replica, or a member be removed.
-func (r *Rebalancer) takeSteps(ctx context.Context, state *directory.State, views []groupView, steps []step) []error {
+func (r *Rebalancer) takeSteps(ctx context.Context, state *metadata.State, views []groupView, steps []step) []error {
 	ctx, cancel := context.WithTimeout(ctx, r.deps.Peers.CommitTimeout())
 	defer cancel()
 	errs := make([]error, len(views))
@@ -119,7 +119,7 @@ func (r *Rebalancer) takeSteps(ctx context.Context, state *directory.State, view
 func anyShard(int) bool { return true }
 
 // plan is replan over the hosts that have waited long enough.
-func (r *Rebalancer) plan(state *directory.State, hasLeader func(shard int) bool) *directory.State {
+func (r *Rebalancer) plan(state *metadata.State, hasLeader func(shard int) bool) *metadata.State {
 	down := r.deps.Liveness.DownMembers(state)
 	arrived := func(node string) bool {
 		wait, present := r.waitForShare(state, node)
@@ -130,7 +130,7 @@ func (r *Rebalancer) plan(state *directory.State, hasLeader func(shard int) bool
 
 // waitForShare says how much longer a new node waits for its first replicas. Nodes that are started together are then
 // planned for together, and no replica moves twice. Nobody waits while a departing node needs a successor.
-func (r *Rebalancer) waitForShare(state *directory.State, node string) (wait time.Duration, present bool) {
+func (r *Rebalancer) waitForShare(state *metadata.State, node string) (wait time.Duration, present bool) {
 	peer, seen := r.deps.Gossip.Find(node)
 	if !seen {
 		return 0, false
@@ -142,7 +142,7 @@ func (r *Rebalancer) waitForShare(state *directory.State, node string) (wait tim
 }
 
 // ExpectedHosts lists the members that have replicas, or will get some.
-func (r *Rebalancer) ExpectedHosts(state *directory.State) []string {
+func (r *Rebalancer) ExpectedHosts(state *metadata.State) []string {
 	isPresent := func(node string) bool {
 		_, present := r.waitForShare(state, node)
 		return present

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -100,7 +100,7 @@ func (s *split) run(ctx context.Context) error {
 	if err := s.deleteHalf(ctx); err != nil {
 		return err
 	}
-	_, err = s.deps.Metadata.Update(ctx, func(next *directory.State) error {
+	_, err = s.deps.Metadata.Update(ctx, func(next *metadata.State) error {
 		next.Splits = max(next.Splits, int(s.half.Shard)+1-next.Shards)
 		return nil
 	})

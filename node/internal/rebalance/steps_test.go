@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -17,8 +17,8 @@ import (
 
 // modelGroups are Raft groups as far as the planner can tell: a configuration and a leader each.
 type modelGroups struct {
-	state   *directory.State
-	servers []*logv1.Servers // the shards', then the directory's
+	state   *metadata.State
+	servers []*logv1.Servers // the shards', then the metadata group's
 	leaders []string
 	down    []string
 	// copiesHang keeps new replicas from catching up.
@@ -30,11 +30,11 @@ func newModelGroups(t *testing.T, members []string) *modelGroups {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored := &logv1.DirectoryState{ClusterId: "c", Shards: 8, Replicas: 3, Level: directory.UpdatesLevel}
-	m := &modelGroups{state: directory.StateFromProto(stored)}
+	stored := &logv1.DirectoryState{ClusterId: "c", Shards: 8, Replicas: 3, Level: metadata.UpdatesLevel}
+	m := &modelGroups{state: metadata.StateFromProto(stored)}
 	m.state.Placement = placement
 	for i, id := range members {
-		m.state.Members[id] = directory.Member{ID: id, Voter: i < 3}
+		m.state.Members[id] = metadata.Member{ID: id, Voter: i < 3}
 	}
 	for _, nodes := range append(slices.Clone(placement), members[:3]) {
 		m.servers, m.leaders = append(m.servers, &logv1.Servers{Voters: nodes}), append(m.leaders, nodes[0])
@@ -64,7 +64,7 @@ func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 // round takes a step for each group, and says whether there was anything to do.
 func (m *modelGroups) round(t *testing.T) (busy bool) {
 	if next := replan(m.state, hostsOf(m.state, anyNode, nil), nil, anyShard); next != nil {
-		m.state = directory.StateFromProto(next.Proto())
+		m.state = metadata.StateFromProto(next.Proto())
 		busy = true
 	}
 	views := groupViews(m.state, m.reports())
@@ -73,7 +73,7 @@ func (m *modelGroups) round(t *testing.T) (busy bool) {
 		before := m.servers[i]
 		switch {
 		case s.done():
-			m.state.Moves[i] = directory.Move{Founded: true}
+			m.state.Moves[i] = metadata.Move{Founded: true}
 		case s.waitsFor == "":
 			m.take(i, s)
 		}
@@ -165,7 +165,7 @@ func TestStepsKeepMajorities(t *testing.T) {
 			for range 80 {
 				switch node := members[random.IntN(len(members))]; random.IntN(8) {
 				case 0, 1:
-					wish := departure{node: node, how: directory.Departure(random.IntN(2)), fewerReplicas: true}
+					wish := departure{node: node, how: metadata.Departure(random.IntN(2)), fewerReplicas: true}
 					if next := m.state.Next(); wish.record(next, anyNode) == nil {
 						m.state = next
 					}

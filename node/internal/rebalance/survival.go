@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -15,8 +15,8 @@ import (
 // Survival says which failures the cluster would survive now. It goes by the voters that the groups' leaders report and
 // that are in sync, because the placement is only a plan. The replicas of the nodes in dataGone do not count. It is nil
 // while nodes may be too old to report their groups' voters.
-func (r *Rebalancer) Survival(state *directory.State, reports nodereport.Reports, dataGone []string) *carillonv1.Survival {
-	if state.Level < directory.UpdatesLevel {
+func (r *Rebalancer) Survival(state *metadata.State, reports nodereport.Reports, dataGone []string) *carillonv1.Survival {
+	if state.Level < metadata.UpdatesLevel {
 		return nil
 	}
 	groups := groupsInUse(state, reports)
@@ -29,7 +29,7 @@ func (r *Rebalancer) Survival(state *directory.State, reports nodereport.Reports
 }
 
 // announcedDomains has the domains with which the members run, which the metadata has later or, below its level, never.
-func (r *Rebalancer) announcedDomains(state *directory.State) ring.Domains {
+func (r *Rebalancer) announcedDomains(state *metadata.State) ring.Domains {
 	domains := ring.Domains(state.FailureDomains())
 	for id, member := range state.Members {
 		if process, seen := r.deps.Gossip.Find(id); seen && process.Disk == member.Disk {
@@ -40,13 +40,13 @@ func (r *Rebalancer) announcedDomains(state *directory.State) ring.Domains {
 }
 
 // groupsInUse is groupViews without a shard that a split is still founding, which has no timers to lose.
-func groupsInUse(state *directory.State, reports nodereport.Reports) []groupView {
+func groupsInUse(state *metadata.State, reports nodereport.Reports) []groupView {
 	return slices.DeleteFunc(groupViews(state, reports), func(v groupView) bool {
 		return v.isShard() && state.Moves[int(v.id)].Founding
 	})
 }
 
-func survivalOf(state *directory.State, groups []groupView, domains ring.Domains) *carillonv1.Survival {
+func survivalOf(state *metadata.State, groups []groupView, domains ring.Domains) *carillonv1.Survival {
 	holders := stringset.Filter(state.MemberIDs(), state.HasReplicas)
 	survival := &carillonv1.Survival{Domains: domainNames(holders, domains)}
 	nodeFailures := bearableFailures(groups, nil)
@@ -120,7 +120,7 @@ func whyNoMajority(groups []groupView) string {
 }
 
 // whyNoDomainMayFail names the domain whose loss would stop most groups, and why they depend on it.
-func whyNoDomainMayFail(state *directory.State, groups []groupView, domains ring.Domains) string {
+func whyNoDomainMayFail(state *metadata.State, groups []groupView, domains ring.Domains) string {
 	var worst string
 	var stopped []groupView
 	for _, name := range domainNames(state.MemberIDs(), domains) {
@@ -137,8 +137,8 @@ func whyNoDomainMayFail(state *directory.State, groups []groupView, domains ring
 	switch {
 	case !domains.Protect(hosts, state.ReplicationFactor):
 		cause = "add nodes in another domain"
-	case state.Level < directory.DomainsLevel:
-		cause = fmt.Sprintf("replicas follow domains from feature level %d on", directory.DomainsLevel)
+	case state.Level < metadata.DomainsLevel:
+		cause = fmt.Sprintf("replicas follow domains from feature level %d on", metadata.DomainsLevel)
 	case cause == "":
 		cause = "replicas are being moved"
 	}

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -36,7 +36,7 @@ type groupView struct {
 }
 
 // groupViews returns the views of the shards in their order, and last that of the metadata group.
-func groupViews(state *directory.State, reports nodereport.Reports) []groupView {
+func groupViews(state *metadata.State, reports nodereport.Reports) []groupView {
 	var views []groupView
 	domains := state.FailureDomains()
 	for id, nodes := range state.Placement {
@@ -52,17 +52,17 @@ func groupViews(state *directory.State, reports nodereport.Reports) []groupView 
 		}
 		views = append(views, view)
 	}
-	metadata := groupView{
-		id:            directory.Group,
+	metadataView := groupView{
+		id:            metadata.Group,
 		wantVoters:    state.Voters(),
 		wantNonvoters: stringset.Minus(state.MemberIDs(), state.Voters()),
 		domains:       domains,
 	}
-	metadata.read(state.MemberIDs(), reports)
-	return append(views, metadata)
+	metadataView.read(state.MemberIDs(), reports)
+	return append(views, metadataView)
 }
 
-func (v *groupView) isShard() bool { return v.id != directory.Group }
+func (v *groupView) isShard() bool { return v.id != metadata.Group }
 
 // read fills in what the reports say.
 func (v *groupView) read(members []string, reports nodereport.Reports) {

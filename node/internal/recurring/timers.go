@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -29,10 +29,10 @@ type Config struct {
 	RulesWait time.Duration
 }
 
-// Directory is this node's view of the cluster's metadata. *directory.Store implements it.
-type Directory interface {
-	State() *directory.State
-	Watch() (state *directory.State, changed <-chan struct{})
+// Metadata is this node's view of the cluster's metadata. *metadata.Store implements it.
+type Metadata interface {
+	State() *metadata.State
+	Watch() (state *metadata.State, changed <-chan struct{})
 	AwaitLatest(ctx context.Context)
 }
 
@@ -57,8 +57,8 @@ type Booking interface {
 
 // Deps is what a Timers needs of its node.
 type Deps struct {
-	Directory Directory
-	Peers     *peerrpc.Peers
+	Metadata Metadata
+	Peers    *peerrpc.Peers
 	// RunningMembers includes this node.
 	RunningMembers func() []string
 	// Shards returns the replicas that are open on this node, by shard, in a map that the caller may change.
@@ -97,7 +97,7 @@ func New(config Config, deps Deps) *Timers {
 	}
 	t.rearmer = newRearmer(rearmerDeps{
 		Led:       t.ledShards,
-		Calendars: func() uint64 { return t.calendars.of(deps.Directory.State()) },
+		Calendars: func() uint64 { return t.calendars.of(deps.Metadata.State()) },
 		Monotonic: deps.Monotonic,
 		Logger:    deps.Logger,
 	})
@@ -162,9 +162,9 @@ func (t *Timers) onRearm(ctx context.Context, _ peerrpc.Caller, _ peerrpc.None) 
 // awaitMetadata returns when the node has metadata at least as new as it had before its start, however long that takes.
 func (t *Timers) awaitMetadata(ctx context.Context) {
 	remembered := t.deps.RulesVersion()
-	t.deps.Directory.AwaitLatest(ctx)
+	t.deps.Metadata.AwaitLatest(ctx)
 	for ctx.Err() == nil {
-		state, changed := t.deps.Directory.Watch()
+		state, changed := t.deps.Metadata.Watch()
 		if state.Formed() && state.Version >= remembered {
 			t.loaded.Store(true)
 			return
@@ -176,7 +176,7 @@ func (t *Timers) awaitMetadata(ctx context.Context) {
 // followMetadata has the rearmer look at each change at once, because it may be that of a calendar.
 func (t *Timers) followMetadata(ctx context.Context) {
 	for ctx.Err() == nil {
-		_, changed := t.deps.Directory.Watch()
+		_, changed := t.deps.Metadata.Watch()
 		_ = t.rearmer.sync(ctx) // it fails only with the context
 		loop.Wait(ctx, time.Hour, changed)
 	}
@@ -193,7 +193,7 @@ func (t *Timers) queueClosed(namespace, queue string) bool {
 	if !t.loaded.Load() && t.deps.Monotonic().Sub(t.started) < t.config.RulesWait {
 		return true
 	}
-	tenancy := t.deps.Directory.State().Tenancy
+	tenancy := t.deps.Metadata.State().Tenancy
 	if tenancy.Namespaces[namespace].GetDeleting() {
 		return true
 	}
@@ -202,7 +202,7 @@ func (t *Timers) queueClosed(namespace, queue string) bool {
 }
 
 func (t *Timers) hasQuota(namespace string) bool {
-	ns := t.deps.Directory.State().Tenancy.Namespaces[namespace]
+	ns := t.deps.Metadata.State().Tenancy.Namespaces[namespace]
 	return ns.GetMaxTimers() > 0 || ns.GetMaxBytes() > 0
 }
 
@@ -225,7 +225,7 @@ type fingerprint struct {
 }
 
 // of changes whenever a calendar does. It is 0 if there are none.
-func (f *fingerprint) of(state *directory.State) uint64 {
+func (f *fingerprint) of(state *metadata.State) uint64 {
 	if state.Version == f.version {
 		return f.sum
 	}

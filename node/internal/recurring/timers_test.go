@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -24,7 +24,7 @@ var oneRun = raftfsm.RunRequest{Namespace: "shop", Queue: "q", ID: "report", Run
 // fakeNode is a node that leads one shard. It is that shard, and the quota of every namespace.
 type fakeNode struct {
 	t      *testing.T
-	store  *directory.Store
+	store  *metadata.Store
 	timers *Timers
 
 	epoch             atomic.Uint64
@@ -34,10 +34,10 @@ type fakeNode struct {
 
 func startNode(t *testing.T, rulesVersion uint64) *fakeNode {
 	peers := new(peerrpctest.Network).Node("n1")
-	n := &fakeNode{t: t, store: directorytest.Start(t, peers, directorytest.State(1, "n1"))}
+	n := &fakeNode{t: t, store: metadatatest.Start(t, peers, metadatatest.State(1, "n1"))}
 	n.epoch.Store(1)
 	n.timers = New(Config{TimeoutScale: 1, RulesWait: rulesWait}, Deps{
-		Directory:      n.store,
+		Metadata:       n.store,
 		Peers:          peers,
 		RunningMembers: func() []string { return []string{"n1"} },
 		Shards:         func() map[int]Shard { return map[int]Shard{0: n} },

@@ -13,9 +13,9 @@ import (
 
 	"github.com/carillon-timers/carillon/jepsen-lite/poll"
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
@@ -68,7 +68,7 @@ func newCluster(t *testing.T, shards int, ids ...string) *cluster {
 		nodes:      map[string]*testNode{},
 		transports: map[uint32]map[string]*raft.InmemTransport{},
 	}
-	state := directorytest.State(shards, ids...)
+	state := metadatatest.State(shards, ids...)
 	for _, id := range ids {
 		c.paths[id] = t.TempDir()
 		dir, err := datadir.Open(disk.OS, c.paths[id], id)
@@ -89,10 +89,10 @@ func newCluster(t *testing.T, shards int, ids ...string) *cluster {
 		c.start(id)
 	}
 	c.await("the metadata group has a leader", func() bool {
-		metadata := first.deps.Directory.Replica()
-		return metadata != nil && metadata.Holds()
+		metadataReplica := first.deps.Metadata.Replica()
+		return metadataReplica != nil && metadataReplica.Holds()
 	})
-	must(t, first.deps.Directory.Replica().Commit(t.Context(), state))
+	must(t, first.deps.Metadata.Replica().Commit(t.Context(), state))
 	return c
 }
 
@@ -107,13 +107,13 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 	peers := c.calls.Node(id)
 	n, clockJudged := &testNode{}, time.Now().Add(c.clockUnjudgedFor)
 	n.Manager = New(Config{Group: group.DefaultConfig(), MetadataVoters: 5, TransferTimeout: time.Second}, Deps{
-		DataDir:   dir,
-		Directory: directorytest.NewStore(peers),
-		Peers:     peers,
-		Reports:   nodereport.New(nodereport.Deps{Peers: peers, Running: surroundings{}.Alive, Logger: quiet}),
-		Network:   network{c: c, node: id},
-		Liveness:  surroundings{},
-		Gossip:    surroundings{},
+		DataDir:  dir,
+		Metadata: metadatatest.NewStore(peers),
+		Peers:    peers,
+		Reports:  nodereport.New(nodereport.Deps{Peers: peers, Running: surroundings{}.Alive, Logger: quiet}),
+		Network:  network{c: c, node: id},
+		Liveness: surroundings{},
+		Gossip:   surroundings{},
 		SetUpShard: func(common group.Config) (ShardSetup, error) {
 			n.held.Store(int(common.ID), nil)
 			config := shard.DefaultConfig()
@@ -123,8 +123,8 @@ func (c *cluster) startAs(id string, founders []string) *testNode {
 		},
 		ReleaseShard:  func(id int) { n.held.Delete(id) },
 		MayLead:       func() bool { return !time.Now().Before(clockJudged) },
-		BeforePlacing: func(*directory.State) error { return nil },
-		AfterPlacing:  func(*directory.State) {},
+		BeforePlacing: func(*metadata.State) error { return nil },
+		AfterPlacing:  func(*metadata.State) {},
 		Go:            running.Go,
 		Now:           func() time.Time { return time.Now().Add(time.Duration(n.clockJump.Load())) },
 		Monotonic:     time.Now,

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -20,7 +20,7 @@ const saveProgressEvery = time.Minute
 
 // Compare checks this node's replicas against the reports of all nodes, and remembers how far the other nodes have
 // come. A replica that a majority contradicts is rebuilt from another node's snapshot. One goroutine may call it.
-func (m *Manager) Compare(state *directory.State, reports nodereport.Reports) {
+func (m *Manager) Compare(state *metadata.State, reports nodereport.Reports) {
 	m.guard.ObserveProgress(reports)
 	if now := m.deps.Monotonic(); now.Sub(m.progressSavedAt) >= saveProgressEvery {
 		m.progressSavedAt = now

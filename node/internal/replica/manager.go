@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/replica/recovery"
 	"github.com/carillon-timers/carillon/node/internal/replica/stale"
@@ -71,24 +71,24 @@ type ShardSetup struct {
 	Closed func()
 }
 
-// Directory is the cluster's metadata, a *directory.Store. The Manager opens its replica, and follows its placement.
-type Directory interface {
-	Open(group.Config, group.Deps) (*directory.Replica, error)
-	Replica() *directory.Replica
-	State() *directory.State
-	Watch() (*directory.State, <-chan struct{})
-	Latest(ctx context.Context) (*directory.State, error)
+// Metadata is the cluster's metadata, a *metadata.Store. The Manager opens its replica, and follows its placement.
+type Metadata interface {
+	Open(group.Config, group.Deps) (*metadata.Replica, error)
+	Replica() *metadata.Replica
+	State() *metadata.State
+	Watch() (*metadata.State, <-chan struct{})
+	Latest(ctx context.Context) (*metadata.State, error)
 }
 
 // Deps are what a Manager needs from the rest of the node.
 type Deps struct {
-	DataDir   *datadir.Dir
-	Directory Directory
-	Peers     *peerrpc.Peers
-	Reports   Reports
-	Network   Network
-	Liveness  Liveness
-	Gossip    Gossip
+	DataDir  *datadir.Dir
+	Metadata Metadata
+	Peers    *peerrpc.Peers
+	Reports  Reports
+	Network  Network
+	Liveness Liveness
+	Gossip   Gossip
 
 	// SetUpShard is called each time a shard is opened. It has to build its Config on the given one.
 	SetUpShard func(common group.Config) (ShardSetup, error)
@@ -98,8 +98,8 @@ type Deps struct {
 	MayLead func() bool
 	// BeforePlacing is given each state of the metadata that is valid for this disk, before replicas are opened or
 	// deleted for it. An error stops the node. AfterPlacing is given the same state afterwards.
-	BeforePlacing func(state *directory.State) error
-	AfterPlacing  func(state *directory.State)
+	BeforePlacing func(state *metadata.State) error
+	AfterPlacing  func(state *metadata.State)
 
 	// Go runs a short, bounded call that nobody waits for.
 	Go        func(func())
@@ -125,8 +125,8 @@ type Manager struct {
 
 	// shards has the replicas that are placed here, and movedAway the last one of each shard that was deleted, for its
 	// totals. Only the placement loop writes them.
-	shards    [directory.MaxShards]atomic.Pointer[Replica]
-	movedAway [directory.MaxShards]atomic.Pointer[Replica]
+	shards    [metadata.MaxShards]atomic.Pointer[Replica]
+	movedAway [metadata.MaxShards]atomic.Pointer[Replica]
 	// added carries new replicas from the placement loop to RunShards.
 	added chan *Replica
 	// metadataFounders carries the argument of JoinMetadataGroup to RunMetadata.
@@ -147,7 +147,7 @@ func New(config Config, deps Deps) *Manager {
 		log:              deps.Logger,
 		snapshotSlots:    make(chan struct{}, 1),
 		turns:            group.NewTurns(runtime.GOMAXPROCS(0)),
-		added:            make(chan *Replica, directory.MaxShards),
+		added:            make(chan *Replica, metadata.MaxShards),
 		metadataFounders: make(chan []string, 1),
 		progressSavedAt:  deps.Monotonic(),
 	}
@@ -155,7 +155,7 @@ func New(config Config, deps Deps) *Manager {
 	m.heartbeats = m.newHeartbeats()
 	m.guard = stale.New(stale.Deps{
 		DataDir:       deps.DataDir,
-		Directory:     deps.Directory,
+		Metadata:      deps.Metadata,
 		Replicas:      localReplicas{m},
 		Peers:         deps.Peers,
 		AskReport:     deps.Reports.Ask,
@@ -202,7 +202,7 @@ func (m *Manager) Run(ctx context.Context) error {
 
 // Replica returns this node's replica of a shard, open or not. It is nil if the shard is not placed here.
 func (m *Manager) Replica(id int) *Replica {
-	if id < 0 || id >= directory.MaxShards {
+	if id < 0 || id >= metadata.MaxShards {
 		return nil
 	}
 	return m.shards[id].Load()
@@ -239,18 +239,18 @@ func (m *Manager) OpenShards() iter.Seq2[int, *shard.Shard] {
 }
 
 // RecoveryPending reports whether this node takes part in a recovery that a state does not know of yet.
-func (m *Manager) RecoveryPending(state *directory.State) bool { return m.recovery.Pending(state) }
+func (m *Manager) RecoveryPending(state *metadata.State) bool { return m.recovery.Pending(state) }
 
 // StateAfterRecovery returns the state that the metadata group's leader has to commit for a pending recovery, else nil.
-func (m *Manager) StateAfterRecovery(state *directory.State) *directory.State {
+func (m *Manager) StateAfterRecovery(state *metadata.State) *metadata.State {
 	return m.recovery.NextState(state)
 }
 
-func (m *Manager) state() *directory.State { return m.deps.Directory.State() }
+func (m *Manager) state() *metadata.State { return m.deps.Metadata.State() }
 
 // supervisorOf returns nil if this node has no replica of the group.
 func (m *Manager) supervisorOf(id uint32) *supervisor {
-	if id == directory.Group {
+	if id == metadata.Group {
 		return m.metadata
 	}
 	if r := m.Replica(int(id)); r != nil {

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -56,7 +56,7 @@ func TestRestartStartsNoElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, "n1", "n2", "n3")
 		c.awaitReady()
-		c.nodes["n1"].TransferLeaderships(t.Context(), func(*directory.State, int) string { return "n2" })
+		c.nodes["n1"].TransferLeaderships(t.Context(), func(*metadata.State, int) string { return "n2" })
 		c.await("n2 leads", func() bool { return c.leader() == "n2" })
 		epoch := c.nodes["n2"].Shard(0).Epoch()
 		c.stop("n1")

@@ -5,15 +5,15 @@ import (
 	"errors"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
 func (m *Manager) newMetadataSupervisor() *supervisor {
-	name := datadir.GroupName(directory.Group)
+	name := datadir.GroupName(metadata.Group)
 	return &supervisor{
 		m:       m,
-		group:   directory.Group,
+		group:   metadata.Group,
 		name:    name,
 		log:     m.log.With("group", name),
 		holders: func() []string { return m.state().MemberIDs() },
@@ -23,7 +23,7 @@ func (m *Manager) newMetadataSupervisor() *supervisor {
 // JoinMetadataGroup has this node's replica of the metadata group opened and kept open. The node that creates the
 // cluster passes the first members, and every other node nil. It may be called once.
 func (m *Manager) JoinMetadataGroup(founders []string) error {
-	if err := m.deps.DataDir.PrepareReplicas(directory.Group); err != nil {
+	if err := m.deps.DataDir.PrepareReplicas(metadata.Group); err != nil {
 		return err
 	}
 	m.metadataFounders <- founders
@@ -59,7 +59,7 @@ func (m *Manager) runMetadataOnce(ctx context.Context, founders []string) error 
 		firstServers: firstServers(founders, m.config.MetadataVoters),
 		open: func(config group.Config, deps group.Deps) (raftGroup, error) {
 			deps.Logger = m.metadata.log
-			return m.deps.Directory.Open(config, deps)
+			return m.deps.Metadata.Open(config, deps)
 		},
 	})
 }

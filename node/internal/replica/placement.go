@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -28,12 +28,12 @@ const (
 // are opened at once, because a shard's own Raft knows whether they still count.
 func (m *Manager) followPlacement(ctx context.Context) error {
 	for _, id := range m.deps.DataDir.Record().OpenedGroups() {
-		if id != directory.Group {
+		if id != metadata.Group {
 			m.add(int(id), nil)
 		}
 	}
 	for {
-		state, changed := m.deps.Directory.Watch()
+		state, changed := m.deps.Metadata.Watch()
 		if state.Formed() {
 			if err := m.applyState(ctx, state); err != nil {
 				return err
@@ -48,14 +48,14 @@ func (m *Manager) followPlacement(ctx context.Context) error {
 }
 
 // applyState brings the data directory and the replicas in line with one state of the metadata.
-func (m *Manager) applyState(ctx context.Context, state *directory.State) error {
+func (m *Manager) applyState(ctx context.Context, state *metadata.State) error {
 	record := m.deps.DataDir.Record()
 	member, isMember := state.Members[m.self]
 	switch {
 	case state.ClusterID != record.ClusterID:
 		return fmt.Errorf("the metadata is that of cluster %s, but this node belongs to %s", state.ClusterID, record.ClusterID)
 	case state.Removed[m.self] > record.DiskNumber:
-		return directory.ErrRemoved
+		return metadata.ErrRemoved
 	case member.DiskNumber < record.DiskNumber:
 		return nil // the metadata group is replaying the time before this disk
 	case isMember && member.Disk != record.DiskUUID:
@@ -78,7 +78,7 @@ func (m *Manager) applyState(ctx context.Context, state *directory.State) error 
 }
 
 // retireFormerDisks makes this node ignore the disks that other nodes have lost, and those of removed nodes.
-func (m *Manager) retireFormerDisks(state *directory.State, record *datadir.Record) error {
+func (m *Manager) retireFormerDisks(state *metadata.State, record *datadir.Record) error {
 	current := map[string]uint64{}
 	maps.Copy(current, state.Removed)
 	for node, member := range state.Members {
@@ -96,7 +96,7 @@ func (m *Manager) retireFormerDisks(state *directory.State, record *datadir.Reco
 }
 
 // place opens the replicas that a state gives to this node, and deletes those that it has moved away.
-func (m *Manager) place(ctx context.Context, state *directory.State) error {
+func (m *Manager) place(ctx context.Context, state *metadata.State) error {
 	record := m.deps.DataDir.Record()
 	// After a start the metadata group replays its history. An old state would delete a replica that has come since.
 	if state.Version < record.MapVersion {
@@ -126,9 +126,9 @@ func (m *Manager) place(ctx context.Context, state *directory.State) error {
 }
 
 // isLatest waits until it knows whether a state is the latest one.
-func (m *Manager) isLatest(ctx context.Context, state *directory.State) bool {
+func (m *Manager) isLatest(ctx context.Context, state *metadata.State) bool {
 	for ctx.Err() == nil && m.state().Version == state.Version {
-		if latest, err := m.deps.Directory.Latest(ctx); err == nil {
+		if latest, err := m.deps.Metadata.Latest(ctx); err == nil {
 			return latest.Version == state.Version
 		}
 		loop.Sleep(ctx, askLatestEvery)
@@ -169,7 +169,7 @@ var errBelowFirstTerm = errors.New("its group goes on in a later term")
 // must keep growing after a restore or a split. A term can be raised only while Raft does not run.
 func (m *Manager) enforceFirstTerms(ctx context.Context) {
 	for ctx.Err() == nil {
-		state, changed := m.deps.Directory.Watch()
+		state, changed := m.deps.Metadata.Watch()
 		for id, firstTerm := range state.FirstTerms {
 			open := m.Shard(id)
 			if open == nil {

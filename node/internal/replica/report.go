@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard/group"
@@ -38,16 +38,16 @@ func (r *Replica) Problem() (reason string, failed bool) {
 // FillReport adds this node's replicas to its report: the metadata group's, the shards', and the progress of restores.
 func (m *Manager) FillReport(report *logv1.NodeReport) {
 	report.DirectoryFailed = m.MetadataFailure()
-	if metadata := m.deps.Directory.Replica(); metadata != nil {
-		status := metadata.Status()
+	if metadataReplica := m.deps.Metadata.Replica(); metadataReplica != nil {
+		status := metadataReplica.Status()
 		report.DirectoryApplied = status.Applied
 		report.Directory = &logv1.ReplicaReport{
 			Leading: status.Leading,
 			Epoch:   status.Epoch,
 			Applied: status.Applied,
-			Servers: serversToProto(metadata.Servers()),
+			Servers: serversToProto(metadataReplica.Servers()),
 		}
-		if status.Leader == "" || status.Applied == 0 || m.deps.DataDir.IsPossiblyStale(directory.Group) {
+		if status.Leader == "" || status.Applied == 0 || m.deps.DataDir.IsPossiblyStale(metadata.Group) {
 			report.Directory.Waits = nodereport.NotCaughtUp
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/shard/group"
@@ -44,7 +44,7 @@ func (m *Manager) PeerGone(node string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), takeOverTimeout)
 	defer cancel()
-	groups := []uint32{directory.Group}
+	groups := []uint32{metadata.Group}
 	for _, r := range m.All() {
 		groups = append(groups, r.group)
 	}

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 )
 
 // watchTargetEvery is how often a leadership transfer looks whether its target is still there.
@@ -15,7 +15,7 @@ const watchTargetEvery = 20 * time.Millisecond
 
 // TransferLeaderships gives away all leaderships of this node, within Config.TransferTimeout. successor names the node
 // for each shard, or "" if there is none. A transfer is abandoned if its target goes away.
-func (m *Manager) TransferLeaderships(ctx context.Context, successor func(state *directory.State, shard int) string) {
+func (m *Manager) TransferLeaderships(ctx context.Context, successor func(state *metadata.State, shard int) string) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.TransferTimeout)
 	defer cancel()
 	state := m.state()
@@ -47,13 +47,13 @@ func (m *Manager) TransferLeaderships(ctx context.Context, successor func(state 
 }
 
 func (m *Manager) transferMetadataLeadership(ctx context.Context) {
-	metadata := m.deps.Directory.Replica()
+	metadataReplica := m.deps.Metadata.Replica()
 	stays := func(node string) bool { return node != m.self && m.deps.Liveness.Alive(node) }
-	if metadata == nil || !slices.ContainsFunc(m.state().MemberIDs(), stays) {
+	if metadataReplica == nil || !slices.ContainsFunc(m.state().MemberIDs(), stays) {
 		return
 	}
 	// A follower refuses, which is not worth a log line.
-	if err := metadata.Transfer(ctx, ""); err != nil && metadata.Epoch() != 0 {
+	if err := metadataReplica.Transfer(ctx, ""); err != nil && metadataReplica.Epoch() != 0 {
 		m.metadata.log.Info("failed to transfer leadership", "error", err)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard/disk"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -54,7 +54,7 @@ type Shard interface {
 // Deps are what a Guard needs from the rest of the node.
 type Deps struct {
 	Gossip Gossip
-	State  func() *directory.State
+	State  func() *metadata.State
 	// Shards returns the open replicas, by shard.
 	Shards func() map[int]Shard
 	// ReclaimLog deletes the log segments that compaction has emptied.

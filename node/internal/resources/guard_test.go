@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
 	"github.com/carillon-timers/carillon/node/internal/loop"
 	"github.com/carillon-timers/carillon/node/internal/memory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -39,10 +39,10 @@ type machine struct {
 func start(t *testing.T) *machine {
 	m := &machine{peers: map[string]gossip.Peer{}}
 	m.free.Store(10_000 * mib)
-	state := &directory.State{Placement: [][]string{{"n1", "n2"}, {"n1", "n3"}}}
+	state := &metadata.State{Placement: [][]string{{"n1", "n2"}, {"n1", "n3"}}}
 	m.Guard = New(Config{Node: "n1", MemoryLimit: memoryLimit}, Deps{
 		Gossip:               m,
-		State:                func() *directory.State { return state },
+		State:                func() *metadata.State { return state },
 		Shards:               func() map[int]Shard { return map[int]Shard{0: m} },
 		ReclaimLog:           func() { m.reclaimed.Store(true) },
 		DiskSpace:            func(string) (int64, int64, error) { return m.free.Load(), 20_000 * mib, nil },

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -50,7 +50,7 @@ func (r *Router) ApplyShardBatch(ctx context.Context, s int, commands []*raftfsm
 		b.indexes[i] = i
 	}
 	if r.Shards() == 0 {
-		b.fail(outcomes, directory.ErrNotReady)
+		b.fail(outcomes, metadata.ErrNotReady)
 		return outcomes
 	}
 	r.applyBatch(ctx, &b, outcomes, prompt)
@@ -83,7 +83,7 @@ func (r *Router) apply(ctx context.Context, commands []*raftfsm.Command, outcome
 	layout, level := r.Layout(), r.deps.Cluster.Level()
 	if layout.Count == 0 {
 		for i := range commands {
-			outcomes[i].Err = directory.ErrNotReady
+			outcomes[i].Err = metadata.ErrNotReady
 		}
 		return
 	}
@@ -112,14 +112,14 @@ func refuseAboveLevel(level uint32, commands []*raftfsm.Command, outcomes []tran
 			imported.Event = nil // an import must work during an upgrade; the run gets a new key
 		}
 		if field, value := raftfsm.Above(level, command); field != "" {
-			outcomes[i].Err = apierr.InvalidBecause(field, value, directory.NeedsUpgrade)
+			outcomes[i].Err = apierr.InvalidBecause(field, value, metadata.NeedsUpgrade)
 		}
 	}
 }
 
 // applyMoved sends those commands again whose timers a split has moved. They were not applied.
 func (r *Router) applyMoved(ctx context.Context, commands []*raftfsm.Command, outcomes []transport.Outcome, u urgency) {
-	_ = r.withLayout(ctx, func(layout directory.Layout) error { // the outcomes say what has failed
+	_ = r.withLayout(ctx, func(layout metadata.Layout) error { // the outcomes say what has failed
 		var batches batcher
 		for i, command := range commands {
 			if outcomes[i].Code == raftfsm.Moved {
@@ -159,11 +159,11 @@ func (b *batch) fail(outcomes []transport.Outcome, err error) {
 type batcher struct {
 	all []batch
 	// position has, by shard, the index of its batch plus one. As an array it needs no allocation.
-	position [directory.MaxShards]int
+	position [metadata.MaxShards]int
 }
 
 // add puts a command into the batch of its shard, unless it has none.
-func (g *batcher) add(layout directory.Layout, index int, command *raftfsm.Command) error {
+func (g *batcher) add(layout metadata.Layout, index int, command *raftfsm.Command) error {
 	s, err := shardOf(command, layout)
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -33,7 +33,7 @@ func commandsForEachShard(n, shards int) []*raftfsm.Command {
 // Each command reaches the shard of its timer once and in order, and each outcome comes to its command's place.
 func TestApplyGroupsByShard(t *testing.T) {
 	t.Parallel()
-	for _, shards := range []int{1, 2, 16, directory.MaxShards} {
+	for _, shards := range []int{1, 2, 16, metadata.MaxShards} {
 		for _, count := range []int{1, 2, 1000} {
 			c := newTestCluster(shards, "n1", "n2")
 			leaders := make([]*fakeShard, shards)
@@ -233,7 +233,7 @@ type splitShard struct{ fakeShard }
 func (f *splitShard) Propose(ctx context.Context, commands []*raftfsm.Command) ([]raftfsm.Result, error) {
 	var results []raftfsm.Result
 	for i, command := range commands {
-		if (directory.Layout{Initial: 1, Count: 2}).ShardOf("default", command.GetCancel().Id) == 1 {
+		if (metadata.Layout{Initial: 1, Count: 2}).ShardOf("default", command.GetCancel().Id) == 1 {
 			results = append(results, raftfsm.Result{Code: raftfsm.Moved, Shards: 2})
 		} else {
 			results = append(results, sure(f.fakeShard.Propose(ctx, commands[i:i+1]))...)

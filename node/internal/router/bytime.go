@@ -5,14 +5,14 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
 // listByTime walks all shards as a count does. Each call to a shard returns the first timers by time among those that it
 // has looked at, so the first timers of all calls together are the page.
-func (r *Router) listByTime(ctx context.Context, layout directory.Layout, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
+func (r *Router) listByTime(ctx context.Context, layout metadata.Layout, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	merged := &timeMerger{query: query}
 	err := eachShardOf(ctx, layout, query, func(ctx context.Context, s int) error {
 		return r.walkShard(ctx, s, merged.nextQuery, merged.add)

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -80,7 +80,7 @@ func (f *fakeShard) ExtendLease(_ context.Context, _ []raftfsm.Token, leases []i
 type testCluster struct {
 	network peerrpctest.Network
 	routers map[string]*Router
-	layout  directory.Layout
+	layout  metadata.Layout
 	level   uint32
 	nodes   []string // the placement of every shard
 
@@ -99,7 +99,7 @@ const testTimeout = time.Second
 func newTestCluster(shards int, nodes ...string) *testCluster {
 	c := &testCluster{
 		routers:  map[string]*Router{},
-		layout:   directory.Layout{Initial: shards, Count: shards},
+		layout:   metadata.Layout{Initial: shards, Count: shards},
 		level:    raftfsm.NewestLevel,
 		nodes:    nodes,
 		replicas: map[replicaName]Shard{},
@@ -149,7 +149,7 @@ func (c *testCluster) lead(node string, s int) *fakeShard {
 	return leader
 }
 
-func (c *testCluster) Layout() directory.Layout      { return c.layout }
+func (c *testCluster) Layout() metadata.Layout       { return c.layout }
 func (c *testCluster) Level() uint32                 { return c.level }
 func (c *testCluster) ReplicasOf(int) []string       { return c.nodes }
 func (c *testCluster) Alive(string) bool             { return true }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -16,7 +16,7 @@ import (
 // Forecast counts the timers of all shards by queue and due time.
 func (r *Router) Forecast(ctx context.Context, query raftfsm.ForecastQuery) ([]*raftfsm.ForecastRow, error) {
 	var rowsByShard [][]*raftfsm.ForecastRow
-	err := r.withLayout(ctx, func(layout directory.Layout) error {
+	err := r.withLayout(ctx, func(layout metadata.Layout) error {
 		query.Shards = layout.Count
 		rowsByShard = make([][]*raftfsm.ForecastRow, layout.Count)
 		return eachShard(ctx, layout, func(ctx context.Context, s int) (err error) {

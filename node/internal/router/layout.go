@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard"
@@ -17,7 +17,7 @@ import (
 const splitPoll = 5 * time.Millisecond
 
 // Layout is that of the metadata, unless a shard has told of a later one. Its Count is 0 before the cluster is formed.
-func (r *Router) Layout() directory.Layout {
+func (r *Router) Layout() metadata.Layout {
 	layout := r.deps.Cluster.Layout()
 	layout.Count = max(layout.Count, int(r.reportedShards.Load()))
 	return layout
@@ -37,19 +37,19 @@ func (r *Router) ShardOf(namespace, id string) int {
 
 // withLayout calls do with the layout. A split may move timers before this node's metadata shows it; their old shard then
 // answers with a MovedError that has the new number of shards, and do is called again.
-func (r *Router) withLayout(ctx context.Context, do func(directory.Layout) error) error {
+func (r *Router) withLayout(ctx context.Context, do func(metadata.Layout) error) error {
 	var deadline time.Time
 	for {
 		layout := r.Layout()
 		if layout.Count == 0 {
-			return directory.ErrNotReady
+			return metadata.ErrNotReady
 		}
 		err := do(layout)
 		moved, ok := errors.AsType[*shard.MovedError](err)
 		if !ok {
 			return err
 		}
-		if shards := min(moved.Shards, directory.MaxShards); shards > layout.Count {
+		if shards := min(moved.Shards, metadata.MaxShards); shards > layout.Count {
 			r.noteShards(int32(shards))
 			continue
 		}
@@ -89,7 +89,7 @@ type timerCommand interface {
 // shardOf finds the shard of a command's timer. The timers of an atomic batch share one shard.
 //
 // Any other kind is an error. Sent to some shard all the same, it would be answered for timers that are elsewhere.
-func shardOf(command *raftfsm.Command, layout directory.Layout) (int, error) {
+func shardOf(command *raftfsm.Command, layout metadata.Layout) (int, error) {
 	var timer timerCommand
 	switch kind := command.Kind.(type) {
 	case *logv1.Command_Schedule:

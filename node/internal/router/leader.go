@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/shard"
 	"github.com/carillon-timers/carillon/transport"
 	"github.com/carillon-timers/carillon/wheel/backoff"
@@ -112,7 +112,7 @@ func (r *Router) endsSearch(ctx context.Context, s int, node string, err error) 
 }
 
 // leaderHints has, for each shard, the node that last answered as its leader or was named as that.
-type leaderHints [directory.MaxShards]atomic.Pointer[string]
+type leaderHints [metadata.MaxShards]atomic.Pointer[string]
 
 // get returns the hint; empty if there is none.
 func (h *leaderHints) get(s int) string {

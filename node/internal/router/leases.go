@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -14,7 +14,7 @@ import (
 // timer, which after a split may be another than the token names. A repetition does no harm, so it is retried like a read.
 func (r *Router) ExtendLease(ctx context.Context, tokens []raftfsm.Token, leases []int64) ([]int64, error) {
 	ends := make([]int64, len(tokens))
-	err := r.withLayout(ctx, func(layout directory.Layout) error {
+	err := r.withLayout(ctx, func(layout metadata.Layout) error {
 		batches := make([]leaseBatch, layout.Count)
 		for i, token := range tokens {
 			b := &batches[layout.ShardOf(token.Namespace, token.ID)]

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -23,7 +23,7 @@ func (r *Router) List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.Lis
 		query.Limit = raftfsm.MaxPageItems
 	}
 	var page raftfsm.ListPage
-	err := r.withLayout(ctx, func(layout directory.Layout) (err error) {
+	err := r.withLayout(ctx, func(layout metadata.Layout) (err error) {
 		query.Shards = layout.Count
 		if query.ByTime != nil {
 			page, err = r.listByTime(ctx, layout, query)
@@ -45,7 +45,7 @@ func (r *Router) List(ctx context.Context, query raftfsm.ListQuery) (raftfsm.Lis
 // ListShard reads a page of one shard at its leader.
 func (r *Router) ListShard(ctx context.Context, s int, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	var page raftfsm.ListPage
-	err := r.withLayout(ctx, func(layout directory.Layout) (err error) {
+	err := r.withLayout(ctx, func(layout metadata.Layout) (err error) {
 		query.Shards = layout.Count
 		page, err = r.readPage(ctx, s, query)
 		return err
@@ -65,7 +65,7 @@ func (r *Router) Count(ctx context.Context, query raftfsm.ListQuery) (int64, err
 // CountWithFirst is Count that also returns the timer which is due first, if the query sets First.
 func (r *Router) CountWithFirst(ctx context.Context, query raftfsm.ListQuery) (int64, *raftfsm.Record, error) {
 	total := &tally{}
-	err := r.withLayout(ctx, func(layout directory.Layout) error {
+	err := r.withLayout(ctx, func(layout metadata.Layout) error {
 		total = &tally{}
 		query.Shards = layout.Count
 		return eachShardOf(ctx, layout, query, func(ctx context.Context, s int) error {
@@ -138,7 +138,7 @@ func (r *Router) readPage(ctx context.Context, s int, query raftfsm.ListQuery) (
 // it would answer with timers that were not asked for.
 func checkListLevel(level uint32, query raftfsm.ListQuery) error {
 	if field, value := query.Above(level); field != "" {
-		return apierr.InvalidBecause(field, value, directory.NeedsUpgrade)
+		return apierr.InvalidBecause(field, value, metadata.NeedsUpgrade)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func checkListLevel(level uint32, query raftfsm.ListQuery) error {
 // eachShardOf is eachShard for the shards that can have timers of a query. A read costs a shard a round of Raft, which its
 // timers wait for, so the other shards are left alone.
 func eachShardOf(
-	ctx context.Context, layout directory.Layout, query raftfsm.ListQuery, do func(ctx context.Context, s int) error,
+	ctx context.Context, layout metadata.Layout, query raftfsm.ListQuery, do func(ctx context.Context, s int) error,
 ) error {
 	if onOneShard(query) {
 		return do(ctx, layout.ShardOf(query.Namespace, query.Prefix))

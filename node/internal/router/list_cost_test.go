@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
@@ -41,7 +41,7 @@ func TestListReadsInProportionToItsBytes(t *testing.T) {
 				timer := &logv1.Schedule{Namespace: "default", Id: fmt.Sprint("t", i), Queue: "q", DueMs: 1}
 				timer.Payload = make([]byte, payload)
 				entry := &logv1.Entry{Epoch: 1, Commands: []*raftfsm.Command{{Kind: &logv1.Command_Schedule{Schedule: timer}}}}
-				table := local[directory.Layout{Initial: shards, Count: shards}.ShardOf("default", timer.Id)].table
+				table := local[metadata.Layout{Initial: shards, Count: shards}.ShardOf("default", timer.Id)].table
 				if _, err := table.Apply(uint64(i+1), raftfsm.EncodeEntry(entry, nil)); err != nil {
 					t.Fatal(err)
 				}

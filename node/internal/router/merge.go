@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -15,7 +15,7 @@ import (
 // Any shard could have the whole page, but to ask each for that much would read most timers many times. IDs are spread
 // evenly as a rule, so each shard is asked for a little more than its share. Shards that may have more for the page are
 // then asked to go on, with twice the share each round. Nothing is read twice, and a page costs in proportion to its bytes.
-func (r *Router) mergePages(ctx context.Context, layout directory.Layout, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
+func (r *Router) mergePages(ctx context.Context, layout metadata.Layout, query raftfsm.ListQuery) (raftfsm.ListPage, error) {
 	merged := &pageMerger{maxItems: query.Limit}
 	share := firstShare(query, layout.Count)
 	// resumeAfter has the last ID of each shard that has filled its share and has more.

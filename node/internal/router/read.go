@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -25,7 +25,7 @@ func (r *Router) Get(ctx context.Context, namespace, id string) (raftfsm.Status,
 		decode:  statusFromProto,
 	}
 	var status raftfsm.Status
-	err := r.withLayout(ctx, func(layout directory.Layout) (err error) {
+	err := r.withLayout(ctx, func(layout metadata.Layout) (err error) {
 		status, err = get.run(ctx, r, layout.ShardOf(namespace, id))
 		return err
 	})
@@ -77,7 +77,7 @@ func (read shardRead[T, Request, Response]) run(ctx context.Context, r *Router, 
 
 // eachShard calls do for all shards, a few at a time. The first error ends it, because an answer without one shard would
 // be wrong.
-func eachShard(ctx context.Context, layout directory.Layout, do func(ctx context.Context, s int) error) error {
+func eachShard(ctx context.Context, layout metadata.Layout, do func(ctx context.Context, s int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	shards := make(chan int, layout.Count)

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/histogram"
@@ -33,7 +33,7 @@ type Config struct {
 // Cluster is what this node knows about the others. Any of it may be stale.
 type Cluster interface {
 	// Layout has no shards before the cluster is formed.
-	Layout() directory.Layout
+	Layout() metadata.Layout
 	// Level is the cluster's feature level.
 	Level() uint32
 	// ReplicasOf lists the nodes of a shard, the preferred leader first; nil while the placement is not known.

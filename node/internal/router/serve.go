@@ -3,7 +3,7 @@ package router
 import (
 	"context"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -26,7 +26,7 @@ func (r *Router) replicaFor(from peerrpc.Caller) (Shard, error) {
 	if local := r.deps.Local(int(from.Group)); local != nil {
 		return local, nil
 	}
-	if from.Group >= directory.MaxShards {
+	if from.Group >= metadata.MaxShards {
 		return nil, &shard.NotLeaderError{}
 	}
 	return nil, r.redirectTo(r.hints.get(int(from.Group)))

@@ -4,17 +4,17 @@ import (
 	"context"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// Directory is the cluster's metadata. *directory.Store implements it.
-type Directory interface {
-	State() *directory.State
-	Latest(ctx context.Context) (*directory.State, error)
-	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (directory.Tenancy, error)
-	RunAsLeader(ctx context.Context, task func(ctx context.Context, leader *directory.Replica))
+// Metadata is the cluster's metadata. *metadata.Store implements it.
+type Metadata interface {
+	State() *metadata.State
+	Latest(ctx context.Context) (*metadata.State, error)
+	UpdateTenancy(ctx context.Context, change func(*logv1.Tenancy) error) (metadata.Tenancy, error)
+	RunAsLeader(ctx context.Context, task func(ctx context.Context, leader *metadata.Replica))
 }
 
 // AdminConfig holds the settings of an Admin.
@@ -25,7 +25,7 @@ type AdminConfig struct {
 
 // AdminDeps is what an Admin needs of its node.
 type AdminDeps struct {
-	Directory Directory
+	Metadata Metadata
 	// Usage returns what a namespace keeps, by its name; what every namespace keeps if none is named.
 	Usage func(ctx context.Context, namespace string) map[string]*logv1.NamespaceUsage
 	// WebhookOrigin checks the URL of a webhook, and returns its scheme, host and port.

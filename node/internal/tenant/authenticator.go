@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard"
@@ -51,7 +51,7 @@ type AuthConfig struct {
 
 // AuthDeps is what an Authenticator needs of its node.
 type AuthDeps struct {
-	Directory Directory
+	Metadata Metadata
 	// FirstToken is told the secret of the cluster's first token, if this node has made it.
 	FirstToken func(secret string)
 	Now        func() time.Time
@@ -107,7 +107,7 @@ func (a *Authenticator) Authenticate(secret string) (*auth.Grant, error) {
 	if !a.loaded.Load() {
 		return nil, errNotLoaded
 	}
-	tenancy := a.deps.Directory.State().Tenancy
+	tenancy := a.deps.Metadata.State().Tenancy
 	if tenancy.Signer == nil {
 		return nil, errNotLoaded
 	}
@@ -122,7 +122,7 @@ func (a *Authenticator) Authenticate(secret string) (*auth.Grant, error) {
 	return grant, grant.Valid(a.deps.Now())
 }
 
-func (a *Authenticator) grantOfJWT(token string, tenancy directory.Tenancy) (*auth.Grant, error) {
+func (a *Authenticator) grantOfJWT(token string, tenancy metadata.Tenancy) (*auth.Grant, error) {
 	if a.config.Provider == nil || strings.Count(token, ".") != 2 {
 		return nil, auth.ErrUnknown
 	}
@@ -140,7 +140,7 @@ func (a *Authenticator) grantOfJWT(token string, tenancy directory.Tenancy) (*au
 //
 // Deleting a namespace takes it out of the cluster's own tokens. A JWT cannot be changed, and its tenant would go on
 // without quotas. So the metadata remembers deleted names, and JWTs do not count for them until they are created again.
-func withoutDeleted(grant *auth.Grant, tenancy directory.Tenancy) (*auth.Grant, error) {
+func withoutDeleted(grant *auth.Grant, tenancy metadata.Tenancy) (*auth.Grant, error) {
 	narrowed := grant.Without(tenancy.IsDeleted)
 	if narrowed == nil {
 		text := fmt.Sprintf("the namespace %s of the token %q was deleted", strings.Join(grant.Namespaces, ", "), grant.Name)
@@ -154,20 +154,20 @@ func (a *Authenticator) loadTokens(ctx context.Context) {
 	secret := auth.NewSecret() // of the first token, should this node be the one that makes it
 	reported := false
 	for ; ctx.Err() == nil; loop.Sleep(ctx, loadRetry) {
-		latest, err := a.deps.Directory.Latest(ctx)
+		latest, err := a.deps.Metadata.Latest(ctx)
 		if err != nil {
 			continue // readiness says what the metadata group lacks
 		}
 		if latest.Tenancy.Signer == nil || a.needsFirstToken(latest.Tenancy.Stored) {
 			// A failed update may have been committed all the same. The next round sees what came of it.
-			_, _ = a.deps.Directory.UpdateTenancy(ctx, func(all *logv1.Tenancy) error { return a.initialize(all, secret) })
+			_, _ = a.deps.Metadata.UpdateTenancy(ctx, func(all *logv1.Tenancy) error { return a.initialize(all, secret) })
 			continue
 		}
 		if !reported && latest.Tenancy.Grants[auth.HashOf(secret)] != nil {
 			reported = true
 			a.deps.FirstToken(secret)
 		}
-		if a.deps.Directory.State().Version >= latest.Version {
+		if a.deps.Metadata.State().Version >= latest.Version {
 			a.loaded.Store(true)
 			return
 		}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/scan"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -17,7 +17,7 @@ const (
 	// deletePiece is how many timers are deleted with one entry of a shard's log.
 	deletePiece = 200
 	// passEvery is the pause between two passes over the namespaces that are being deleted.
-	passEvery = directory.SpreadTimeout / 2
+	passEvery = metadata.SpreadTimeout / 2
 )
 
 // errInterrupted ends a pass because this node may not delete the namespace any more.
@@ -32,9 +32,9 @@ type Router interface {
 
 // DeleterDeps is what a Deleter needs of its node.
 type DeleterDeps struct {
-	Directory Directory
-	Router    Router
-	Logger    *slog.Logger
+	Metadata Metadata
+	Router   Router
+	Logger   *slog.Logger
 }
 
 // Deleter empties the namespaces that are being deleted, and then ends their deletion. It keeps nothing that must
@@ -51,7 +51,7 @@ func NewDeleter(deps DeleterDeps) *Deleter {
 
 // Run works while this node leads the metadata group, and returns when the context ends.
 func (d *Deleter) Run(ctx context.Context) error {
-	d.deps.Directory.RunAsLeader(ctx, func(ctx context.Context, leader *directory.Replica) {
+	d.deps.Metadata.RunAsLeader(ctx, func(ctx context.Context, leader *metadata.Replica) {
 		var empty map[string]bool
 		loop.Every(ctx, passEvery, func() { empty = d.pass(ctx, leader, empty) })
 	})
@@ -62,17 +62,17 @@ func (d *Deleter) Run(ctx context.Context) error {
 //
 // A node that has not heard of the deletion yet may still add a timer. So a deletion ends only when two passes in a
 // row have found nothing: in between, every node has learned that the namespace takes no more.
-func (d *Deleter) pass(ctx context.Context, leader *directory.Replica, emptyBefore map[string]bool) map[string]bool {
+func (d *Deleter) pass(ctx context.Context, leader *metadata.Replica, emptyBefore map[string]bool) map[string]bool {
 	empty := map[string]bool{}
-	for name := range d.deps.Directory.State().Tenancy.Namespaces {
+	for name := range d.deps.Metadata.State().Tenancy.Namespaces {
 		if !d.mayDelete(leader, name) {
 			continue
 		}
 		found, err := d.deleteTimers(ctx, leader, name)
 		empty[name] = err == nil && !found
 		if empty[name] && emptyBefore[name] {
-			_, err = d.deps.Directory.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
-				directory.FinishDeletion(all, name)
+			_, err = d.deps.Metadata.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
+				metadata.FinishDeletion(all, name)
 				return nil
 			})
 		}
@@ -85,12 +85,12 @@ func (d *Deleter) pass(ctx context.Context, leader *directory.Replica, emptyBefo
 
 // mayDelete is checked after each read. Otherwise a former leader that was frozen could delete the timers of a later
 // namespace of the same name.
-func (d *Deleter) mayDelete(leader *directory.Replica, namespace string) bool {
-	return leader.Holds() && d.deps.Directory.State().Tenancy.Namespaces[namespace].GetDeleting()
+func (d *Deleter) mayDelete(leader *metadata.Replica, namespace string) bool {
+	return leader.Holds() && d.deps.Metadata.State().Tenancy.Namespaces[namespace].GetDeleting()
 }
 
 // deleteTimers empties a namespace in all shards, and reports whether it found anything.
-func (d *Deleter) deleteTimers(ctx context.Context, leader *directory.Replica, namespace string) (found bool, err error) {
+func (d *Deleter) deleteTimers(ctx context.Context, leader *metadata.Replica, namespace string) (found bool, err error) {
 	query := raftfsm.ListQuery{Namespace: namespace, Limit: deletePiece}
 	err = d.scanner.Run(ctx, query, func(ctx context.Context, piece scan.Piece) (scan.Verdict, error) {
 		if !d.mayDelete(leader, namespace) {

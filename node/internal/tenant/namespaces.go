@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -37,15 +37,15 @@ func (a *Admin) CreateNamespace(ctx context.Context, r *carillonv1.NamespaceRequ
 		if err := a.applySettings(created, r.Settings); err != nil {
 			return err
 		}
-		switch old := directory.ByName(all.Namespaces, r.Name); {
+		switch old := metadata.ByName(all.Namespaces, r.Name); {
 		case proto.Equal(old, created):
 			return nil
 		case old.GetDeleting():
-			return directory.DeletingError("name", r.Name)
+			return metadata.DeletingError("name", r.Name)
 		case old != nil:
 			return apierr.InvalidBecause("name", apierr.Quote(r.Name), "it was created with other settings: update it")
-		case len(all.Namespaces) >= directory.MaxNamespaces:
-			reason := fmt.Sprintf("the cluster has %d namespaces, which is the limit", directory.MaxNamespaces)
+		case len(all.Namespaces) >= metadata.MaxNamespaces:
+			reason := fmt.Sprintf("the cluster has %d namespaces, which is the limit", metadata.MaxNamespaces)
 			return apierr.InvalidBecause("name", apierr.Quote(r.Name), reason)
 		}
 		all.Namespaces = append(all.Namespaces, created)
@@ -56,12 +56,12 @@ func (a *Admin) CreateNamespace(ctx context.Context, r *carillonv1.NamespaceRequ
 // UpdateNamespace changes the settings that the request sets, and leaves the others.
 func (a *Admin) UpdateNamespace(ctx context.Context, r *carillonv1.NamespaceRequest) (*carillonv1.Namespace, error) {
 	return a.changeNamespace(ctx, r.Name, func(all *logv1.Tenancy) error {
-		ns := directory.ByName(all.Namespaces, r.Name)
+		ns := metadata.ByName(all.Namespaces, r.Name)
 		switch {
 		case ns == nil:
 			return apierr.InvalidBecause("name", apierr.Quote(r.Name), "nobody has created it: do that first")
 		case ns.Deleting:
-			return directory.DeletingError("name", r.Name)
+			return metadata.DeletingError("name", r.Name)
 		}
 		return a.applySettings(ns, r.Settings)
 	})
@@ -72,7 +72,7 @@ func (a *Admin) DeleteNamespace(
 	ctx context.Context, r *carillonv1.DeleteNamespaceRequest,
 ) (*carillonv1.Namespace, error) {
 	return a.changeNamespace(ctx, r.Name, func(all *logv1.Tenancy) error {
-		directory.BeginDeletion(all, r.Name, a.deps.Directory.State().Level)
+		metadata.BeginDeletion(all, r.Name, a.deps.Metadata.State().Level)
 		return nil
 	})
 }
@@ -81,9 +81,9 @@ func (a *Admin) DeleteNamespace(
 func (a *Admin) ListNamespaces(
 	ctx context.Context, _ *carillonv1.ListNamespacesRequest,
 ) (*carillonv1.ListNamespacesResponse, error) {
-	state := a.deps.Directory.State()
+	state := a.deps.Metadata.State()
 	if !state.Formed() {
-		return nil, directory.ErrNotReady
+		return nil, metadata.ErrNotReady
 	}
 	usage := a.deps.Usage(ctx, "")
 	inUse := stringset.Keys(usage)[:min(len(usage), maxListed)]
@@ -103,7 +103,7 @@ func (a *Admin) changeNamespace(
 	if err := checkNamespaceName("name", name); err != nil {
 		return nil, err
 	}
-	tenancy, err := a.deps.Directory.UpdateTenancy(ctx, change)
+	tenancy, err := a.deps.Metadata.UpdateTenancy(ctx, change)
 	if err != nil {
 		return nil, err
 	}

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -34,12 +34,12 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func newAdmin(t *testing.T) (*Admin, *directory.Store) {
-	store := directorytest.Start(t, new(peerrpctest.Network).Node("n1"), directorytest.State(1, "n1"))
+func newAdmin(t *testing.T) (*Admin, *metadata.Store) {
+	store := metadatatest.Start(t, new(peerrpctest.Network).Node("n1"), metadatatest.State(1, "n1"))
 	return NewAdmin(AdminConfig{KeepLastAdmin: true}, AdminDeps{
-		Directory: store,
-		Usage:     func(context.Context, string) map[string]*logv1.NamespaceUsage { return nil },
-		Now:       time.Now,
+		Metadata: store,
+		Usage:    func(context.Context, string) map[string]*logv1.NamespaceUsage { return nil },
+		Now:      time.Now,
 	}), store
 }
 
@@ -51,7 +51,7 @@ func TestFirstTokenIsMadeOnceAndTheLastAdminStays(t *testing.T) {
 		var secrets []string
 		start := func() *Authenticator {
 			a := NewAuthenticator(AuthConfig{Required: true}, AuthDeps{
-				Directory:  store,
+				Metadata:   store,
 				FirstToken: func(secret string) { secrets = append(secrets, secret) },
 				Now:        time.Now,
 			})
@@ -161,7 +161,7 @@ func TestDeletionEndsOnlyWhenNothingIsLeft(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			admin, store := newAdmin(t)
 			must(admin.DeleteNamespace(t.Context(), &carillonv1.DeleteNamespaceRequest{Name: "shop"}))
-			deleter := NewDeleter(DeleterDeps{Directory: store, Router: left, Logger: quiet})
+			deleter := NewDeleter(DeleterDeps{Metadata: store, Router: left, Logger: quiet})
 			ctx, stop := context.WithTimeout(t.Context(), 10*passEvery)
 			defer stop()
 			_ = deleter.Run(ctx)

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -23,7 +23,7 @@ import (
 
 // Tokens are limited because each change of the metadata writes them all.
 const (
-	maxTokens          = directory.MaxTokens
+	maxTokens          = metadata.MaxTokens
 	maxTokenNamespaces = 16
 )
 
@@ -47,7 +47,7 @@ func (a *Admin) CreateToken(
 		token.ExpiresMs = r.Token.Expires.AsTime().UnixMilli()
 	}
 	secret := auth.NewSecret()
-	_, err := a.deps.Directory.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
+	_, err := a.deps.Metadata.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
 		return addToken(all, token, secret, a.deps.Now())
 	})
 	if err != nil {
@@ -98,7 +98,7 @@ func addToken(all *logv1.Tenancy, token *logv1.Token, secret string, now time.Ti
 		}
 		return full && ended && old.Name != firstTokenName // see hadAdmin
 	})
-	if directory.ByName(all.Tokens, token.Name) != nil {
+	if metadata.ByName(all.Tokens, token.Name) != nil {
 		return apierr.InvalidBecause("name", apierr.Quote(token.Name), "a token has it: choose another, or revoke that one")
 	}
 	if len(all.Tokens) >= maxTokens {
@@ -112,9 +112,9 @@ func addToken(all *logv1.Tenancy, token *logv1.Token, secret string, now time.Ti
 
 // ListTokens lists the tokens, also those that have ended.
 func (a *Admin) ListTokens(context.Context, *carillonv1.ListTokensRequest) (*carillonv1.ListTokensResponse, error) {
-	state := a.deps.Directory.State()
+	state := a.deps.Metadata.State()
 	if !state.Formed() {
-		return nil, directory.ErrNotReady
+		return nil, metadata.ErrNotReady
 	}
 	list := &carillonv1.ListTokensResponse{}
 	for _, token := range state.Tenancy.Stored.GetTokens() {
@@ -127,8 +127,8 @@ func (a *Admin) ListTokens(context.Context, *carillonv1.ListTokensRequest) (*car
 func (a *Admin) RevokeToken(ctx context.Context, r *carillonv1.RevokeTokenRequest) (*carillonv1.Token, error) {
 	isValidAdmin := func(t *logv1.Token) bool { return isAdmin(t) && !hasEnded(t, a.deps.Now()) }
 	var revoked *carillonv1.Token
-	_, err := a.deps.Directory.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
-		token := directory.ByName(all.Tokens, r.Name)
+	_, err := a.deps.Metadata.UpdateTenancy(ctx, func(all *logv1.Tenancy) error {
+		token := metadata.ByName(all.Tokens, r.Name)
 		if token == nil {
 			name := apierr.Quote(auth.Redact(r.Name)) // the caller may have given the secret
 			return apierr.InvalidBecause("name", name, "no token has it; carillon token list shows them")

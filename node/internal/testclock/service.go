@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -36,7 +36,7 @@ type Shard interface {
 // Deps are what a Service needs from the rest of the node.
 type Deps struct {
 	Clocks *Clocks
-	State  func() *directory.State
+	State  func() *metadata.State
 	// Local returns this node's replica of a shard; nil if none is open.
 	Local func(shard int) Shard
 	// Get reads a timer, with the reason why it waits.
@@ -177,7 +177,7 @@ func (s *Service) scan(ctx context.Context, namespace string) (raftfsm.TestClock
 	var scan raftfsm.TestClockScan
 	state := s.deps.State()
 	if !state.Formed() {
-		return scan, directory.ErrNotReady
+		return scan, metadata.ErrNotReady
 	}
 	// The end of the wait must not cut the count short, or the last scan would name the wrong timer.
 	quotaLeft := s.quotaLeft(context.WithoutCancel(ctx), state, namespace)
@@ -185,7 +185,7 @@ func (s *Service) scan(ctx context.Context, namespace string) (raftfsm.TestClock
 	for id := range state.ShardCount() {
 		local := s.deps.Local(id)
 		if local == nil || local.Epoch() == 0 {
-			return scan, directory.ErrNotReady
+			return scan, metadata.ErrNotReady
 		}
 		local.ScanTestClock(namespace, opens, quotaLeft, &scan)
 	}
@@ -194,7 +194,7 @@ func (s *Service) scan(ctx context.Context, namespace string) (raftfsm.TestClock
 
 // quotaLeft is what the quotas of a namespace leave for more timers. The clock does not wait for a run of a recurring
 // timer that does not fit.
-func (s *Service) quotaLeft(ctx context.Context, state *directory.State, namespace string) raftfsm.Usage {
+func (s *Service) quotaLeft(ctx context.Context, state *metadata.State, namespace string) raftfsm.Usage {
 	left := raftfsm.Usage{Timers: math.MaxInt64, Bytes: math.MaxInt64}
 	quotas := state.Tenancy.Namespaces[namespace]
 	if quotas.GetMaxTimers() == 0 && quotas.GetMaxBytes() == 0 {

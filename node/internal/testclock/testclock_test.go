@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -76,15 +76,15 @@ func newService(t *testing.T) (*Service, []*fakeShard) {
 	if err := clocks.Load(openDir(t)); err != nil {
 		t.Fatal(err)
 	}
-	state := directorytest.State(2, "n1")
-	state.Tenancy = directory.NewTenancy(&logv1.Tenancy{Namespaces: []*logv1.Namespace{{Name: "default", MaxTimers: 10}}})
+	state := metadatatest.State(2, "n1")
+	state.Tenancy = metadata.NewTenancy(&logv1.Tenancy{Namespaces: []*logv1.Namespace{{Name: "default", MaxTimers: 10}}})
 	shards := []*fakeShard{
 		{clocks: clocks, timers: map[string]time.Duration{}},
 		{clocks: clocks, timers: map[string]time.Duration{}},
 	}
 	return NewService(Deps{
 		Clocks: clocks,
-		State:  func() *directory.State { return state },
+		State:  func() *metadata.State { return state },
 		Local:  func(id int) Shard { return shards[id] },
 		Get: func(context.Context, string, string) (raftfsm.Status, error) {
 			return raftfsm.Status{Waits: "no worker"}, nil

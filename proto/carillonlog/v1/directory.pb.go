@@ -24,7 +24,7 @@ const (
 )
 
 // DirectoryEntry is one log entry of the directory. It and the snapshot lie in an envelope with magic, version, type
-// and checksum (node/internal/directory/envelope.go).
+// and checksum (node/internal/metadata/envelope.go).
 type DirectoryEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -15,7 +15,7 @@ import (
 
 // addDeadNodes adds to a status what the metadata leader does about dead nodes. That leader's setting alone counts, so a
 // node with another setting is a problem: the cluster would change its ways at an election.
-func addDeadNodes(status *carillonv1.StatusResponse, state *directory.State, reports nodereport.Reports) {
+func addDeadNodes(status *carillonv1.StatusResponse, state *metadata.State, reports nodereport.Reports) {
 	leader := reports[status.DirectoryLeader]
 	if leader == nil {
 		return

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
@@ -24,7 +24,7 @@ import (
 // fakeCluster is what n1 knows of its cluster. A node without a report is down.
 type fakeCluster struct {
 	recovering bool
-	state      *directory.State
+	state      *metadata.State
 	reports    nodereport.Reports
 	empty      []string
 	dataGone   []string
@@ -32,7 +32,7 @@ type fakeCluster struct {
 
 // newCluster returns three healthy nodes with two shards, which n1 leads.
 func newCluster() *fakeCluster {
-	c := &fakeCluster{state: directorytest.State(2, "n1", "n2", "n3"), reports: nodereport.Reports{}}
+	c := &fakeCluster{state: metadatatest.State(2, "n1", "n2", "n3"), reports: nodereport.Reports{}}
 	for _, node := range c.state.MemberIDs() {
 		c.reports[node] = &logv1.NodeReport{}
 		for shard := range uint32(2) {
@@ -43,25 +43,25 @@ func newCluster() *fakeCluster {
 	return c
 }
 
-func (c *fakeCluster) State() *directory.State                        { return c.state }
-func (c *fakeCluster) Replica() *directory.Replica                    { return nil }
-func (c *fakeCluster) RunsAsMember(node string) bool                  { return c.reports[node] != nil }
-func (c *fakeCluster) RunsEmpty(node string) bool                     { return slices.Contains(c.empty, node) }
-func (c *fakeCluster) MembersBelow(*directory.State, uint32) []string { return nil }
-func (c *fakeCluster) Find(string) (gossip.Peer, bool)                { return gossip.Peer{}, false }
-func (c *fakeCluster) Absence(directory.Member) time.Duration         { return 0 }
-func (c *fakeCluster) SecondCluster() string                          { return "" }
-func (c *fakeCluster) DataGone() []string                             { return c.dataGone }
-func (c *fakeCluster) NotDurable() error                              { return nil }
-func (c *fakeCluster) ExpectedHosts(state *directory.State) []string  { return state.MemberIDs() }
+func (c *fakeCluster) State() *metadata.State                        { return c.state }
+func (c *fakeCluster) Replica() *metadata.Replica                    { return nil }
+func (c *fakeCluster) RunsAsMember(node string) bool                 { return c.reports[node] != nil }
+func (c *fakeCluster) RunsEmpty(node string) bool                    { return slices.Contains(c.empty, node) }
+func (c *fakeCluster) MembersBelow(*metadata.State, uint32) []string { return nil }
+func (c *fakeCluster) Find(string) (gossip.Peer, bool)               { return gossip.Peer{}, false }
+func (c *fakeCluster) Absence(metadata.Member) time.Duration         { return 0 }
+func (c *fakeCluster) SecondCluster() string                         { return "" }
+func (c *fakeCluster) DataGone() []string                            { return c.dataGone }
+func (c *fakeCluster) NotDurable() error                             { return nil }
+func (c *fakeCluster) ExpectedHosts(state *metadata.State) []string  { return state.MemberIDs() }
 
-func (c *fakeCluster) Moves(*directory.State, nodereport.Reports) []*carillonv1.Move { return nil }
+func (c *fakeCluster) Moves(*metadata.State, nodereport.Reports) []*carillonv1.Move { return nil }
 
-func (c *fakeCluster) Survival(*directory.State, nodereport.Reports, []string) *carillonv1.Survival {
+func (c *fakeCluster) Survival(*metadata.State, nodereport.Reports, []string) *carillonv1.Survival {
 	return nil
 }
 
-func (c *fakeCluster) DownMembers(state *directory.State) []string {
+func (c *fakeCluster) DownMembers(state *metadata.State) []string {
 	return stringset.Filter(state.MemberIDs(), func(node string) bool { return !c.RunsAsMember(node) })
 }
 
@@ -78,7 +78,7 @@ func (c *fakeCluster) viewer() *Viewer {
 	return New(Config{Node: "n1"}, Deps{
 		Peers:      peers["n1"],
 		Reports:    reports,
-		Directory:  c,
+		Metadata:   c,
 		Liveness:   c,
 		Gossip:     c,
 		Fence:      c,
@@ -112,7 +112,7 @@ func TestTheViewsWithOneNodeDown(t *testing.T) {
 func TestTheStatusSaysWhyItIsNotReady(t *testing.T) {
 	t.Parallel()
 	for want, fault := range map[string]func(*fakeCluster){
-		"not joined": func(c *fakeCluster) { c.state = &directory.State{} },
+		"not joined": func(c *fakeCluster) { c.state = &metadata.State{} },
 		"1 of 2 shards have no leader that fires": func(c *fakeCluster) { c.reports["n1"].Replicas[0].Firing = false },
 		"1 of 2 shards have no majority: n2 has lost its data, n3 does not answer": func(c *fakeCluster) {
 			c.reports["n1"].Replicas[0].Firing = false
@@ -139,7 +139,7 @@ func TestTheStatusSaysWhyItIsNotReady(t *testing.T) {
 // What the nodes report, and what they do not, in the order of nodes and shards.
 func TestReportedProblems(t *testing.T) {
 	t.Parallel()
-	state := directorytest.State(3, "n1", "n2", "n3")
+	state := metadatatest.State(3, "n1", "n2", "n3")
 	state.Placement[2] = []string{"n2"}
 	problems := newCluster().viewer().reportedProblems(state, nodereport.Reports{
 		"n1": {DirectoryFailed: "unknown entry", Replicas: []*logv1.ReplicaReport{{Shard: 0, Failed: "damaged"}, {Shard: 1}}},
@@ -166,7 +166,7 @@ func TestOlderTimeZonesAreAProblem(t *testing.T) {
 	t.Parallel()
 	// n3 runs a version that tells no release, and n4 does not answer.
 	reports := nodereport.Reports{"n1": {ZoneRelease: "2026f"}, "n2": {ZoneRelease: "2027a"}, "n3": {}}
-	got := zoneProblems(directorytest.State(1, "n1", "n2", "n3", "n4"), reports)
+	got := zoneProblems(metadatatest.State(1, "n1", "n2", "n3", "n4"), reports)
 	if len(got) != 1 || got[0].Node != "n1" || !strings.Contains(got[0].Reason, "IANA 2026f, and n2 those of 2027a") {
 		t.Errorf("got %v", got)
 	}
@@ -201,7 +201,7 @@ func TestReplicasWithoutADataDirectoryAreNotInSync(t *testing.T) {
 func TestAHeldRestoreIsNotReadyOnPurpose(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.state.Restore.Phase = directory.RestoreHeld
+	c.state.Restore.Phase = metadata.RestoreHeld
 	status := c.viewer().Status(t.Context())
 	for _, want := range []string{"on purpose", "carillon restore --release ends the hold", "--abort"} {
 		if status.Ready || !strings.Contains(status.NotReady, want) {
@@ -213,7 +213,7 @@ func TestAHeldRestoreIsNotReadyOnPurpose(t *testing.T) {
 func TestTheMetadataLeaderSpeaksOfDeadNodes(t *testing.T) {
 	t.Parallel()
 	status := &carillonv1.StatusResponse{DirectoryLeader: "n2"}
-	addDeadNodes(status, directorytest.State(1, "n1", "n2", "n3"), nodereport.Reports{
+	addDeadNodes(status, metadatatest.State(1, "n1", "n2", "n3"), nodereport.Reports{
 		"n1": {DeadNodes: []*logv1.DeadNodeReport{{Node: "n2"}}}, // a leader of the past
 		"n2": {ReplaceDeadAfterMs: 60_000, DeadNodes: []*logv1.DeadNodeReport{{Node: "n1"}, {Node: "n3", Blocked: true}, {Node: "gone"}}},
 	})

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/listen"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -32,7 +32,7 @@ func nodeProblem(node, reason string) *problem {
 
 // reportedProblems lists, by node and shard, what the reports show to be wrong. A missing report is a problem too. A
 // replica has one problem at most, which countReplicas relies on.
-func (v *Viewer) reportedProblems(state *directory.State, reports nodereport.Reports) []*problem {
+func (v *Viewer) reportedProblems(state *metadata.State, reports nodereport.Reports) []*problem {
 	var problems []*problem
 	for _, node := range state.MemberIDs() {
 		report := reports[node]
@@ -77,7 +77,7 @@ func (v *Viewer) replicaProblem(reports nodereport.Reports, node string, shard i
 
 // gossipProblems names the nodes that have reported but are missing from this node's gossip, and the members that gossip
 // sees running without their data.
-func (v *Viewer) gossipProblems(state *directory.State, reports nodereport.Reports) []*problem {
+func (v *Viewer) gossipProblems(state *metadata.State, reports nodereport.Reports) []*problem {
 	var problems []*problem
 	for _, node := range stringset.Keys(reports) {
 		if _, found := v.deps.Gossip.Find(node); !found && v.deps.Gossip.Absence(state.Members[node]) > gossipGrace {
@@ -109,7 +109,7 @@ func (v *Viewer) askForProblems(ctx context.Context, nodes []string) []*problem 
 
 // zoneProblems names the nodes whose time zone database is older than another's. A shard's leader computes the next due
 // time of a recurring timer, so with different rules that time would depend on who leads.
-func zoneProblems(state *directory.State, reports nodereport.Reports) []*problem {
+func zoneProblems(state *metadata.State, reports nodereport.Reports) []*problem {
 	var newest, newestNode string
 	for _, node := range state.MemberIDs() {
 		if release := reports[node].GetZoneRelease(); release > newest {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/health"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
@@ -20,7 +20,7 @@ import (
 
 // Status sums up the cluster. Unlike the other views, it also answers on a node that knows no cluster yet.
 func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
-	state := v.deps.Directory.State()
+	state := v.deps.Metadata.State()
 	status := &carillonv1.StatusResponse{
 		ClusterId:   state.ClusterID,
 		ClusterName: v.config.ClusterName,
@@ -64,8 +64,8 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 	)
 	status.Moves = v.deps.Rebalancer.Moves(state, reports)
 	status.Survives = v.deps.Rebalancer.Survival(state, reports, v.deps.Fence.DataGone())
-	if metadata := v.deps.Directory.Replica(); metadata != nil {
-		status.DirectoryLeader = metadata.Leader()
+	if metadataReplica := v.deps.Metadata.Replica(); metadataReplica != nil {
+		status.DirectoryLeader = metadataReplica.Leader()
 	}
 	status.Copies, status.CopiesWhole = v.countReplicas(state, status.Troubles)
 	addDeadNodes(status, state, reports)
@@ -74,7 +74,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 }
 
 // whoHoldsLevel says whether the feature level is held on purpose, and lists the other members that keep it down.
-func (v *Viewer) whoHoldsLevel(state *directory.State) (held bool, others []string) {
+func (v *Viewer) whoHoldsLevel(state *metadata.State) (held bool, others []string) {
 	for _, id := range v.deps.Liveness.MembersBelow(state, v.config.KnownLevel) {
 		if process, _ := v.deps.Gossip.Find(id); process.HoldsLevel(state.Level) {
 			held = true
@@ -86,7 +86,7 @@ func (v *Viewer) whoHoldsLevel(state *directory.State) (held bool, others []stri
 }
 
 // countReplicas returns how many replicas the shards should have, and how many are in sync.
-func (v *Viewer) countReplicas(state *directory.State, problems []*problem) (wanted, inSync int32) {
+func (v *Viewer) countReplicas(state *metadata.State, problems []*problem) (wanted, inSync int32) {
 	for _, replicas := range state.Placement {
 		wanted += int32(len(replicas))
 	}
@@ -96,7 +96,7 @@ func (v *Viewer) countReplicas(state *directory.State, problems []*problem) (wan
 			inSync--
 		}
 	}
-	if state.Level >= directory.UpdatesLevel { // the rebalancer may have replicas to add that are not placed yet
+	if state.Level >= metadata.UpdatesLevel { // the rebalancer may have replicas to add that are not placed yet
 		perShard := min(state.ReplicationFactor, len(v.deps.Rebalancer.ExpectedHosts(state)))
 		wanted = max(wanted, int32(len(state.Placement)*perShard))
 	}
@@ -121,7 +121,7 @@ func restoringLeft(reports nodereport.Reports) *durationpb.Duration {
 }
 
 // whyNotReady says why the cluster does not take all writes or fire all timers. It is empty if the cluster does.
-func (v *Viewer) whyNotReady(state *directory.State, reports nodereport.Reports) string {
+func (v *Viewer) whyNotReady(state *metadata.State, reports nodereport.Reports) string {
 	if reason := v.deps.Fence.SecondCluster(); reason != "" {
 		return reason
 	}
@@ -152,7 +152,7 @@ func (v *Viewer) whyNotReady(state *directory.State, reports nodereport.Reports)
 }
 
 // lostMajority explains those of the shards that no election can help. It is empty if there are none.
-func (v *Viewer) lostMajority(state *directory.State, reports nodereport.Reports, shards []int) string {
+func (v *Viewer) lostMajority(state *metadata.State, reports nodereport.Reports, shards []int) string {
 	stuck := 0
 	causes := map[string]string{}
 	for _, shard := range shards {
@@ -174,7 +174,7 @@ func (v *Viewer) lostMajority(state *directory.State, reports nodereport.Reports
 }
 
 // missingVoters returns the nodes whose replica of a shard cannot vote, each with the reason.
-func (v *Viewer) missingVoters(state *directory.State, reports nodereport.Reports, shard int) map[string]string {
+func (v *Viewer) missingVoters(state *metadata.State, reports nodereport.Reports, shard int) map[string]string {
 	missing := map[string]string{}
 	for _, node := range state.Placement[shard] {
 		report := reports[node]

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -25,29 +25,29 @@ type Config struct {
 	KnownLevel uint32
 }
 
-// Directory is what a Viewer needs of *directory.Store.
-type Directory interface {
-	State() *directory.State
-	Replica() *directory.Replica
+// Metadata is what a Viewer needs of *metadata.Store.
+type Metadata interface {
+	State() *metadata.State
+	Replica() *metadata.Replica
 }
 
 // Reports is what a Viewer needs of *nodereport.Collector.
 type Reports interface {
-	Gather(ctx context.Context, state *directory.State) nodereport.Reports
+	Gather(ctx context.Context, state *metadata.State) nodereport.Reports
 }
 
 // Liveness is what a Viewer needs of *liveness.View.
 type Liveness interface {
 	RunsAsMember(node string) bool
 	RunsEmpty(node string) bool
-	DownMembers(state *directory.State) []string
-	MembersBelow(state *directory.State, level uint32) []string
+	DownMembers(state *metadata.State) []string
+	MembersBelow(state *metadata.State, level uint32) []string
 }
 
 // Gossip is what a Viewer needs of *gossip.Gossip.
 type Gossip interface {
 	Find(node string) (gossip.Peer, bool)
-	Absence(member directory.Member) time.Duration
+	Absence(member metadata.Member) time.Duration
 }
 
 // Fence is what a Viewer needs of *fence.Fence.
@@ -60,17 +60,17 @@ type Fence interface {
 
 // Rebalancer tells where replicas are going, and what they survive where they are.
 type Rebalancer interface {
-	Moves(state *directory.State, reports nodereport.Reports) []*carillonv1.Move
+	Moves(state *metadata.State, reports nodereport.Reports) []*carillonv1.Move
 	// ExpectedHosts lists the nodes that will have replicas when all moves are done.
-	ExpectedHosts(state *directory.State) []string
-	Survival(state *directory.State, reports nodereport.Reports, dataGone []string) *carillonv1.Survival
+	ExpectedHosts(state *metadata.State) []string
+	Survival(state *metadata.State, reports nodereport.Reports, dataGone []string) *carillonv1.Survival
 }
 
 // Deps are what a Viewer needs from the rest of the node.
 type Deps struct {
 	Peers      *peerrpc.Peers
 	Reports    Reports
-	Directory  Directory
+	Metadata   Metadata
 	Liveness   Liveness
 	Gossip     Gossip
 	Fence      Fence
@@ -95,7 +95,7 @@ func New(config Config, deps Deps) *Viewer { return &Viewer{config: config, deps
 
 // Members lists the members, each with its problems.
 func (v *Viewer) Members(ctx context.Context) (*carillonv1.MembersResponse, error) {
-	state := v.deps.Directory.State()
+	state := v.deps.Metadata.State()
 	if !state.Formed() {
 		return nil, v.notFormed()
 	}
@@ -127,7 +127,7 @@ func (v *Viewer) Members(ctx context.Context) (*carillonv1.MembersResponse, erro
 			Replicas:       int32(len(state.ShardsOf(id))),
 			DirectoryVoter: state.Members[id].Voter,
 			Troubles:       problems[id],
-			Drained:        state.Departures[id] != directory.Staying,
+			Drained:        state.Departures[id] != metadata.Staying,
 			FailureDomain:  member.FailureDomain,
 			Storage:        storageOf(reports[id]),
 		})
@@ -137,7 +137,7 @@ func (v *Viewer) Members(ctx context.Context) (*carillonv1.MembersResponse, erro
 
 // Shards lists the shards. One whose leader has not reported is shown without a leader, and with zeros.
 func (v *Viewer) Shards(ctx context.Context) (*carillonv1.ShardsResponse, error) {
-	state := v.deps.Directory.State()
+	state := v.deps.Metadata.State()
 	if !state.Formed() {
 		return nil, v.notFormed()
 	}
@@ -170,7 +170,7 @@ func (v *Viewer) Vitals(ctx context.Context) (*carillonv1.VitalsResponse, error)
 
 // SetLogLevel sets the log level of one member or of all, and returns their vitals.
 func (v *Viewer) SetLogLevel(ctx context.Context, request *carillonv1.SetLogLevelRequest) (*carillonv1.VitalsResponse, error) {
-	nodes := v.deps.Directory.State().MemberIDs()
+	nodes := v.deps.Metadata.State().MemberIDs()
 	if len(nodes) == 0 {
 		nodes = []string{v.config.Node}
 	}
@@ -190,10 +190,10 @@ func (v *Viewer) SetLogLevel(ctx context.Context, request *carillonv1.SetLogLeve
 	return response, nil
 }
 
-// notFormed is directory.ErrNotReady with the reason why this node knows no cluster.
+// notFormed is metadata.ErrNotReady with the reason why this node knows no cluster.
 func (v *Viewer) notFormed() error {
 	if reason := v.deps.CheckReady(); reason != nil {
-		return fmt.Errorf("%w: %s", directory.ErrNotReady, reason.Error())
+		return fmt.Errorf("%w: %s", metadata.ErrNotReady, reason.Error())
 	}
-	return directory.ErrNotReady
+	return metadata.ErrNotReady
 }

@@ -2,7 +2,7 @@ package recovery
 
 import (
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	"github.com/carillon-timers/carillon/shard/group"
 )
@@ -33,7 +33,7 @@ func chooseSoleVoter(plan *datadir.Recovery, id uint32) (node string, furthest g
 
 // stateAfter returns the state in which the lost nodes are being removed, and each shard without a surviving replica
 // has a new, empty one. disks is Record.Disks, in which the decision has retired the lost nodes' last disks.
-func stateAfter(state *directory.State, plan *datadir.Recovery, disks map[string]uint64) *directory.State {
+func stateAfter(state *metadata.State, plan *datadir.Recovery, disks map[string]uint64) *metadata.State {
 	next := state.Next()
 	next.Recovered = plan.ID()
 	clear(next.Departures)
@@ -42,7 +42,7 @@ func stateAfter(state *directory.State, plan *datadir.Recovery, disks map[string
 		// The surviving replica of the metadata group may not know of the node's last disk.
 		member.DiskNumber = max(member.DiskNumber+1, disks[node]) - 1
 		next.Members[node] = member
-		next.Departures[node] = directory.Removing
+		next.Departures[node] = metadata.Removing
 	}
 	for shard := range state.Placement {
 		voter, furthest := chooseSoleVoter(plan, uint32(shard))
@@ -50,7 +50,7 @@ func stateAfter(state *directory.State, plan *datadir.Recovery, disks map[string
 			continue
 		}
 		next.Placement[shard] = []string{voter}
-		next.Moves[shard] = directory.Move{
+		next.Moves[shard] = metadata.Move{
 			Joining: []string{voter},
 			Leaving: stringset.Without(state.ReplicasOf(shard), voter),
 			Founded: true,

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
@@ -50,17 +50,17 @@ func TestChooseSoleVoter(t *testing.T) {
 
 func TestStateAfterRemovesLostNodesAndRefoundsLostShards(t *testing.T) {
 	t.Parallel()
-	state := directorytest.State(2, "n1", "n2", "n3")
+	state := metadatatest.State(2, "n1", "n2", "n3")
 	state.Placement[1] = []string{"n3"}
 	plan := planWith(map[string]datadir.ReplicaInventory{"n1": {LogPosition: group.LogPosition{LastTerm: 1, LastIndex: 5}}})
 	next := stateAfter(state, plan, map[string]uint64{"n3": 3})
-	if next.Recovered != "from-n1" || len(next.Departures) != 1 || next.Departures["n3"] != directory.Removing {
+	if next.Recovered != "from-n1" || len(next.Departures) != 1 || next.Departures["n3"] != metadata.Removing {
 		t.Errorf("recovery %q, departures %v", next.Recovered, next.Departures)
 	}
 	if got := next.Members["n3"].DiskNumber; got != 2 {
 		t.Errorf("the last disk of n3 is %d, want 2", got)
 	}
-	want := map[int]directory.Move{1: {Joining: []string{"n1"}, Leaving: []string{"n3"}, Founded: true}}
+	want := map[int]metadata.Move{1: {Joining: []string{"n1"}, Leaving: []string{"n3"}, Founded: true}}
 	if !reflect.DeepEqual(next.Moves, want) || !slices.Equal(next.Placement[1], []string{"n1"}) {
 		t.Errorf("moves %v, placement %v", next.Moves, next.Placement)
 	}

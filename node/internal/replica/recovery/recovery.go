@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/replica/stale"
@@ -133,7 +133,7 @@ func (c *Coordinator) Apply(ctx context.Context, r stale.Replica, holders func()
 	case furthest.LastIndex == 0 && !slices.ContainsFunc(holders(), isLost):
 		return false, nil // the group was created after the recovery was prepared
 	case voter != c.self:
-		r.VoteOnlyFrom(group.LogPosition{LastTerm: furthest.Term + directory.TermLeap}, c.self)
+		r.VoteOnlyFrom(group.LogPosition{LastTerm: furthest.Term + metadata.TermLeap}, c.self)
 		return false, nil
 	case own.LastTerm != furthest.LastTerm || own.LastIndex != furthest.LastIndex:
 		return false, nil // an earlier start has forced the configuration
@@ -143,7 +143,7 @@ func (c *Coordinator) Apply(ctx context.Context, r stale.Replica, holders func()
 	if err := c.deps.DataDir.MarkCurrent(r.Group); err != nil {
 		return false, err
 	}
-	return true, r.Stores.ForceSoleVoter(voter, directory.TermAbove(furthest.Term, c.deps.Now()))
+	return true, r.Stores.ForceSoleVoter(voter, metadata.TermAbove(furthest.Term, c.deps.Now()))
 }
 
 // awaitDecision returns the decided recovery, or nil if there is none.
@@ -160,14 +160,14 @@ func (c *Coordinator) awaitDecision(ctx context.Context) (*datadir.Recovery, err
 }
 
 // Pending reports whether there is a recovery that a state does not know of yet.
-func (c *Coordinator) Pending(state *directory.State) bool { return isPending(c.plan(), state) }
+func (c *Coordinator) Pending(state *metadata.State) bool { return isPending(c.plan(), state) }
 
-func isPending(plan *datadir.Recovery, state *directory.State) bool {
+func isPending(plan *datadir.Recovery, state *metadata.State) bool {
 	return plan != nil && plan.ID() != state.Recovered
 }
 
 // NextState returns the state that the leader of the metadata group has to commit for a pending recovery, else nil.
-func (c *Coordinator) NextState(state *directory.State) *directory.State {
+func (c *Coordinator) NextState(state *metadata.State) *metadata.State {
 	record := c.deps.DataDir.Record()
 	if !isPending(record.Recovery, state) {
 		return nil
@@ -176,13 +176,13 @@ func (c *Coordinator) NextState(state *directory.State) *directory.State {
 }
 
 // Finish forgets the recovery once a state has no lost nodes left.
-func (c *Coordinator) Finish(state *directory.State) error {
+func (c *Coordinator) Finish(state *metadata.State) error {
 	plan := c.plan()
 	if plan == nil || !plan.Decided() || plan.ID() != state.Recovered {
 		return nil
 	}
 	for _, departure := range state.Departures {
-		if departure == directory.Removing {
+		if departure == metadata.Removing {
 			return nil
 		}
 	}

@@ -11,17 +11,17 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard/group"
 )
 
-// Directory gives the cluster's metadata.
-type Directory interface {
-	State() *directory.State
-	Latest(ctx context.Context) (*directory.State, error)
+// Metadata gives the cluster's metadata.
+type Metadata interface {
+	State() *metadata.State
+	Latest(ctx context.Context) (*metadata.State, error)
 }
 
 // Replicas gives this node's replicas, to answer the quorum checks of other nodes.
@@ -34,10 +34,10 @@ type Replicas interface {
 
 // Deps are what a Guard needs from the rest of the node.
 type Deps struct {
-	DataDir   *datadir.Dir
-	Directory Directory
-	Replicas  Replicas
-	Peers     *peerrpc.Peers
+	DataDir  *datadir.Dir
+	Metadata Metadata
+	Replicas Replicas
+	Peers    *peerrpc.Peers
 	// AskReport asks another node for its report.
 	AskReport func(ctx context.Context, node string) (*logv1.NodeReport, error)
 	// GossipMembers lists the nodes that say in gossip that they belong to a cluster.
@@ -130,7 +130,7 @@ func (g *Guard) Admit(ctx context.Context, r Replica) (neverFormed bool, err err
 	if !lost && g.needsNoCheck(ctx, r, voters) {
 		return false, dir.MarkCurrent(r.Group)
 	}
-	if lost && slices.Contains(g.deps.Directory.State().Moves[int(r.Group)].Joining, g.self) {
+	if lost && slices.Contains(g.deps.Metadata.State().Moves[int(r.Group)].Joining, g.self) {
 		cause = "it is new"
 	} else {
 		g.deps.Logger.Warn("replica is possibly stale; asking the other voters for their log positions",
@@ -151,7 +151,7 @@ func (g *Guard) Admit(ctx context.Context, r Replica) (neverFormed bool, err err
 func (g *Guard) needsNoCheck(ctx context.Context, r Replica, voters []string) bool {
 	if !slices.Contains(voters, g.self) {
 		// Below this level replicas do not move, so a non-voter has never had a vote.
-		return g.deps.DataDir.Record().Level < directory.UpdatesLevel
+		return g.deps.DataDir.Record().Level < metadata.UpdatesLevel
 	}
 	// No other node can know more than the only voter.
 	return len(voters) == 1 && g.stillOnlyReplica(ctx, r)
@@ -161,12 +161,12 @@ func (g *Guard) needsNoCheck(ctx context.Context, r Replica, voters []string) bo
 // copied. Only the leader of the metadata group can tell.
 func (g *Guard) stillOnlyReplica(ctx context.Context, r Replica) bool {
 	record := g.deps.DataDir.Record()
-	if r.Group == directory.Group || record.Level < directory.UpdatesLevel || len(record.Members) < 2 {
+	if r.Group == metadata.Group || record.Level < metadata.UpdatesLevel || len(record.Members) < 2 {
 		return true
 	}
 	r.Waiting("its data directory may be an older copy; it waits for the metadata group")
 	for ctx.Err() == nil {
-		if latest, err := g.deps.Directory.Latest(ctx); err == nil {
+		if latest, err := g.deps.Metadata.Latest(ctx); err == nil {
 			return slices.Equal(latest.ReplicasOf(int(r.Group)), []string{g.self})
 		}
 		loop.Sleep(ctx, askEvery)

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -55,7 +55,7 @@ func (g *Guard) ObserveProgress(reports map[string]*logv1.NodeReport) {
 		}
 		reached := map[uint32]uint64{}
 		maps.Copy(reached, g.progress.byNode[node])
-		reached[directory.Group] = max(reached[directory.Group], report.DirectoryApplied)
+		reached[metadata.Group] = max(reached[metadata.Group], report.DirectoryApplied)
 		for _, replica := range report.Replicas {
 			reached[replica.Shard] = max(reached[replica.Shard], replica.Applied)
 		}

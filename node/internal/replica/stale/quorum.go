@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/carillon-timers/carillon/node/internal/datadir"
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -87,13 +87,13 @@ func (g *Guard) runCheck(ctx context.Context, check quorumCheck) (group.LogPosit
 
 // mayBeUnformed reports whether it is believable that no replica of a group has a configuration.
 func (g *Guard) mayBeUnformed(id uint32) bool {
-	return id != directory.Group && !g.deps.Directory.State().Moves[int(id)].Founded
+	return id != metadata.Group && !g.deps.Metadata.State().Moves[int(id)].Founded
 }
 
 // possibleHolders lists the nodes that may have a replica of a group.
 func (g *Guard) possibleHolders(id uint32) []string {
-	if id != directory.Group {
-		return g.deps.Directory.State().ReplicasOf(int(id))
+	if id != metadata.Group {
+		return g.deps.Metadata.State().ReplicasOf(int(id))
 	}
 	if members := g.deps.DataDir.Record().Members; len(members) > 0 {
 		return stringset.Keys(members)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard/recur"
@@ -18,15 +18,15 @@ import (
 
 var calendarNames = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
 
-// Directory is the cluster's metadata. *directory.Store implements it.
-type Directory interface {
-	State() *directory.State
+// Metadata is the cluster's metadata. *metadata.Store implements it.
+type Metadata interface {
+	State() *metadata.State
 	UpdateRecords(ctx context.Context, namespace string, change func(*logv1.Tenancy) error) error
 }
 
 // Deps is what a Service needs of its node.
 type Deps struct {
-	Directory Directory
+	Metadata Metadata
 	// Zones are the time-zone rules by which iCalendar files are read; nil for the embedded ones.
 	Zones *recur.Zones
 	// Rearm waits until the nodes have re-armed their timers by the current calendars.
@@ -46,7 +46,7 @@ func New(deps Deps) *Service { return &Service{deps: deps} }
 
 // Days returns the days of a calendar; nil if there is none of that name.
 func (s *Service) Days(namespace, name string) recur.Days {
-	return s.deps.Directory.State().Tenancy.Calendar(namespace, name).GetDays()
+	return s.deps.Metadata.State().Tenancy.Calendar(namespace, name).GetDays()
 }
 
 // Put creates or replaces a calendar.
@@ -61,7 +61,7 @@ func (s *Service) Put(ctx context.Context, r *carillonv1.PutCalendarRequest) (*c
 		return nil, err
 	}
 	calendar := &logv1.Calendar{Namespace: namespace, Name: r.Name, Days: days}
-	err = s.update(ctx, namespace, func(all *logv1.Tenancy) error { return directory.Calendars.Put(all, calendar) })
+	err = s.update(ctx, namespace, func(all *logv1.Tenancy) error { return metadata.Calendars.Put(all, calendar) })
 	if err != nil {
 		return nil, err
 	}
@@ -70,13 +70,13 @@ func (s *Service) Put(ctx context.Context, r *carillonv1.PutCalendarRequest) (*c
 
 // List lists the calendars of a namespace by name, and warns of those that run out.
 func (s *Service) List(_ context.Context, r *carillonv1.ListCalendarsRequest) (*carillonv1.ListCalendarsResponse, error) {
-	state := s.deps.Directory.State()
+	state := s.deps.Metadata.State()
 	if !state.Formed() {
-		return nil, directory.ErrNotReady
+		return nil, metadata.ErrNotReady
 	}
 	namespace := convert.Namespace(r.Namespace)
 	list := &carillonv1.ListCalendarsResponse{}
-	for _, stored := range directory.Calendars.Of(state.Tenancy.Stored, namespace) {
+	for _, stored := range metadata.Calendars.Of(state.Tenancy.Stored, namespace) {
 		calendar := publicCalendar(stored)
 		warning := recur.Days(stored.Days).RunOutWarning(stored.Name, time.UnixMilli(s.deps.TimeOf(namespace)))
 		if warning != "" {
@@ -93,11 +93,11 @@ func (s *Service) Delete(ctx context.Context, r *carillonv1.DeleteCalendarReques
 	namespace := convert.Namespace(r.Namespace)
 	var deleted *carillonv1.Calendar
 	err := s.update(ctx, namespace, func(all *logv1.Tenancy) error {
-		stored := directory.Calendars.Find(all, namespace, r.Name)
+		stored := metadata.Calendars.Find(all, namespace, r.Name)
 		switch {
 		case stored != nil:
 			deleted = publicCalendar(stored)
-			directory.Calendars.Delete(all, namespace, r.Name)
+			metadata.Calendars.Delete(all, namespace, r.Name)
 		case deleted == nil: // otherwise an earlier attempt of this call has deleted it
 			expected := fmt.Sprintf("a calendar of namespace %s (carillon calendar list)", namespace)
 			return apierr.Invalid("name", apierr.Quote(r.Name), expected)
@@ -112,7 +112,7 @@ func (s *Service) Delete(ctx context.Context, r *carillonv1.DeleteCalendarReques
 
 // update changes the calendars of a namespace, and has the timers that name them re-armed.
 func (s *Service) update(ctx context.Context, namespace string, change func(*logv1.Tenancy) error) error {
-	if err := s.deps.Directory.UpdateRecords(ctx, namespace, change); err != nil {
+	if err := s.deps.Metadata.UpdateRecords(ctx, namespace, change); err != nil {
 		return err
 	}
 	s.deps.Rearm(ctx)

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/transport/apierr"
@@ -19,9 +19,9 @@ func TestACalendarIsStoredBeforeTimersAreRearmed(t *testing.T) {
 		var service *Service
 		var rearmedWith []string
 		service = New(Deps{
-			Directory: directorytest.Start(t, new(peerrpctest.Network).Node("n1"), directorytest.State(1, "n1")),
-			Rearm:     func(context.Context) { rearmedWith = service.Days("shop", "holidays").Texts() },
-			TimeOf:    func(string) int64 { return time.Now().UnixMilli() },
+			Metadata: metadatatest.Start(t, new(peerrpctest.Network).Node("n1"), metadatatest.State(1, "n1")),
+			Rearm:    func(context.Context) { rearmedWith = service.Days("shop", "holidays").Texts() },
+			TimeOf:   func(string) int64 { return time.Now().UnixMilli() },
 		})
 		days := []string{"2030-05-01"}
 		if _, err := service.Put(t.Context(), &carillonv1.PutCalendarRequest{Namespace: "shop", Name: "holidays", Days: days}); err != nil {

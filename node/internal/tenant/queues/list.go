@@ -7,8 +7,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/limits"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -25,8 +25,8 @@ const pageSize = 10_000
 
 // List returns one page of a namespace's queues, by name. The cursor is the name with which the next page begins.
 func (s *Service) List(ctx context.Context, r *carillonv1.ListQueuesRequest) (*carillonv1.ListQueuesResponse, error) {
-	if !s.deps.Directory.State().Formed() {
-		return nil, directory.ErrNotReady
+	if !s.deps.Metadata.State().Formed() {
+		return nil, metadata.ErrNotReady
 	}
 	cursor, err := base64.RawURLEncoding.DecodeString(r.Cursor)
 	if err != nil || !utf8.Valid(cursor) {
@@ -59,7 +59,7 @@ func (s *Service) collect(ctx context.Context, namespace, from string) map[strin
 	answers, _ := peerrpc.QueueDepths.CallAll(ctx, s.deps.Peers, s.deps.RunningMembers(), request)
 
 	queues := map[string]*carillonv1.Queue{}
-	for _, stored := range directory.Queues.Of(s.deps.Directory.State().Tenancy.Stored, namespace) {
+	for _, stored := range metadata.Queues.Of(s.deps.Metadata.State().Tenancy.Stored, namespace) {
 		queues[stored.Name] = s.publicQueue(stored)
 	}
 	for _, answer := range answers {

@@ -3,16 +3,16 @@ package queues
 import (
 	"context"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/shard/executor"
 )
 
-// Directory is the cluster's metadata. *directory.Store implements it.
-type Directory interface {
-	State() *directory.State
+// Metadata is the cluster's metadata. *metadata.Store implements it.
+type Metadata interface {
+	State() *metadata.State
 	UpdateRecords(ctx context.Context, namespace string, change func(*logv1.Tenancy) error) error
 }
 
@@ -26,9 +26,9 @@ type Local interface {
 
 // Deps is what a Service needs of its node.
 type Deps struct {
-	Directory Directory
-	Peers     *peerrpc.Peers
-	Local     Local
+	Metadata Metadata
+	Peers    *peerrpc.Peers
+	Local    Local
 	// LocalWorkers lists the workers of a namespace that are connected to this node: of one queue, or of all.
 	LocalWorkers func(namespace, queue string) []*carillonv1.ConnectedWorker
 	// RunningMembers includes this node.

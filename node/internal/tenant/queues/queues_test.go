@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -35,7 +35,7 @@ func newCluster(t *testing.T, queues oneTimerEach) *Service {
 		RunningMembers: func() []string { return []string{"n1", "n2"} },
 		TimeOf:         func(string) int64 { return time.Now().UnixMilli() },
 	}
-	deps.Directory = directorytest.Start(t, deps.Peers, directorytest.State(1, "n1", "n2"))
+	deps.Metadata = metadatatest.Start(t, deps.Peers, metadatatest.State(1, "n1", "n2"))
 	service := New(deps)
 	deps.Peers = network.Node("n2")
 	New(deps)
@@ -59,7 +59,7 @@ func TestSettingsAreForgottenWhenNoneIsLeft(t *testing.T) {
 			t.Errorf("got %v, want a concurrency of 3 and a rate of 5/s", got)
 		}
 		set(&carillonv1.QueueSettings{Concurrency: new(int32(0)), PerKeyRate: new("0")})
-		if left := service.deps.Directory.State().Tenancy.Queues; len(left) > 0 {
+		if left := service.deps.Metadata.State().Tenancy.Queues; len(left) > 0 {
 			t.Errorf("the metadata still has %v", left)
 		}
 	})

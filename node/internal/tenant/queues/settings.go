@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/limits"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/proto/input"
@@ -118,8 +118,8 @@ func (s *Service) update(
 		return nil, err
 	}
 	now := s.deps.TimeOf(namespace)
-	err = s.deps.Directory.UpdateRecords(ctx, namespace, func(all *logv1.Tenancy) error {
-		stored := directory.Queues.Find(all, namespace, name)
+	err = s.deps.Metadata.UpdateRecords(ctx, namespace, func(all *logv1.Tenancy) error {
+		stored := metadata.Queues.Find(all, namespace, name)
 		if stored == nil {
 			stored = &logv1.Queue{Namespace: namespace, Name: name}
 		}
@@ -130,7 +130,7 @@ func (s *Service) update(
 		if !hasSettings(stored, now) {
 			return nil
 		}
-		return directory.Queues.Put(all, stored)
+		return metadata.Queues.Put(all, stored)
 	})
 	if err != nil {
 		return nil, err

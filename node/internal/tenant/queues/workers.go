@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/nodereport"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
@@ -22,8 +22,8 @@ const maxWorkers = 1000
 func (s *Service) ListWorkers(
 	ctx context.Context, r *carillonv1.ListWorkersRequest,
 ) (*carillonv1.ListWorkersResponse, error) {
-	if !s.deps.Directory.State().Formed() {
-		return nil, directory.ErrNotReady
+	if !s.deps.Metadata.State().Formed() {
+		return nil, metadata.ErrNotReady
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodereport.Timeout)
 	defer cancel()

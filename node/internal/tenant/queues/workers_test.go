@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/transport/convert"
@@ -21,7 +21,7 @@ func listWorkers(t *testing.T, first, second []*carillonv1.ConnectedWorker) *car
 		LocalWorkers:   func(_, _ string) []*carillonv1.ConnectedWorker { return first },
 		RunningMembers: func() []string { return []string{"n1", "n2", "n3"} },
 	}
-	deps.Directory = directorytest.Start(t, deps.Peers, directorytest.State(1, "n1", "n2"))
+	deps.Metadata = metadatatest.Start(t, deps.Peers, metadatatest.State(1, "n1", "n2"))
 	service := New(deps)
 	New(Deps{Peers: network.Node("n2"), LocalWorkers: func(_, _ string) []*carillonv1.ConnectedWorker { return second }})
 	list, err := service.ListWorkers(t.Context(), &carillonv1.ListWorkersRequest{})

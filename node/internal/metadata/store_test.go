@@ -1,4 +1,4 @@
-package directory_test
+package metadata_test
 
 import (
 	"context"
@@ -10,15 +10,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
-	"github.com/carillon-timers/carillon/node/internal/directory/directorytest"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
+	"github.com/carillon-timers/carillon/node/internal/metadata/metadatatest"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc/peerrpctest"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-func startStore(t *testing.T, state *directory.State) *directory.Store {
-	return directorytest.Start(t, new(peerrpctest.Network).Node("n1"), state)
+func startStore(t *testing.T, state *metadata.State) *metadata.Store {
+	return metadatatest.Start(t, new(peerrpctest.Network).Node("n1"), state)
 }
 
 // Concurrent changes each proposed the whole state again and again: 32 of them took up to 200 entries.
@@ -26,13 +26,13 @@ func TestOneEntryForEachUpdate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const updates = 33
-		store := startStore(t, directorytest.State(2, "n1"))
+		store := startStore(t, metadatatest.State(2, "n1"))
 		before := store.Replica().Status().LastIndex
 		for range 2 { // the second round changes nothing
 			err := loop.Each(updates, func(i int) error {
 				queue := &logv1.Queue{Namespace: "default", Name: fmt.Sprint("q", i), Concurrency: 1}
 				return store.UpdateRecords(t.Context(), "default", func(all *logv1.Tenancy) error {
-					return directory.AddFromBackup(all, &logv1.Tenancy{Queues: []*logv1.Queue{queue}})
+					return metadata.AddFromBackup(all, &logv1.Tenancy{Queues: []*logv1.Queue{queue}})
 				})
 			})
 			if err != nil {
@@ -49,9 +49,9 @@ func TestOneEntryForEachUpdate(t *testing.T) {
 func TestAnUpdateThatWasOvertakenStartsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := startStore(t, directorytest.State(2, "n1"))
+		store := startStore(t, metadatatest.State(2, "n1"))
 		attempts := 0
-		state, err := store.Update(t.Context(), func(next *directory.State) error {
+		state, err := store.Update(t.Context(), func(next *metadata.State) error {
 			attempts++
 			next.SplitTo = 4
 			if attempts > 1 {
@@ -70,9 +70,9 @@ func TestAnUpdateThatWasOvertakenStartsOver(t *testing.T) {
 func TestUpdatesNameTheNodesThatHoldTheLevelBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		state := directorytest.State(1, "n1", "n2")
-		state.Level = directory.UpdatesLevel
-		state.Members["n2"] = directory.Member{ID: "n2", Disk: "d2", Level: state.Level}
+		state := metadatatest.State(1, "n1", "n2")
+		state.Level = metadata.UpdatesLevel
+		state.Members["n2"] = metadata.Member{ID: "n2", Disk: "d2", Level: state.Level}
 		err := startStore(t, state).UpdateRecords(t.Context(), "shop", func(*logv1.Tenancy) error { return nil })
 		if err == nil || !strings.Contains(err.Error(), "upgrade and start n2") {
 			t.Errorf("got %v", err)
@@ -83,9 +83,9 @@ func TestUpdatesNameTheNodesThatHoldTheLevelBack(t *testing.T) {
 func TestALeaderTaskRunsOnceForEachLeadership(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		store := directorytest.NewStore(new(peerrpctest.Network).Node("n1"))
+		store := metadatatest.NewStore(new(peerrpctest.Network).Node("n1"))
 		var begun, ended atomic.Int32
-		go store.RunAsLeader(t.Context(), func(ctx context.Context, _ *directory.Replica) {
+		go store.RunAsLeader(t.Context(), func(ctx context.Context, _ *metadata.Replica) {
 			begun.Add(1)
 			<-ctx.Done()
 			ended.Add(1)
@@ -98,11 +98,11 @@ func TestALeaderTaskRunsOnceForEachLeadership(t *testing.T) {
 			}
 		}
 		expect(0, 0)
-		first := directorytest.Lead(t, store, "n1")
+		first := metadatatest.Lead(t, store, "n1")
 		expect(1, 0)
 		first.Fail(errors.New("the disk hangs"))
 		expect(1, 1)
-		directorytest.Lead(t, store, "n1")
+		metadatatest.Lead(t, store, "n1")
 		expect(2, 1)
 	})
 }

@@ -1,4 +1,4 @@
-package directory
+package metadata
 
 import (
 	"context"
@@ -47,7 +47,7 @@ type Store struct {
 // New returns a Store with the empty state.
 func New(deps Deps) *Store {
 	s := &Store{deps: deps, machine: newMachine(deps.Peers.Self()), updating: newTurnLock()}
-	peerrpc.Directory.Handle(deps.Peers, s.serveAsLeader)
+	peerrpc.Metadata.Handle(deps.Peers, s.serveAsLeader)
 	return s
 }
 
@@ -102,7 +102,7 @@ func (s *Store) askLeader(ctx context.Context, next *logv1.DirectoryState) (*Sta
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.deps.Peers.CommitTimeout())
 	defer cancel()
-	latest, err := peerrpc.Directory.Call(ctx, s.deps.Peers, leader, next)
+	latest, err := peerrpc.Metadata.Call(ctx, s.deps.Peers, leader, next)
 	if err != nil {
 		// The cause is kept as text only: whatever it was, the caller reads the state again and retries.
 		return nil, fmt.Errorf("%w: ask the leader of the metadata group: %s", shard.ErrUnknown, err.Error())

@@ -1,4 +1,4 @@
-package directory
+package metadata
 
 import (
 	"context"
@@ -39,16 +39,16 @@ func (d *badDisk) StoreLogs(entries []*raft.Log) error {
 
 func (d *badDisk) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }
 
-// directoryOn is a replica of the directory on a disk.
-type directoryOn struct {
+// replicaOn is a replica of the metadata group on a disk.
+type replicaOn struct {
 	*Replica
 	disk      *badDisk
 	transport *raft.InmemTransport
 	ended     chan error // gets the error of its end
 }
 
-// directories are replicas of one directory; stop ends them.
-func directories(t *testing.T, ids ...string) (all []*directoryOn, stop func()) {
+// metadataReplicas are those of one metadata group; stop ends them.
+func metadataReplicas(t *testing.T, ids ...string) (all []*replicaOn, stop func()) {
 	var servers []raft.Server
 	for _, id := range ids {
 		servers = append(servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
@@ -56,7 +56,7 @@ func directories(t *testing.T, ids ...string) (all []*directoryOn, stop func()) 
 	for _, id := range ids {
 		c := group.DefaultConfig()
 		c.Node, c.Name, c.EntryCommands = id, "directory", 1
-		d := &directoryOn{disk: &badDisk{InmemStore: raft.NewInmemStore()}, ended: make(chan error, 1)}
+		d := &replicaOn{disk: &badDisk{InmemStore: raft.NewInmemStore()}, ended: make(chan error, 1)}
 		_, d.transport = raft.NewInmemTransportWithTimeout(raft.ServerAddress(id), time.Second)
 		var err error
 		d.Replica, err = New(Deps{Peers: new(peerrpctest.Network).Node(id)}).Open(c, group.Deps{
@@ -86,11 +86,11 @@ func directories(t *testing.T, ids ...string) (all []*directoryOn, stop func()) 
 	}
 }
 
-// A directory whose term cannot be written ended the process with a panic of Raft, and all shards with it. Its replica stops alone.
+// A metadata group whose term cannot be written ended the process with a panic of Raft, and all shards with it. Its replica stops alone.
 func TestDirectoryOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all, stop := directories(t, "n1")
+		all, stop := metadataReplicas(t, "n1")
 		defer stop()
 		time.Sleep(100 * time.Millisecond) // it runs, and has not voted
 		all[0].disk.full.Store(true)
@@ -101,14 +101,14 @@ func TestDirectoryOnAFullDisk(t *testing.T) {
 	})
 }
 
-// The disk of the directory's leader hung, and it kept the lead for as long as a write may take and longer: for 19 to
+// The disk of the metadata group's leader hung, and it kept the lead for as long as a write may take and longer: for 19 to
 // 41 s no node could join. Another leads after a few seconds.
 func TestDirectoryLeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all, stop := directories(t, "n1", "n2", "n3")
+		all, stop := metadataReplicas(t, "n1", "n2", "n3")
 		defer stop()
-		leader := func(not *directoryOn) *directoryOn {
+		leader := func(not *replicaOn) *replicaOn {
 			for {
 				for _, d := range all {
 					if d != not && d.Holds() {

@@ -1,4 +1,4 @@
-// Package directory is the cluster's replicated metadata: its members, the placement of the shards, and the tenants'
+// Package metadata is the cluster's replicated metadata: its members, the placement of the shards, and the tenants'
 // tokens, namespaces and settings. The docs call its Raft group the metadata group.
 //
 // State is the metadata as a value. Store holds this node's latest State, lets any node change it through the leader,
@@ -16,4 +16,4 @@
 // covers it, and so do backup and restore if the Kind governs timers.
 //
 // Goroutines: RunAsLeader starts one for its task and waits for it. Raft's goroutines call the machine.
-package directory
+package metadata

@@ -1,4 +1,4 @@
-package directory
+package metadata
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ func putEntry(m Member) *logv1.DirectoryEntry {
 	return &logv1.DirectoryEntry{Kind: &logv1.DirectoryEntry_PutMember{PutMember: m.Proto()}}
 }
 
-// A story of the directory's log: what each entry comes to, and at which version the state stands after it.
+// A story of the metadata group's log: what each entry comes to, and at which version the state stands after it.
 func TestDirectoryLog(t *testing.T) {
 	t.Parallel()
 	f := newMachine("n1")
@@ -205,7 +205,7 @@ func FuzzDirectoryEntry(f *testing.F) {
 	})
 }
 
-// The directory's log with levels: what each entry comes to, and the level after it.
+// The metadata group's log with levels: what each entry comes to, and the level after it.
 func TestDirectoryLevels(t *testing.T) {
 	t.Parallel()
 	f := newMachine("n1")

@@ -1,4 +1,4 @@
-package directory
+package metadata
 
 import carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 

@@ -1,4 +1,4 @@
-package directory
+package metadata
 
 import (
 	"github.com/carillon-timers/carillon/node/internal/stringset"

@@ -1,6 +1,6 @@
-// Package directorytest gives the tests of components a working directory.Store without a cluster. The store is the real
+// Package metadatatest gives the tests of components a working metadata.Store without a cluster. The store is the real
 // one, on a Raft group of one replica in memory. Use it inside a testing/synctest bubble, where its election is free.
-package directorytest
+package metadatatest
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/carillon-timers/carillon/node/internal/directory"
 	"github.com/carillon-timers/carillon/node/internal/loop"
+	"github.com/carillon-timers/carillon/node/internal/metadata"
 	"github.com/carillon-timers/carillon/node/internal/peerrpc"
 	"github.com/carillon-timers/carillon/node/internal/stringset"
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -22,8 +22,8 @@ import (
 )
 
 // State returns a cluster at the newest feature level in which every node has every shard, with the leaders spread.
-func State(shards int, nodes ...string) *directory.State {
-	state := directory.StateFromProto(&logv1.DirectoryState{
+func State(shards int, nodes ...string) *metadata.State {
+	state := metadata.StateFromProto(&logv1.DirectoryState{
 		ClusterId: "test-cluster",
 		Version:   1,
 		Level:     raftfsm.NewestLevel,
@@ -31,7 +31,7 @@ func State(shards int, nodes ...string) *directory.State {
 		Replicas:  uint32(len(nodes)),
 	})
 	for _, id := range nodes {
-		state.Members[id] = directory.Member{ID: id, Disk: "disk-" + id, Level: state.Level, Voter: true}
+		state.Members[id] = metadata.Member{ID: id, Disk: "disk-" + id, Level: state.Level, Voter: true}
 	}
 	for shard := range shards {
 		first := shard % len(nodes)
@@ -41,29 +41,29 @@ func State(shards int, nodes ...string) *directory.State {
 }
 
 // NewStore returns a store that has no replica, and so the empty state.
-func NewStore(peers *peerrpc.Peers) *directory.Store {
-	return directory.New(directory.Deps{
+func NewStore(peers *peerrpc.Peers) *metadata.Store {
+	return metadata.New(metadata.Deps{
 		Peers:         peers,
 		MembersBelow:  membersBelow,
 		LevelHeld:     func() bool { return false },
-		Spread:        func(context.Context, *directory.State) bool { return true },
+		Spread:        func(context.Context, *metadata.State) bool { return true },
 		CheckWritable: func() error { return nil },
 	})
 }
 
-func membersBelow(state *directory.State, level uint32) []string {
+func membersBelow(state *metadata.State, level uint32) []string {
 	return stringset.Filter(state.MemberIDs(), func(id string) bool { return state.Members[id].Level < level })
 }
 
 // Start returns a store that leads until the test ends. It has the given state, at version 1; none if that is nil.
-func Start(t testing.TB, peers *peerrpc.Peers, state *directory.State) *directory.Store {
+func Start(t testing.TB, peers *peerrpc.Peers, state *metadata.State) *metadata.Store {
 	t.Helper()
 	store := NewStore(peers)
 	leader := Lead(t, store, peers.Self())
 	if state == nil {
 		return store
 	}
-	first := directory.StateFromProto(state.Proto())
+	first := metadata.StateFromProto(state.Proto())
 	first.Version = 1
 	if err := leader.Commit(t.Context(), first); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func Start(t testing.TB, peers *peerrpc.Peers, state *directory.State) *director
 }
 
 // Lead gives a store a new replica with an empty log, and returns that when it leads. Replica.Fail ends it early.
-func Lead(t testing.TB, store *directory.Store, node string) *directory.Replica {
+func Lead(t testing.TB, store *metadata.Store, node string) *metadata.Replica {
 	t.Helper()
 	config := group.DefaultConfig()
 	config.Node = node
