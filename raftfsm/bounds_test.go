@@ -22,7 +22,7 @@ func advanceNow(r *replica, id string) *Command {
 // end there is one for each.
 func TestSpawnsAreBounded(t *testing.T) {
 	const repeats, missed, payload, now = 4, 700, 8 << 10, 10_000
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	r.apply(begin(1, 1))
 	r.f.Lead(1)
 	for i := range repeats {
@@ -61,7 +61,7 @@ func TestSpawnsAreBounded(t *testing.T) {
 
 // A due time before 1970 is one as any other: it has not been decided about.
 func TestMissedBefore1970(t *testing.T) {
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	r.apply(begin(1, 3000))
 	r.f.Lead(1)
 	r.one(1, 3000, repeating("old", -5000, 0, &logv1.Repeat{EveryMs: 100, Overlap: overlapSkip, Misfire: misfireOne}))
@@ -80,7 +80,7 @@ func TestMissedBefore1970(t *testing.T) {
 func TestCancelOfWhatIsOwed(t *testing.T) {
 	t.Parallel()
 	for _, flip := range []bool{false, true} {
-		r := newReplica(t, Options{Repeats: grid{}})
+		r := newReplica(t, Options{Rules: grid{}})
 		r.apply(begin(1, 1000))
 		r.f.Lead(1)
 		epoch := uint64(1)

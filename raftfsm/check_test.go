@@ -110,7 +110,7 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		Expiry:        x.GetExpiryMs(),
 		AtMostOnce:    x.GetAtMostOnce(),
 		Priority:      uint8(x.GetPriority()),
-		Repeats:       x.GetRepeat() != nil,
+		Recurs:        x.GetRepeat() != nil,
 		Retained:      x.GetRetention() != nil,
 		Spawns:        x.GetRepeat().GetOverlap() == overlapAllow,
 		Fired:         x.GetRepeat().GetFired() > 0,

@@ -163,7 +163,7 @@ func (sm *machine) purgeOne(letter *target, namespace string) Result {
 // deadRunsLevel is the feature level of Repeat.dead_runs.
 const deadRunsLevel = 4
 
-// die makes a dead letter of a timer whose last attempt has failed. One that repeats goes on without it.
+// die makes a dead letter of a timer whose last attempt has failed. One that recurs goes on without it.
 func (sm *machine) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
 	r := e.extra.Repeat
 	event, child := e.event(), false

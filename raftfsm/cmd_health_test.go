@@ -256,7 +256,7 @@ func TestAHolidayMissesNothingAndShowsInTheHistory(t *testing.T) {
 
 // countedRules counts the calls of Count that are about more than one due time.
 type countedRules struct {
-	Repeats
+	Rules
 	counts int
 }
 
@@ -264,7 +264,7 @@ func (c *countedRules) Count(r *logv1.Repeat, due, to int64) int64 {
 	if to > due {
 		c.counts++
 	}
-	return c.Repeats.Count(r, due, to)
+	return c.Rules.Count(r, due, to)
 }
 
 // Counting takes up to 2,000 steps of a rule under the table's lock. A list once did that for each of its timers.
@@ -278,8 +278,8 @@ func TestAListShowsAHolidayWithoutCountingItsRuns(t *testing.T) {
 	w.now = start + 2*day
 	w.expectRuns(start, "0: succeeded 1 ", "24: skipped 2 excepted")
 
-	rules := &countedRules{Repeats: h}
-	w.f.o.Repeats = rules
+	rules := &countedRules{Rules: h}
+	w.f.o.Rules = rules
 	runs := w.f.List(ListQuery{}).Timers[0].Record.Extra.Health.Runs
 	if len(runs) != 2 || runs[1].Outcome != runSkipped || rules.counts != 0 {
 		t.Errorf("the runs are %v, after %d counts", runs, rules.counts)
@@ -361,7 +361,7 @@ func TestATimerThatExpiresIsMissed(t *testing.T) {
 
 func TestNoHealthIsKeptBelowItsLevel(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	opening := begin(1, 1000)
 	opening.Level = ReportingLevel - 1
 	r.apply(opening)

@@ -206,7 +206,7 @@ func TestEachRunComesOnceWhileAppliesFlipItsQueue(t *testing.T) {
 // Logs from before level 4 are replayed, and old replicas run beside new ones: there an apply must do what it did.
 func TestApplyBelowLevel4IsUnchanged(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	opening := begin(1, 1e12)
 	opening.Level = recurringLevel - 1
 	r.apply(opening)

@@ -211,7 +211,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		if len(b) > entryHeader {
 			b = envelope(b[1], b[2], b[entryHeader:]) // past the checksum
 		}
-		first, second := New(Options{Repeats: grid{}}), New(Options{})
+		first, second := New(Options{Rules: grid{}}), New(Options{})
 		one, err := first.Apply(1, b)
 		if err != nil {
 			return

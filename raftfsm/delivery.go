@@ -69,9 +69,9 @@ type Header struct {
 	Priority   uint8
 	// Retained says that it has a Retention.
 	Retained bool
-	// Repeats says that the timer recurs, Spawns that its overlap is allow: it is never dispatched, Advance makes
+	// Recurs says that the timer recurs, Spawns that its overlap is allow: it is never dispatched, Advance makes
 	// timers of its due times. Fired says that due times of it were settled.
-	Repeats, Spawns, Fired bool
+	Recurs, Spawns, Fired bool
 	// local says that it has a Local; slack is that of Touched, tokenRevision that of the Extra.
 	local         bool
 	slack         int64

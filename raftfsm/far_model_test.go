@@ -48,7 +48,7 @@ func runFarModel(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	o := Options{Retention: 500, MaxFinished: 30, MaxRequests: 30}
 	leader := withStore(o, modelHorizon)
-	leader.Repeats = grid{}
+	leader.Rules = grid{}
 	m := &modelRun{T: t, rng: rng, m: newModel(o), a: newReplica(t, leader), b: newReplica(t, o), epoch: 1, rises: 1, now: 10_000}
 	r := &farRun{modelRun: m, c: newReplica(t, withStore(o, modelHorizon))}
 	r.c.stores().BeforeWrite = r.beforeWrite

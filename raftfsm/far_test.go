@@ -17,7 +17,7 @@ import (
 
 // newFarLeader is the leader of a shard with a store. The clock stands at 1000, and what is due after 2000 is far.
 func newFarLeader(t *testing.T, shard uint32, epoch uint64) *fenced {
-	o := withStore(Options{Shard: shard, Repeats: grid{}}, 1000)
+	o := withStore(Options{Shard: shard, Rules: grid{}}, 1000)
 	g := &fenced{replica: newReplica(t, o), epoch: epoch}
 	g.apply(beginAtNewestLevel(epoch, 1000))
 	g.f.Lead(epoch)
@@ -299,7 +299,7 @@ func TestBackupKeepsTheOrderOfAcceptance(t *testing.T) {
 func TestCalendarChangesMoveFarTimers(t *testing.T) {
 	t.Parallel()
 	g, h := newFarLeader(t, 0, 1), &holidays{}
-	g.f.o.Repeats, g.f.o.Rules = h, h
+	g.f.o.Rules = h
 	g.must(OK, declared(daily(day)))
 	before := g.f.RecurringSpilled()
 	g.spill(nil)

@@ -8,13 +8,13 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// lawful is a grid in a zone whose law the test changes.
-type lawful struct {
+// shiftedZone is a grid in a zone whose law the test changes.
+type shiftedZone struct {
 	grid
 	shift *int64
 }
 
-func (l lawful) Instant(at *logv1.Local) int64 { return at.WallMs + *l.shift }
+func (l shiftedZone) Instant(at *logv1.Local) int64 { return at.WallMs + *l.shift }
 
 // flight is a leader, its entries that are on their way, and a follower. It plays the shard and the executor.
 type flight struct {
@@ -37,7 +37,7 @@ const flightHorizon = 50
 
 func newFlight(t *testing.T, seed uint64) *flight {
 	w := &flight{Rand: rand.New(rand.NewPCG(seed, 19)), now: 1e12}
-	o := Options{Repeats: lawful{shift: &w.shift}}
+	o := Options{Rules: shiftedZone{shift: &w.shift}}
 	if seed%2 == 1 {
 		o = withStore(o, flightHorizon)
 	}

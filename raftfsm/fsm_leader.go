@@ -178,7 +178,7 @@ func (f *FSM) OutdatedFar(from string, now int64) (page OutdatedPage) {
 	if len(st.timers) == 0 {
 		return OutdatedPage{}
 	}
-	if f.s.ownership.Closed || f.o.Repeats == nil {
+	if f.s.ownership.Closed || f.o.Rules == nil {
 		return OutdatedPage{Postponed: true}
 	}
 	l := f.readerOf(&st.view).leader

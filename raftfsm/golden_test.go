@@ -47,7 +47,7 @@ func runScript(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &script{replica: newReplica(t, Options{Repeats: grid{}})}
+	s := &script{replica: newReplica(t, Options{Rules: grid{}})}
 	var blocks []string
 	for _, block := range strings.Split(strings.TrimRight(string(text), "\n"), "\n\n") {
 		input, want, runs := strings.Cut(block+"\n", "----\n")
@@ -126,7 +126,7 @@ func (s *script) run(input string) {
 	case "new":
 		s.replica = newReplica(s.t, Options{
 			Retention: w.number("retention"), MaxFinished: int(w.number("finished")), MaxRequests: int(w.number("requests")),
-			Repeats: grid{},
+			Rules: grid{},
 		})
 	case "apply":
 		e := &logv1.Entry{Epoch: epoch, ClockMs: w.number("clock"), Level: uint32(w.number("level")), Commands: cmds}

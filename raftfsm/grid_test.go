@@ -50,3 +50,7 @@ func (g grid) Count(r *logv1.Repeat, due, to int64) (n int64) {
 }
 
 func (grid) Instant(l *logv1.Local) int64 { return l.WallMs }
+
+func (grid) Ready(*logv1.Repeat) bool { return true }
+
+func (grid) Anchor(r *logv1.Repeat, _ int64) int64 { return r.StartMs }

@@ -149,17 +149,17 @@ func (r *replica) apply(e *logv1.Entry) Applied {
 // diverge if a command depended on either. One that changed a recurring timer with a history once read both.
 func (r *replica) forbidClockAndRules() (restore func()) {
 	o := &r.f.o
-	now, rules := o.Now, o.Repeats
+	now, rules := o.Now, o.Rules
 	o.Now = func() int64 {
 		r.t.Errorf("entry %d reads the clock", r.next)
 		return 0
 	}
-	o.Repeats = forbiddenRules{}
-	return func() { o.Now, o.Repeats = now, rules }
+	o.Rules = forbiddenRules{}
+	return func() { o.Now, o.Rules = now, rules }
 }
 
 // forbiddenRules panics in each method.
-type forbiddenRules struct{ Repeats }
+type forbiddenRules struct{ Rules }
 
 func (r *replica) check() {
 	r.t.Helper()

@@ -13,7 +13,7 @@ func (l *leader) ready(r *logv1.Repeat) bool {
 
 // excluded says that an instant is on a day which a rule leaves out.
 func (l *leader) excluded(r *logv1.Repeat, at int64) bool {
-	return r.Except != "" && l.o.Repeats.Count(r, at, at) == 0
+	return r.Except != "" && l.o.Rules.Count(r, at, at) == 0
 }
 
 // missedAt is when this leader makes a timer missed, unless a run succeeds. That is its deadline, but none counts from a
@@ -26,7 +26,7 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 	c := l.s.table.body(r)
 	x := c.more()
 	repeat := x.Repeat
-	if repeat.GetExcept() == "" || l.o.Repeats == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
+	if repeat.GetExcept() == "" || l.o.Rules == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
 		return d.at, true
 	}
 	if !l.ready(repeat) {
@@ -36,7 +36,7 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 		return d.at, true
 	}
 	// Without a consumer the timer stays at that due time, so the run after it must be judged from here.
-	next, ok := l.o.Repeats.Next(repeat, repeat.TickMs)
+	next, ok := l.o.Rules.Next(repeat, repeat.TickMs)
 	return max(d.at, next+x.Reporting.SucceedWithinMs), ok
 }
 
@@ -47,11 +47,11 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 // exceptedAt says what follows if the run of an edited timer is at a tick; nil unless that is on an excepted day.
 func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {
 	r := e.extra.Repeat
-	if l.s.level < exceptedLevel || r.GetExcept() == "" || l.o.Repeats == nil || !l.ready(r) || !l.excluded(r, tick) {
+	if l.s.level < exceptedLevel || r.GetExcept() == "" || l.o.Rules == nil || !l.ready(r) || !l.excluded(r, tick) {
 		return nil
 	}
 	excepted := &logv1.Excepted{Revision: t.record.revision, TickMs: tick}
-	if next, ok := l.o.Repeats.Next(r, tick); ok && (e.extra.ExpiryMs == 0 || next < e.extra.ExpiryMs) {
+	if next, ok := l.o.Rules.Next(r, tick); ok && (e.extra.ExpiryMs == 0 || next < e.extra.ExpiryMs) {
 		excepted.Next = l.nextAt(t, e, next, true)
 	}
 	return excepted
@@ -60,7 +60,7 @@ func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {
 // exceptedByMove is exceptedAt for a reschedule. The day of a frozen timer's run is open until its resume.
 func (l *leader) exceptedByMove(m *logv1.Reschedule) *logv1.Excepted {
 	t := l.s.find(space(m.Namespace), m.Id)
-	if !t.pending || !l.s.table.header(&t.record).Repeats || m.DueMs < minDueMillis || m.DueMs > maxDueMillis {
+	if !t.pending || !l.s.table.header(&t.record).Recurs || m.DueMs < minDueMillis || m.DueMs > maxDueMillis {
 		return nil
 	}
 	if e := l.s.edit(&t); !e.extra.Frozen {
@@ -141,7 +141,7 @@ func (l *leader) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *log
 	r, skipped := e.extra.Repeat, n.Skipped
 	first := r.TickMs
 	if cause == afterDelivery && !e.firedByHand() || l.excluded(r, first) {
-		first, _ = l.o.Repeats.Next(r, first) // there is one, since it was counted
+		first, _ = l.o.Rules.Next(r, first) // there is one, since it was counted
 	}
 	if cause == afterPause {
 		add(SkipPaused, first, skipped.Misfire+skipped.Late+skipped.Merged)
@@ -151,7 +151,7 @@ func (l *leader) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *log
 	add(SkipMisfire, first, skipped.Misfire)
 	add(SkipLate, first, skipped.Late)
 	if skipped.Late > 0 && skipped.Merged > 0 {
-		first, _ = l.o.Repeats.Next(r, e.lateness(l.now)-r.MaxLateMs-1)
+		first, _ = l.o.Rules.Next(r, e.lateness(l.now)-r.MaxLateMs-1)
 	}
 	add(SkipMerged, first, skipped.Merged)
 	return n
@@ -165,14 +165,14 @@ func skippedRuns(reason SkipReason, first, count int64) *logv1.Run {
 // none. It does not count them, which may take thousands of steps.
 func (l *leader) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 	r, health := x.GetRepeat(), x.GetHealth()
-	if r.GetExcept() == "" || l.o.Repeats == nil || !l.ready(r) {
+	if r.GetExcept() == "" || l.o.Rules == nil || !l.ready(r) {
 		return nil
 	}
 	everyDay := withoutExcept(r)
 	after := max(created, health.GetExceptedUntilMs(), health.GetLastSuccessMs())
-	first, ok := l.o.Repeats.Next(everyDay, after)
+	first, ok := l.o.Rules.Next(everyDay, after)
 	if ok && first <= now && !l.excluded(r, first) { // that run was late, and may have a holiday behind it
-		first, ok = l.o.Repeats.Next(everyDay, first)
+		first, ok = l.o.Rules.Next(everyDay, first)
 	}
 	if !ok || first > now || !l.excluded(r, first) {
 		return nil
@@ -183,10 +183,10 @@ func (l *leader) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 // countExcepted counts the due times in a row that a rule leaves out, from the first until now.
 func (l *leader) countExcepted(r *logv1.Repeat, first, now int64) int64 {
 	last := now
-	if next, ok := l.o.Repeats.Next(r, first); ok {
+	if next, ok := l.o.Rules.Next(r, first); ok {
 		last = min(now, next-1)
 	}
-	return l.o.Repeats.Count(withoutExcept(r), first, last)
+	return l.o.Rules.Count(withoutExcept(r), first, last)
 }
 
 func withoutExcept(r *logv1.Repeat) *logv1.Repeat {

@@ -9,7 +9,7 @@ import (
 // poisoned returns a replica that leads epoch 2 at 10,000, after a leader whose clock was an hour ahead.
 func poisoned(t *testing.T) *replica {
 	const hour = 3_600_000
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	r.apply(begin(1, 1000))
 	r.apply(&logv1.Entry{Epoch: 1, ClockMs: 1000, Commands: []*Command{
 		schedule("near", 9_000), schedule("far", 100_000), schedule("moved", 100_000), schedule("broken", 2000),

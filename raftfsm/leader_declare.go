@@ -17,7 +17,7 @@ import (
 // and the run would be delivered twice.
 func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Result {
 	t, now := l.s.find(space(m.Namespace), m.Id), l.now
-	if m.Extra.GetRepeat() == nil || l.o.Repeats == nil {
+	if m.Extra.GetRepeat() == nil || l.o.Rules == nil {
 		return l.prepareSettings(m) // it is refused there, or by Apply
 	}
 	m.Apply.NextMs = l.nextByRule(&t, m, now)
@@ -83,7 +83,7 @@ func (l *leader) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
 			}
 		}
 		if had != 0 && had <= now {
-			if due, ok := l.o.Repeats.Next(r, had-1); ok && due == had {
+			if due, ok := l.o.Rules.Next(r, had-1); ok && due == had {
 				return had
 			}
 		}
@@ -96,7 +96,7 @@ func (l *leader) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
 
 // plan is what an apply would answer.
 func (l *leader) plan(t *target, m *logv1.Schedule, now int64) *Result {
-	if m.Extra.GetRepeat() == nil || l.o.Repeats == nil {
+	if m.Extra.GetRepeat() == nil || l.o.Rules == nil {
 		return invalid("repeat", "an apply has one")
 	}
 	if !t.pending && l.hasEnded(m, now) {

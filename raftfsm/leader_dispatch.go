@@ -98,7 +98,7 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	switch g := headerOf(r, &c); {
 	case g.Expiry != 0 && now >= g.Expiry:
 		return PastExpiry
-	case g.Repeats && (g.Spawns || r.attempt == 0 && l.missed(&c, now)):
+	case g.Recurs && (g.Spawns || r.attempt == 0 && l.missed(&c, now)):
 		return Missed
 	case g.AtMostOnce:
 		return Ahead
@@ -136,7 +136,7 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 			return false
 		}
 		t := l.s.find(space(c.Namespace), c.Id)
-		if t.pending && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.repeats(&t, c.Revision, c.Attempt)) {
+		if t.pending && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.isRecurringAt(&t, c.Revision, c.Attempt)) {
 			return false
 		}
 	}

@@ -132,7 +132,7 @@ func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 	}
 	wake := l.askedDue(t.namespace, m)
 	if m.First {
-		if x.GetRepeat() == nil || l.o.Repeats == nil || validRule(m.Id, x.Repeat) != nil {
+		if x.GetRepeat() == nil || l.o.Rules == nil || validRule(m.Id, x.Repeat) != nil {
 			return false
 		}
 		wake, _ = l.firstOf(proto.CloneOf(x.Repeat), now) // a rule without a run is refused, or ends the timer

@@ -150,7 +150,7 @@ func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 	}
 	l.prepareNote(&t, c)
 	c.Next = nil
-	if l.repeats(&t, c.Revision, c.Attempt) {
+	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		c.Next = l.withSkippedRuns(&t, l.nextOf(&t), afterDelivery)
 		c.Next.Rule = l.s.appliedRule(&t)
 		if c.Ahead && l.s.level >= answersLevel { // the answer to the run before may be applied first, and give it a token revision
@@ -173,7 +173,7 @@ func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
 		return r
 	}
 	c.Next = nil
-	if l.repeats(&t, c.Revision, c.Attempt) {
+	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		most := l.s.table.profiles[t.record.profile].retry.MaxAttempts
 		if c.Dead || most > 0 && c.Attempt+1 >= most {
 			c.Next = l.withSkippedRuns(&t, l.nextOf(&t), afterDelivery)

@@ -40,7 +40,7 @@ type OutdatedPage struct {
 // outdated is FSM.Outdated.
 func (l *leader) outdated(from uint32, now int64) (page OutdatedPage) {
 	table := &l.s.table
-	if l.s.level < recurringLevel || l.s.ownership.Closed || l.o.Repeats == nil {
+	if l.s.level < recurringLevel || l.s.ownership.Closed || l.o.Rules == nil {
 		return OutdatedPage{Postponed: true}
 	}
 	if from == 0 && !slices.ContainsFunc(table.profiles, func(p profile) bool { return p.extra }) {
@@ -63,7 +63,7 @@ func (l *leader) mayBeOutdated(r *record) bool {
 	if !p.extra || !p.isTimer() {
 		return false
 	}
-	return (r.attempt > 0 || l.s.table.header(r).Repeats) && l.s.owns(r)
+	return (r.attempt > 0 || l.s.table.header(r).Recurs) && l.s.owns(r)
 }
 
 func (l *leader) collectOutdated(t *target, now int64, page *OutdatedPage) {
@@ -119,7 +119,7 @@ func (l *leader) rearmOfCopy(m *logv1.Undo) *logv1.Rearm {
 
 // rearmOf computes the new times of an edited record; nil if it needs none, or they cannot be computed now.
 func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
-	if l.s.level < recurringLevel || l.o.Repeats == nil {
+	if l.s.level < recurringLevel || l.o.Rules == nil {
 		return nil
 	}
 	if r := e.extra.Repeat; r != nil && !l.ready(r) {
@@ -172,10 +172,10 @@ func (l *leader) rewindRuns(e *edit, now int64, place placer) bool {
 		return false
 	}
 	start := r.StartMs
-	if r.StartBy == startByLeader && r.StartMs > now && l.o.Rules != nil {
+	if r.StartBy == startByLeader && r.StartMs > now {
 		r.StartMs = l.o.Rules.Anchor(r, now)
 	}
-	tick, ok := l.o.Repeats.Next(r, now)
+	tick, ok := l.o.Rules.Next(r, now)
 	if resumed {
 		tick, ok = now+armed.TickMs-armed.AfterMs, true // the time that it had left
 	}
@@ -244,7 +244,7 @@ func (e *edit) clockReturned(now int64) bool {
 // passes over, beginning with first, count as merged into those that fired before.
 func (l *leader) afterReturn(t *target, e *edit, first int64) *logv1.Next {
 	r := e.extra.Repeat
-	tick, ok := l.o.Repeats.Next(r, r.RewoundMs)
+	tick, ok := l.o.Rules.Next(r, r.RewoundMs)
 	n := l.nextAt(t, e, tick, ok)
 	last := r.RewoundMs
 	if r.FixedDelay {
@@ -277,7 +277,7 @@ func (l *leader) followCalendars(e *edit, now int64, place placer) bool {
 	restored := chosen > from && !l.excluded(r, chosen)
 	tick, ok := chosen, true
 	if !restored {
-		tick, ok = l.o.Repeats.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))
+		tick, ok = l.o.Rules.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))
 	}
 	if expiry := e.extra.ExpiryMs; !ok || !excluded && tick >= r.TickMs || expiry != 0 && tick >= expiry {
 		return false

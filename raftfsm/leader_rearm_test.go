@@ -53,7 +53,7 @@ func (h *holidays) Anchor(r *logv1.Repeat, notAfter int64) int64 {
 func newHolidayFlight(t *testing.T) (*flight, *holidays) {
 	w, h := newFlight(t, 0), &holidays{}
 	for _, r := range []*replica{w.replica, w.follower} {
-		r.f.o.Repeats, r.f.o.Rules = h, h
+		r.f.o.Rules = h
 	}
 	return w, h
 }

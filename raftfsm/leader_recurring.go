@@ -12,7 +12,7 @@ import (
 // prepareFirstRun finds the first due time of a recurring timer, unless the client has set it, and anchors a period
 // without a start at it.
 func (l *leader) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
-	if l.o.Repeats == nil {
+	if l.o.Rules == nil {
 		return invalid("repeat", "not supported by this node")
 	}
 	if refused := validRule(c.Id, r); refused != nil {
@@ -64,12 +64,12 @@ func (l *leader) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
 	default:
 		return l.later(now, r.EveryMs), true
 	}
-	return l.o.Repeats.Next(r, now)
+	return l.o.Rules.Next(r, now)
 }
 
-// repeats says that the target repeats, and is what a token is about.
-func (l *leader) repeats(t *target, revision uint64, attempt uint32) bool {
-	return l.o.Repeats != nil && l.s.isAt(t, revision, attempt) && l.s.table.header(&t.record).Repeats
+// isRecurringAt says that the target recurs, and is what a token is about.
+func (l *leader) isRecurringAt(t *target, revision uint64, attempt uint32) bool {
+	return l.o.Rules != nil && l.s.isAt(t, revision, attempt) && l.s.table.header(&t.record).Recurs
 }
 
 // nextOf is where a recurring timer goes on from a due time whose delivery is settled now.
@@ -82,7 +82,7 @@ func (l *leader) nextOf(t *target) *logv1.Next {
 	}
 	due, ok := r.TickMs, !r.HasEnd || r.TickMs <= r.EndMs
 	if e.body.due >= r.TickMs {
-		due, ok = l.o.Repeats.Next(r, r.TickMs)
+		due, ok = l.o.Rules.Next(r, r.TickMs)
 	} // else it was fired ahead of its time, which is still to come
 	if ok && e.clockReturned(clock) {
 		return l.afterReturn(t, e, due)
@@ -98,12 +98,12 @@ func (l *leader) nextOf(t *target) *logv1.Next {
 	if r.Overlap == overlapOne {
 		newest := l.s.edit(t).extra.Repeat // a copy
 		newest.TickMs, newest.Misfire, newest.MaxLateMs = due, misfireOne, 0
-		if turn := l.o.Repeats.Turn(newest, clock); len(turn.Fire) > 0 {
+		if turn := l.o.Rules.Turn(newest, clock); len(turn.Fire) > 0 {
 			last := turn.Fire[len(turn.Fire)-1]
 			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: l.overlapped(r, due, last)}
 		}
 	}
-	next, ok := l.o.Repeats.Next(r, clock)
+	next, ok := l.o.Rules.Next(r, clock)
 	n := l.nextAt(t, e, next, ok)
 	n.Skipped = l.overlapped(r, due, end(n, clock))
 	return n
@@ -141,7 +141,7 @@ func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 		return n
 	}
 	r := e.extra.Repeat
-	turn := l.o.Repeats.Turn(r, now)
+	turn := l.o.Rules.Turn(r, now)
 	if n := len(turn.Fire); n > 0 {
 		// Also a single one is a backlog, which is not missed again however long this takes.
 		return &logv1.Next{
@@ -156,9 +156,9 @@ func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 	return n
 }
 
-// resumed is where a paused recurring timer goes on; nil if it does not repeat, or Apply needs no leader to know.
+// resumed is where a paused recurring timer goes on; nil if it does not recur, or Apply needs no leader to know.
 func (l *leader) resumed(t *target) *logv1.Next {
-	if !t.pending || l.o.Repeats == nil || !l.s.table.profiles[t.record.profile].parked {
+	if !t.pending || l.o.Rules == nil || !l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
 	e := l.s.edit(t)
@@ -178,7 +178,7 @@ func (e *edit) lateness(now int64) int64 {
 // times of a backlog, and one that was fired ahead of its time, have been decided about; but a calendar counts until
 // the last moment.
 func (l *leader) missed(c *body, now int64) bool {
-	if l.o.Repeats == nil {
+	if l.o.Rules == nil {
 		return false
 	}
 	e := edit{body: *c, extra: c.more()}
@@ -195,7 +195,7 @@ func (l *leader) missed(c *body, now int64) bool {
 		return tooLate(r, e.lateness(now))
 	}
 	r.MaxCatchUp = min(r.MaxCatchUp, 2) // what else was missed is for Prepare to find
-	turn := l.o.Repeats.Turn(r, e.lateness(now))
+	turn := l.o.Rules.Turn(r, e.lateness(now))
 	return len(turn.Fire) != 1 || turn.Fire[0] != r.TickMs
 }
 
@@ -217,7 +217,7 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 	}
 	admitted := int(c.Admitted)
 	c.Next, c.SpawnMs, c.Admitted = nil, nil, 0
-	if l.repeats(&t, c.Revision, c.Attempt) {
+	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		e := l.s.edit(&t)
 		switch r := e.extra.Repeat; {
 		case !l.ready(r):
@@ -244,7 +244,7 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 // markImported lets calendar changes bring an imported run forward. An export does not say whether a client chose the
 // run, so only one that is the next of its rule counts as armed by the rule.
 func (l *leader) markImported(r *logv1.Repeat, tick int64) {
-	next, ok := l.o.Repeats.Next(r, l.now)
+	next, ok := l.o.Rules.Next(r, l.now)
 	if ok && next == tick {
 		r.Armed = armedAt(tick, l.now)
 	}
@@ -268,7 +268,7 @@ func (l *leader) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int)
 	r, now := e.extra.Repeat, e.lateness(l.now)
 	turn := Turn{Fire: []int64{e.body.due}, Next: r.TickMs, Ended: r.HasEnd && r.TickMs > r.EndMs}
 	if !e.firedByHand() {
-		turn = l.o.Repeats.Turn(r, now)
+		turn = l.o.Rules.Turn(r, now)
 	}
 	runs := len(turn.Fire)
 	if admitted > 0 {
@@ -361,7 +361,7 @@ func (l *leader) between(r *logv1.Repeat, from, end int64) int64 {
 	if l.s.level == 0 || end <= from {
 		return 0
 	}
-	return l.o.Repeats.Count(r, from, end-1)
+	return l.o.Rules.Count(r, from, end-1)
 }
 
 // end is where the due times that are not fired end: at the next one, or, if there is none, now.

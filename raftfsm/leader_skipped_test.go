@@ -27,7 +27,7 @@ func TestSkippedDueTimes(t *testing.T) {
 	} {
 		for level := range uint32(2) {
 			skips := &Skips{}
-			r := newReplica(t, Options{Repeats: grid{}, Skips: skips})
+			r := newReplica(t, Options{Rules: grid{}, Skips: skips})
 			opening := begin(1, 10_000)
 			opening.Level = level
 			r.apply(opening)

@@ -141,8 +141,8 @@ func (l *leader) trueDue(slot uint32, r *record, g Header) int64 {
 	switch x := c.more(); {
 	case g.slack > 0:
 		return l.touchedDue(slot, r, x.Touched)
-	case x.Local.DueMs == r.nextDue && r.attempt == 0 && l.o.Repeats != nil:
-		return l.o.Repeats.Instant(x.Local)
+	case x.Local.DueMs == r.nextDue && r.attempt == 0 && l.o.Rules != nil:
+		return l.o.Rules.Instant(x.Local)
 	}
 	return r.nextDue
 }

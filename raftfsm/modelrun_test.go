@@ -48,7 +48,7 @@ func runModel(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	o := Options{Retention: 500, MaxFinished: 10 + rng.IntN(40), MaxRequests: 10 + rng.IntN(40)}
 	leader := o
-	leader.Repeats = grid{}
+	leader.Rules = grid{}
 	r := &modelRun{T: t, rng: rng, m: newModel(o), a: newReplica(t, leader), b: newReplica(t, o), epoch: 1, rises: 1 + seed%8, now: 10_000}
 	r.entry(begin(1, r.now))
 	for i := range 400 {

@@ -21,9 +21,7 @@ type Options struct {
 	MaxFinished, MaxRequests int
 	// Feed takes the ops; nil drops them.
 	Feed Feed
-	// Repeats computes due times while this replica leads; without it Prepare refuses timers that repeat.
-	Repeats Repeats
-	// Rules is asked about calendars that are not loaded yet, and when timers are re-armed; may be nil.
+	// Rules computes due times while this replica leads; without it Prepare refuses recurring timers.
 	Rules Rules
 	// AdmitRuns says whether runs of a recurring timer may become timers now (leader_prepare_runs.go). It is called
 	// under the table's lock. May be nil: all may.
@@ -98,9 +96,9 @@ type FarOptions struct {
 	Failed func(error)
 }
 
-// Repeats computes the due times of recurring timers. Only a leader asks, in Prepare and Dispatch, so replicas need not
+// Rules computes the due times of recurring timers. Only a leader asks, in Prepare and Dispatch, so replicas need not
 // agree on time zones. It is asked under the lock of the table and must be quick.
-type Repeats interface {
+type Rules interface {
 	// Next is the first due time on the grid after the instant, Unix milliseconds; false if there is none.
 	Next(r *logv1.Repeat, after int64) (int64, bool)
 	// Turn says what to fire of the due times from r.TickMs to now by the misfire policy.
@@ -109,10 +107,6 @@ type Repeats interface {
 	Count(r *logv1.Repeat, due, to int64) int64
 	// Instant is when the clocks of a zone show a local time.
 	Instant(l *logv1.Local) int64
-}
-
-// Rules answers the questions about rules that only re-arming and calendars raise. It is asked as Repeats is.
-type Rules interface {
 	// Ready says that the calendars which a rule names are loaded. Until then none of its runs is fired or re-armed.
 	Ready(r *logv1.Repeat) bool
 	// Anchor is a start, no later than an instant, from which a period has the same due times as from its own.

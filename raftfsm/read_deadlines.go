@@ -65,8 +65,8 @@ func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
 	}
 	// A run's ID has its time by the rule, which lies before its place in the window.
 	tick, ok := p.due, true
-	if window := timer.Extra.WindowMs; window > 0 && rd.leader.o.Repeats != nil {
-		tick, ok = rd.leader.o.Repeats.Next(timer.Extra.Repeat, p.due-window-1)
+	if window := timer.Extra.WindowMs; window > 0 && rd.leader.o.Rules != nil {
+		tick, ok = rd.leader.o.Rules.Next(timer.Extra.Repeat, p.due-window-1)
 	}
 	if id, refused := childID(timer.ID, tick); ok && refused == nil {
 		if run := rd.s.find(timer.Namespace, id); run.pending {

@@ -25,7 +25,7 @@ type twins struct {
 
 func newTwins(t *testing.T) *twins {
 	w := &twins{t: t}
-	o := Options{Repeats: lawful{shift: &w.shift}}
+	o := Options{Rules: shiftedZone{shift: &w.shift}}
 	w.far, w.plain = newReplica(t, withStore(o, 1000)), newReplica(t, o)
 	for _, r := range []*replica{w.far, w.plain} {
 		r.apply(beginAtNewestLevel(1, 1000))

@@ -128,7 +128,7 @@ func decodeHeader(b []byte) (g Header) {
 	wire.EachField(b, func(field, value uint64, bytes []byte) {
 		switch field {
 		case extraRepeatField:
-			g.Repeats = true
+			g.Recurs = true
 			wire.EachField(bytes, func(field, value uint64, _ []byte) {
 				switch field {
 				case repeatOverlapField:

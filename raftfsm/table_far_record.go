@@ -114,7 +114,7 @@ func (c *farRecord) size() int {
 	return timerOverhead + len(c.name) + int(c.body.contentBytes()) + len(c.body.extra) + c.omitted
 }
 
-func (c *farRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Repeats }
+func (c *farRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Recurs }
 
 func (c *farRecord) key() timerKey { return timerKey{namespace: c.profile.namespace, id: c.body.id} }
 

@@ -25,7 +25,7 @@ func TestAttributesCountForTheQuota(t *testing.T) {
 		},
 	}
 	for name, add := range cases {
-		r := newReplica(t, Options{Repeats: grid{}})
+		r := newReplica(t, Options{Rules: grid{}})
 		r.apply(beginAtNewestLevel(1, 1000))
 		timer := &logv1.Schedule{Namespace: "default", Id: "a", DueMs: 5000, Queue: "q", Payload: []byte("12345")}
 		add(timer)
@@ -52,7 +52,7 @@ func TestAttributesCountForTheQuota(t *testing.T) {
 // The test clock would wait for a run whose payload fits the quota while its headers do not, and that never comes.
 func TestScanTestClockCountsHeadersForTheQuota(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, Options{Repeats: grid{}})
+	r := newReplica(t, Options{Rules: grid{}})
 	r.apply(begin(1, 1000))
 	timer := withHeader("a", 5000)
 	timer.Extra = &logv1.Extra{

@@ -14,7 +14,7 @@ type Config struct {
 	// Boot names this run of the process; it goes into the entry that opens an epoch. May be empty.
 	Boot string
 	// MaxPending bounds the timers that are not finished: pending, paused and dead letters. Beyond it Schedule is
-	// refused, and repeats with overlap allow wait; everything else goes on. Default 100,000,000.
+	// refused, and recurring timers with overlap allow wait; everything else goes on. Default 100,000,000.
 	MaxPending int
 	// ClocksApart is how far the clocks of two leaders may differ: what was due within it before a failover may be out.
 	// Default 500 ms.

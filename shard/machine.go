@@ -102,7 +102,7 @@ func (s *Shard) proposeForExecutor(cmds []*raftfsm.Command, done func(executor.O
 			done(executor.Outcome{Results: results, Unknown: errors.Is(err, ErrUnknown)})
 		}
 	} else if s.unfinished.Load() >= int64(s.c.MaxPending) {
-		// Repeats that make timers of their due times wait, as everything else that would add timers.
+		// Recurring timers whose runs become timers wait, as does everything else that would add timers.
 		cmds = slices.DeleteFunc(cmds, func(c *raftfsm.Command) bool { return c.GetAdvance() != nil && c.GetAdvance().Next == nil })
 	}
 	for part := range slices.Chunk(cmds, raftfsm.MaxEntryCommands) {

@@ -4,41 +4,11 @@ import (
 	"context"
 	"runtime"
 
-	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
-	"github.com/carillon-timers/carillon/shard/recur"
 )
 
 // The leader of a shard re-arms timers that a changed calendar or a wrong clock has outdated (raftfsm/leader_rearm.go).
 // Its node decides when.
-
-// rules implements raftfsm.Rules.
-type rules struct {
-	*repeats
-	// calendarsLoaded is that of Deps; may be nil.
-	calendarsLoaded func() bool
-}
-
-// Ready implements raftfsm.Rules.
-func (r rules) Ready(repeat *logv1.Repeat) bool {
-	if r.calendarsLoaded == nil || r.calendarsLoaded() {
-		return true
-	}
-	_, calendars, _ := recur.ParseExcept(repeat.Except) // it was read when the timer was accepted
-	return len(calendars) == 0
-}
-
-// Anchor implements raftfsm.Rules.
-func (r rules) Anchor(repeat *logv1.Repeat, notAfter int64) int64 {
-	s, ok := r.series(repeat)
-	if !ok {
-		return repeat.StartMs
-	}
-	if start := s.Anchor(notAfter); start != 0 {
-		return start
-	}
-	return s.Anchor(-1) // a start of 0 means none
-}
 
 // Rearm looks through the timers once and re-arms what is outdated. It returns how many timers that were, and whether
 // none is left over. Only the leader does it (*NotLeaderError).

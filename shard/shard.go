@@ -112,7 +112,8 @@ func Open(c Config, d Deps) (*Shard, error) {
 		LeaseHeld: s.Holds,
 		Settle:    s.proposeForExecutor,
 	})
-	repeats := newRepeats(s.log, d.Zones, d.Calendar)
+	rules := newRules(s.log, d.Zones, d.Calendar)
+	rules.calendarsLoaded = d.CalendarsLoaded
 	s.fsm = raftfsm.New(raftfsm.Options{
 		Shard:       c.ID,
 		ClocksApart: c.ClocksApart.Milliseconds(),
@@ -121,12 +122,11 @@ func Open(c Config, d Deps) (*Shard, error) {
 		MaxFinished: c.MaxFinished,
 		MaxRequests: c.MaxRequests,
 		Feed:        s.exec.Feed(),
-		Repeats:     repeats,
 		Skips:       d.Skips,
 		Notices:     d.Notices,
 		Failed:      d.Meter.Failed,
 		TestClock:   d.TestClock,
-		Rules:       rules{repeats: repeats, calendarsLoaded: d.CalendarsLoaded},
+		Rules:       rules,
 		AdmitRuns:   d.AdmitRuns,
 		Now:         func() int64 { return d.Now().UnixMilli() },
 		Far:         s.farOptions(),

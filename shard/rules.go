@@ -12,17 +12,19 @@ import (
 	"github.com/carillon-timers/carillon/shard/recur"
 )
 
-// repeats computes the due times of repeats for the table (raftfsm.Repeats), over package recur. The table asks while
+// rules computes the due times of recurring timers for the table (raftfsm.Rules), over package recur. The table asks while
 // it holds its lock: one question costs about 50 ns if the due time that has come is the only one, and some 0.1 ms to
 // find the newest 100 of a long outage.
-type repeats struct {
+type rules struct {
 	log      *slog.Logger                            // set before sharing
 	zones    *recur.Zones                            // set before sharing
 	calendar func(namespace, name string) recur.Days // set before sharing; may be nil
+	// calendarsLoaded is that of Deps; may be nil. Set before sharing.
+	calendarsLoaded func() bool
 
 	mu sync.Mutex
-	// rules are the parsed cron rules; once there are too many they are parsed anew. Guarded by mu.
-	rules map[ruleText]parsed
+	// parsed are the cron rules that were read; once there are too many they are parsed anew. Guarded by mu.
+	parsed map[ruleText]parsed
 }
 
 type ruleText struct {
@@ -41,12 +43,12 @@ type parsed struct {
 // rulesKept bounds the parsed rules, of some 200 bytes each.
 const rulesKept = 8192
 
-func newRepeats(log *slog.Logger, zones *recur.Zones, calendar func(namespace, name string) recur.Days) *repeats {
-	return &repeats{log: log, zones: zones, calendar: calendar, rules: make(map[ruleText]parsed)}
+func newRules(log *slog.Logger, zones *recur.Zones, calendar func(namespace, name string) recur.Days) *rules {
+	return &rules{log: log, zones: zones, calendar: calendar, parsed: make(map[ruleText]parsed)}
 }
 
-// Next implements raftfsm.Repeats. A fixed delay counts from the instant, if it is not before the start.
-func (c *repeats) Next(r *logv1.Repeat, after int64) (int64, bool) {
+// Next implements raftfsm.Rules. A fixed delay counts from the instant, if it is not before the start.
+func (c *rules) Next(r *logv1.Repeat, after int64) (int64, bool) {
 	s, ok := c.series(r)
 	switch {
 	case !ok:
@@ -57,8 +59,8 @@ func (c *repeats) Next(r *logv1.Repeat, after int64) (int64, bool) {
 	return s.Next(after)
 }
 
-// Turn implements raftfsm.Repeats.
-func (c *repeats) Turn(r *logv1.Repeat, now int64) raftfsm.Turn {
+// Turn implements raftfsm.Rules.
+func (c *rules) Turn(r *logv1.Repeat, now int64) raftfsm.Turn {
 	s, ok := c.series(r)
 	if !ok {
 		return raftfsm.Turn{Ended: true}
@@ -80,8 +82,8 @@ func (c *repeats) Turn(r *logv1.Repeat, now int64) raftfsm.Turn {
 	return raftfsm.Turn(s.CatchUp(policy, recur.Armed{Due: r.TickMs, Now: now}))
 }
 
-// Count implements raftfsm.Repeats.
-func (c *repeats) Count(r *logv1.Repeat, due, to int64) int64 {
+// Count implements raftfsm.Rules.
+func (c *rules) Count(r *logv1.Repeat, due, to int64) int64 {
 	s, ok := c.series(r)
 	if !ok || to < due {
 		return 0
@@ -89,13 +91,34 @@ func (c *repeats) Count(r *logv1.Repeat, due, to int64) int64 {
 	return s.Count(recur.Armed{Due: due, Now: to})
 }
 
-// Instant implements raftfsm.Repeats. In a zone that this binary does not know the timer stays where it is.
-func (c *repeats) Instant(l *logv1.Local) int64 {
+// Instant implements raftfsm.Rules. In a zone that this binary does not know the timer stays where it is.
+func (c *rules) Instant(l *logv1.Local) int64 {
 	at, err := c.zones.In(l.Zone, time.UnixMilli(l.WallMs).UTC())
 	if err != nil {
 		return l.DueMs
 	}
 	return at.UnixMilli()
+}
+
+// Ready implements raftfsm.Rules.
+func (c *rules) Ready(r *logv1.Repeat) bool {
+	if c.calendarsLoaded == nil || c.calendarsLoaded() {
+		return true
+	}
+	_, calendars, _ := recur.ParseExcept(r.Except) // it was read when the timer was accepted
+	return len(calendars) == 0
+}
+
+// Anchor implements raftfsm.Rules.
+func (c *rules) Anchor(r *logv1.Repeat, notAfter int64) int64 {
+	s, ok := c.series(r)
+	if !ok {
+		return r.StartMs
+	}
+	if start := s.Anchor(notAfter); start != 0 {
+		return start
+	}
+	return s.Anchor(-1) // a start of 0 means none
 }
 
 // Values of Repeat.misfire, as of carillon.v1.Misfire; what is none of them is ONE.
@@ -116,7 +139,7 @@ func latenessOf(r *logv1.Repeat) int64 {
 }
 
 // series is the recurring timer as recur knows it; false if there is no such rule.
-func (c *repeats) series(r *logv1.Repeat) (recur.Series, bool) {
+func (c *rules) series(r *logv1.Repeat) (recur.Series, bool) {
 	s := recur.Series{Start: r.StartMs, End: recur.MaxMillis}
 	if r.HasEnd {
 		s.End = r.EndMs
@@ -144,27 +167,27 @@ func (c *repeats) series(r *logv1.Repeat) (recur.Series, bool) {
 	return s, s.Rule != nil
 }
 
-func (c *repeats) rule(text ruleText) parsed {
+func (c *rules) rule(text ruleText) parsed {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	rule, ok := c.rules[text]
+	rule, ok := c.parsed[text]
 	if !ok {
-		if len(c.rules) >= rulesKept {
-			clear(c.rules)
+		if len(c.parsed) >= rulesKept {
+			clear(c.parsed)
 		}
 		// The texts may be those of a whole batch.
 		text.cron, text.period = strings.Clone(text.cron), strings.Clone(text.period)
 		text.zone, text.except = strings.Clone(text.zone), strings.Clone(text.except)
 		rule.rule = c.parse(text)
 		rule.except, rule.calendars, _ = recur.ParseExcept(text.except) // it was read when the timer was accepted
-		c.rules[text] = rule
+		c.parsed[text] = rule
 	}
 	return rule
 }
 
 // parse reads a rule. A time zone that this binary does not know was accepted by one with newer time zones: the timer
 // goes on by UTC, until a newer binary leads, instead of ending.
-func (c *repeats) parse(text ruleText) *recur.Rule {
+func (c *rules) parse(text ruleText) *recur.Rule {
 	in := func(zone string) (*recur.Rule, error) {
 		switch {
 		case text.every > 0:

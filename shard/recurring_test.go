@@ -218,7 +218,7 @@ func TestRepeatsLoseNoDueTime(t *testing.T) {
 		c.sink.quiet()
 		for id, rule := range rules {
 			var want []int64
-			next := func(after int64) (int64, bool) { return newRepeats(c.log, nil, nil).Next(rule, after) }
+			next := func(after int64) (int64, bool) { return newRules(c.log, nil, nil).Next(rule, after) }
 			for tick, ok := next(start - 1); ok && tick <= end; tick, ok = next(tick) {
 				want = append(want, tick)
 			}

@@ -24,7 +24,7 @@ func millisOf(t testing.TB, text string) int64 {
 // What a turn of a recurring timer gives by its policies, and where it goes on.
 func TestRepeats(t *testing.T) {
 	t.Parallel()
-	c := newRepeats(slog.New(slog.DiscardHandler), nil, nil)
+	c := newRules(slog.New(slog.DiscardHandler), nil, nil)
 	const s = 1000
 	every := func(change func(*logv1.Repeat)) *logv1.Repeat {
 		r := &logv1.Repeat{EveryMs: 10 * s, StartMs: 3 * s, TickMs: 13 * s}
@@ -85,7 +85,7 @@ func TestRepeats(t *testing.T) {
 // Parsed rules are kept, up to a bound.
 func TestRepeatsKeepRules(t *testing.T) {
 	t.Parallel()
-	c := newRepeats(slog.New(slog.DiscardHandler), nil, nil)
+	c := newRules(slog.New(slog.DiscardHandler), nil, nil)
 	used := ruleText{cron: "* * * * *", zone: "UTC"}
 	first := c.rule(used)
 	for i := range 2*rulesKept - 2 {
@@ -94,7 +94,7 @@ func TestRepeatsKeepRules(t *testing.T) {
 			t.Fatalf("a rule was parsed again after %d others", i)
 		}
 	}
-	if n := len(c.rules); n > rulesKept {
+	if n := len(c.parsed); n > rulesKept {
 		t.Errorf("%d rules are kept", n)
 	}
 	if c.rule(ruleText{cron: "* * * * *", zone: "Mars/Olympus"}).rule == nil || c.rule(ruleText{cron: "* * * *", zone: "UTC"}).rule != nil {
