@@ -11,9 +11,9 @@ import (
 type machine struct {
 	*liveState
 	observer observer
-	// buried counts the dead letters of the entry that is being applied, looked those that were looked at.
-	buried uint32
-	looked int
+	// lettersAdded counts the dead letters of the entry that is being applied, looked those that were looked at.
+	lettersAdded   uint32
+	lettersScanned int
 }
 
 // observer is the machine's only way to the leader. It is told what commands do, so that the leader can keep its memory
@@ -64,7 +64,7 @@ func (sm *machine) applyEntry(index uint64, e *entry) Applied {
 	s := sm.s
 	s.index = index
 	a := Applied{Index: index, Epoch: e.Epoch, Proposer: e.Proposer, Sequence: e.Sequence, Begin: e.Begin != nil}
-	a.takeResults(len(e.commands))
+	a.allocResults(len(e.commands))
 	sm.readAhead(e)
 	if e.Epoch < s.epoch {
 		a.Stale, a.Clock = true, s.clock
@@ -87,8 +87,8 @@ func (sm *machine) applyEntry(index uint64, e *entry) Applied {
 		s.rememberEpoch(e.Epoch, e.Begin.Node)
 	}
 	a.Clock = s.clock
-	sm.buried, sm.looked = 0, 0
-	s.expire(e.commandsIn())
+	sm.lettersAdded, sm.lettersScanned = 0, 0
+	s.dropExpired(e.commandsIn())
 	for i := range e.commands {
 		sm.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
 		switch e.commands[i].message.(type) {
@@ -144,7 +144,7 @@ func (sm *machine) applyCommand(epoch uint64, c *command, result *Result) {
 // applyFound applies a command to a timer that it names and that is there, as a rule.
 func (sm *machine) applyFound(epoch uint64, c *command) Result {
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
-	sm.s.look(&t)
+	sm.s.lookUp(&t)
 	unlocked := c.lock != 0 && sm.observer.unlockDelivery(epoch, c.lock, t)
 	paused := t.pending && sm.s.table.profiles[t.record.profile].parked
 	var r Result
@@ -183,16 +183,16 @@ func (sm *machine) applyFound(epoch uint64, c *command) Result {
 // once runs a write with a request ID only if it is not remembered, and remembers its answer.
 func (sm *machine) once(c *command, write func() Result) Result {
 	var r Result
-	if sm.s.again(c, &r) {
+	if sm.s.replayResult(c, &r) {
 		return r
 	}
 	r = write()
-	sm.s.keep(c, &r)
+	sm.s.rememberResult(c, &r)
 	return r
 }
 
-// again answers a write that is remembered.
-func (s *state) again(c *command, r *Result) bool {
+// replayResult answers a write that is remembered.
+func (s *state) replayResult(c *command, r *Result) bool {
 	if len(c.requestID) == 0 {
 		return false
 	}
@@ -203,9 +203,9 @@ func (s *state) again(c *command, r *Result) bool {
 	return ok
 }
 
-// keep remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
+// rememberResult remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
 // must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
-func (s *state) keep(c *command, r *Result) {
+func (s *state) rememberResult(c *command, r *Result) {
 	if len(c.requestID) == 0 || r.Code == StaleEpoch {
 		return
 	}
@@ -216,7 +216,7 @@ func (s *state) keep(c *command, r *Result) {
 	} else if r.Code != OK {
 		return
 	}
-	s.remember(&it)
+	s.rememberRequest(&it)
 }
 
 // remembers says that a write has been applied before.

@@ -40,7 +40,7 @@ func (s *state) rewindWindows() {
 	_ = finished.Each(func(seq uint64, item []byte) error {
 		it := finishedOf(item)
 		s.sum -= s.finishedSum(seq, &it)
-		l := it.known()
+		l := it.decodeLife()
 		it.at = min(it.at, s.clock)
 		it.life = l.append(nil, it.at)
 		s.finished.Skip(seq)
@@ -85,14 +85,14 @@ func (s *state) rememberEpoch(epoch uint64, node string) {
 	s.sum += s.epochSum(&s.epochs[len(s.epochs)-1])
 }
 
-// expire drops what is over its retention.
-func (s *state) expire(commands int) {
+// dropExpired drops what is over its retention.
+func (s *state) dropExpired(commands int) {
 	quota := expireBase + expirePerCommand*commands
-	s.expireReceipts(quota)
-	for n := quota; n > 0 && s.finished.Len() > 0 && s.expired(s.finishedAt(s.finished.First()).at); n-- {
-		s.forget(s.finished.First())
+	s.expireSideRecords(quota)
+	for n := quota; n > 0 && s.finished.Len() > 0 && s.isOverRetention(s.finishedAt(s.finished.First()).at); n-- {
+		s.forgetFinished(s.finished.First())
 	}
-	for n := quota; n > 0 && s.requests.Len() > 0 && s.expired(requestOf(s.requests.At(s.requests.First())).at); n-- {
+	for n := quota; n > 0 && s.requests.Len() > 0 && s.isOverRetention(requestOf(s.requests.At(s.requests.First())).at); n-- {
 		s.forgetRequest()
 	}
 }

@@ -14,7 +14,7 @@ type edit struct {
 
 func (s *state) edit(t *target) *edit {
 	e := &edit{record: t.record, body: s.table.body(&t.record), profile: s.table.profiles[t.record.profile]}
-	e.extra = e.body.more()
+	e.extra = e.body.decodedExtra()
 	if e.extra == nil {
 		e.extra = &logv1.Extra{}
 	}
@@ -54,7 +54,7 @@ func (s *state) seal(e *edit) {
 // add puts a new timer in the target's place, also in that of one that finished. Its profile has been counted.
 func (sm *machine) add(t *target, r *record, c *body) {
 	if seq, ok := sm.s.findFinished(t); ok {
-		sm.s.forget(seq)
+		sm.s.forgetFinished(seq)
 	}
 	sm.s.insert(t, r, c)
 	sm.observer.timerAdded(t.slot, t.key())
@@ -103,7 +103,7 @@ func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Resul
 	}
 	sm.s.finish(t, how, firing, l)
 	sm.s.remove(t)
-	sm.s.void(t, sm.s.revision)
+	sm.s.invalidateUndoCopies(t, sm.s.revision)
 	sm.observer.timerRemoved(t.slot, t.key())
 	sm.disarm(t.slot)
 	sm.observer.timerEnded(t.slot, how)
@@ -133,16 +133,16 @@ func (e *edit) setDue(due int64) {
 }
 
 // dueBy is the due time of a record, or the one that the leader prepared for its revision.
-func (r *record) dueBy(known *logv1.KnownDue) int64 {
-	if known == nil || known.Revision != r.revision {
+func (r *record) dueBy(knownDue *logv1.KnownDue) int64 {
+	if knownDue == nil || knownDue.Revision != r.revision {
 		return r.nextDue
 	}
-	return known.DueMs
+	return knownDue.DueMs
 }
 
 // adoptDue gives an edited timer the due time that the leader prepared for it, if there is one.
-func (e *edit) adoptDue(known *logv1.KnownDue) {
-	due := e.record.dueBy(known)
+func (e *edit) adoptDue(knownDue *logv1.KnownDue) {
+	due := e.record.dueBy(knownDue)
 	if due == e.record.nextDue {
 		return
 	}
@@ -152,16 +152,16 @@ func (e *edit) adoptDue(known *logv1.KnownDue) {
 	}
 }
 
-// renew forgets the failed attempts.
-func (e *edit) renew() {
+// resetAttempts forgets the failed attempts.
+func (e *edit) resetAttempts() {
 	e.record.attempt, e.body.lastError, e.extra.Failures = 0, "", nil
 	if r := e.extra.Repeat; r != nil {
 		r.ImportedBackoff = false
 	}
 }
 
-// keepLeft notes how much time is left of a timer that is frozen.
-func (s *state) keepLeft(e *edit) {
+// updateTimeLeft notes how much time is left of a timer that is frozen.
+func (s *state) updateTimeLeft(e *edit) {
 	if e.extra.Frozen {
 		e.extra.LeftMs = max(0, e.record.nextDue-s.now())
 	}

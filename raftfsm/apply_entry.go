@@ -151,7 +151,7 @@ func (c *command) of(m *logv1.Command) {
 		c.message, c.parts = k.Atomic, commandsOf(k.Atomic.Commands, nil)
 	}
 	if m, ok := c.message.(interface{ GetNamespace() string }); ok {
-		c.namespace = space(m.GetNamespace())
+		c.namespace = namespaceOrDefault(m.GetNamespace())
 	}
 	if m, ok := c.message.(interface{ GetId() string }); ok {
 		c.id = m.GetId()
@@ -202,12 +202,12 @@ func (c *command) requestParts() (kind byte, namespace, id string) {
 func (c *command) requestKey() requestKey {
 	kind, namespace, id := c.requestParts()
 	h := requestKey{0x6c62272e07bb0142, 0x62b821756295c58d}
-	h.over(string([]byte{kind}))
-	h.over(namespace)
-	h.over("\x00")
-	h.over(id)
-	h.over("\x00")
-	h.over(wire.AsText(c.requestID))
+	h.mix(string([]byte{kind}))
+	h.mix(namespace)
+	h.mix("\x00")
+	h.mix(id)
+	h.mix("\x00")
+	h.mix(wire.AsText(c.requestID))
 	return h
 }
 
@@ -261,7 +261,7 @@ func (sm *machine) readAhead(e *entry) {
 	if ends > 0 {
 		sum += sm.readTimersAhead(cmds, ends)
 	}
-	sm.touched = sum
+	sm.prefetched = sum
 }
 
 // readTimersAhead loads the timers that there may be, and the places of what so many ends push out of the window.
@@ -274,7 +274,7 @@ func (sm *machine) readTimersAhead(cmds []command, ends int) (sum uint64) {
 	}
 	for i := range cmds {
 		if c := &cmds[i]; c.guessed {
-			sum += s.table.touchAll(s.table.where(c.guess))
+			sum += s.table.prefetchAll(s.table.where(c.guess))
 		}
 	}
 	return sum + s.readFinishedAhead(uint64(ends))

@@ -19,7 +19,7 @@ func (f *FSM) Check() error {
 		return fmt.Errorf("shard %d at index %d: indexes of readers: %w", f.o.Shard, f.s.index, err)
 	}
 	if err := f.leader.check(f.s); err != nil {
-		return fmt.Errorf("shard %d at index %d: leader's notes: %w", f.o.Shard, f.s.index, err)
+		return fmt.Errorf("shard %d at index %d: leader's flags: %w", f.o.Shard, f.s.index, err)
 	}
 	return nil
 }
@@ -103,10 +103,10 @@ func (s *state) checkRecords(sum *uint64) error {
 
 // checkExtra verifies that the profile says what the blob does, and that the parts of an Extra fit together.
 func (s *state) checkExtra(namespace string, r *record, c *body) error {
-	p, x := &s.table.profiles[r.profile], c.more()
+	p, x := &s.table.profiles[r.profile], c.decodedExtra()
 	want := *p
 	want.mark(x)
-	glance := Header{
+	header := Header{
 		Expiry:        x.GetExpiryMs(),
 		AtMostOnce:    x.GetAtMostOnce(),
 		Priority:      uint8(x.GetPriority()),
@@ -127,10 +127,10 @@ func (s *state) checkExtra(namespace string, r *record, c *body) error {
 		return errors.New("its extra part is not in the one form")
 	case kindOfExtra(x) != p.kind():
 		return fmt.Errorf("it is of kind %d, and lies among those of kind %d", kindOfExtra(x), p.kind())
-	case x.GetTokenRevision() >= r.revision || p.parked && (glance.slack != 0 || glance.tokenRevision != 0):
+	case x.GetTokenRevision() >= r.revision || p.parked && (header.slack != 0 || header.tokenRevision != 0):
 		return errors.New("it has a slack or a token revision that is not of this revision")
-	case decodeHeader(c.extra) != glance:
-		return errors.New("a glance at it tells something else")
+	case decodeHeader(c.extra) != header:
+		return errors.New("its header tells something else")
 	case (x.GetWebhook() != "") != IsWebhookQueue(p.queue):
 		return fmt.Errorf("its queue is %q, its webhook %q", p.queue, x.GetWebhook())
 	case !x.GetPaused() && (x.GetFrozen() || x.GetOutRevision() != 0 || x.GetPausedMs() != 0) || !x.GetFrozen() && x.GetLeftMs() != 0:
@@ -211,21 +211,21 @@ func (l *leader) check(s *state) error {
 	var err error
 	l.flags.Each(func(slot uint32, n inflight.Flags) {
 		if s.table.where(slot) == 0 {
-			err = fmt.Errorf("slot %d is free and has a note", slot)
+			err = fmt.Errorf("slot %d is free and has flags", slot)
 		}
 		held += int(n & inflight.LockCount)
 	})
 	if err != nil {
 		return err
 	}
-	for key, n := range l.absent {
+	for key, n := range l.absentLocks {
 		if t := s.findInTable(key.namespace, key.id); t.pending || n == 0 {
-			return fmt.Errorf("%s/%s has %d holds apart from its slot", key.namespace, key.id, n)
+			return fmt.Errorf("%s/%s has %d locks apart from its slot", key.namespace, key.id, n)
 		}
 		held += int(n)
 	}
 	if open := l.locks.Open(); held != open {
-		return fmt.Errorf("%d holds on timers, %d open", held, open)
+		return fmt.Errorf("%d locks on timers, %d open", held, open)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 // advance moves a recurring timer on from due times that were missed, or that become timers of their own.
 func (sm *machine) advance(t *target, m *logv1.Advance) Result {
 	s := sm.s
-	if r := sm.s.undelivered(t, m.Revision, m.Attempt); r != nil {
+	if r := sm.s.checkUnchanged(t, m.Revision, m.Attempt); r != nil {
 		return *r
 	}
 	if m.Rearm != nil {
@@ -18,19 +18,19 @@ func (sm *machine) advance(t *target, m *logv1.Advance) Result {
 	}
 	e := s.edit(t)
 	if e.extra.Repeat == nil && !e.extra.Paused && m.Next != nil && s.table.header(&t.record).leeway() > 0 {
-		return sm.correct(t, e, m.Next)
+		return sm.correctDue(t, e, m.Next)
 	}
 	if e.extra.Repeat == nil || e.extra.Paused {
 		return *stale(t)
 	}
 	n, spawn := m.Next, m.SpawnMs
-	if r := s.known(t, n); r != nil {
+	if r := s.checkNext(t, n); r != nil {
 		return *r
 	}
 	if r := e.validSpawn(t.id, spawn); r != nil {
 		return *r
 	}
-	sm.skip(t, e, n)
+	sm.recordSkipped(t, e, n)
 	sm.recordAdvance(t, e, m)
 	n = s.withExtraRun(e, n)
 	repeat := e.extra.Repeat
@@ -81,7 +81,7 @@ func (sm *machine) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Nex
 	}
 	x.WindowMs = 0 // it is used up
 	s.markRunOf(x, parent, e)
-	if !e.lasts(n) {
+	if !e.continues(n) {
 		x.RunOf = nil // the recurring timer ends, so its last runs have a health and a deadline of their own
 	}
 	if limit := lateLimit(e.extra.Repeat); limit > 0 && s.level >= recurringLevel && !e.firedByHand() {
@@ -117,8 +117,8 @@ func (s *state) placeForRun(parent *target, run *logv1.Event) (t target, free bo
 	}
 }
 
-// skip notes the due times of a recurring timer that are not fired.
-func (sm *machine) skip(t *target, e *edit, n *logv1.Next) {
+// recordSkipped notes the due times of a recurring timer that are not fired.
+func (sm *machine) recordSkipped(t *target, e *edit, n *logv1.Next) {
 	sm.recordSkippedRuns(t, e, n)
 	k := n.GetSkipped()
 	if k == nil {
@@ -132,7 +132,7 @@ func (sm *machine) skip(t *target, e *edit, n *logv1.Next) {
 	sm.observer.runsSkipped(k)
 }
 
-func (sm *machine) correct(t *target, e *edit, n *logv1.Next) Result {
+func (sm *machine) correctDue(t *target, e *edit, n *logv1.Next) Result {
 	if r := validNext(n); r != nil {
 		return *r
 	}
@@ -143,9 +143,9 @@ func (sm *machine) correct(t *target, e *edit, n *logv1.Next) Result {
 	return sm.put(t, e)
 }
 
-// stands says that the due time of a recurring timer, as it stands, is nothing to catch up with: it is to come, or has
+// needsNoCatchUp says that the due time of a recurring timer, as it stands, is nothing to catch up with: it is to come, or has
 // been decided about.
-func (e *edit) stands(now int64) bool {
+func (e *edit) needsNoCatchUp(now int64) bool {
 	r := e.extra.Repeat
 	return e.body.due < r.TickMs || e.body.due > now || inBacklog(r, r.TickMs)
 }
@@ -169,14 +169,14 @@ func lateLimit(r *logv1.Repeat) int64 {
 // applyRearm gives a timer the times that the leader has computed.
 func (sm *machine) applyRearm(t *target, m *logv1.Rearm) Result {
 	e := sm.s.edit(t)
-	if refused := sm.s.takeRearm(t, e, m); refused != nil {
+	if refused := sm.s.setRearmedTimes(t, e, m); refused != nil {
 		return *refused
 	}
 	return sm.put(t, e)
 }
 
-// takeRearm writes the leader's times into the edit of a target. It changes nothing if they are for another revision.
-func (s *state) takeRearm(t *target, e *edit, m *logv1.Rearm) (refused *Result) {
+// setRearmedTimes writes the leader's times into the edit of a target. It changes nothing if they are for another revision.
+func (s *state) setRearmedTimes(t *target, e *edit, m *logv1.Rearm) (refused *Result) {
 	if m.Revision != t.record.revision || (m.Repeat == nil) != (e.extra.Repeat == nil) {
 		return stale(t)
 	}

@@ -32,7 +32,9 @@ func (sm *machine) atomic(epoch uint64, c *command) Result {
 	return out
 }
 
-func mixed() *Result { return invalid("atomic", "its commands are not all schedules, or all cancels") }
+func mixedBatch() *Result {
+	return invalid("atomic", "its commands are not all schedules, or all cancels")
+}
 
 // checkParts finds out, without changing a timer, whether all parts would be OK. Results has those that are remembered.
 func (sm *machine) checkParts(parts []command) (results []*Result, refused *Result) {
@@ -49,7 +51,7 @@ func (sm *machine) checkParts(parts []command) (results []*Result, refused *Resu
 		key := timerKey{c.namespace, c.id}
 		switch {
 		case reflect.TypeOf(c.message) != reflect.TypeOf(parts[0].message):
-			refused = mixed()
+			refused = mixedBatch()
 		case seen[key]:
 			refused = invalid("id", "%q is there twice", c.id)
 		default:
@@ -93,7 +95,7 @@ func (sm *machine) checkPart(c *command) (remembered, refused *Result) {
 		refused = validChange(c)
 		decided = func(t *target) *Result { return s.cancelDecided(t, m) }
 	default:
-		refused = mixed()
+		refused = mixedBatch()
 	}
 	if refused != nil {
 		return nil, refused
@@ -107,7 +109,7 @@ func (sm *machine) checkPart(c *command) (remembered, refused *Result) {
 	}
 	t := s.findHash(c.namespace, c.id, c.hash)
 	if r := decided(&t); r != nil && r.Code != OK {
-		sm.s.keep(c, r)
+		sm.s.rememberResult(c, r)
 		return nil, r
 	}
 	return nil, nil

@@ -34,8 +34,8 @@ func (sm *machine) reportInFlight(t *target, firing bool, r *Result) {
 	}
 }
 
-// with adds what reportInFlight has found, and a warning, to the answer, if the change was made.
-func (r Result) with(out Result) Result {
+// withReport adds what reportInFlight has found, and a warning, to the answer, if the change was made.
+func (r Result) withReport(out Result) Result {
 	if r.Code == OK {
 		r.Answer, r.inFlight, r.Warning = out.Answer, out.inFlight, cmp.Or(r.Warning, out.Warning)
 	}
@@ -63,7 +63,7 @@ func (sm *machine) cancelNow(t *target, m *logv1.Cancel) Result {
 	s := sm.s
 	if r := s.cancelDecided(t, m); r != nil {
 		if !t.pending {
-			s.void(t, s.revision+1)
+			s.invalidateUndoCopies(t, s.revision+1)
 		}
 		return *r
 	}
@@ -164,7 +164,7 @@ func (sm *machine) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	var out Result
 	sm.reportInFlight(&t, m.Firing, &out)
 	if m.Now {
-		return sm.fireNow(&t, e, c, m).with(out)
+		return sm.fireNow(&t, e, c, m).withReport(out)
 	}
 	run, begun := e.event(), e.record.attempt > 0 || m.Firing && !e.extra.AtMostOnce
 	if r := e.extra.Repeat; r != nil {
@@ -179,11 +179,11 @@ func (sm *machine) rescheduleNow(c *command, m *logv1.Reschedule) Result {
 	e.extra.Event = nil
 	s.accept(e, m.DueMs)
 	s.moveEvent(e, run, begun)
-	e.renew()
+	e.resetAttempts()
 	e.extra.OutRevision = 0
-	s.keepLeft(e)
+	s.updateTimeLeft(e)
 	out.Warning = e.leaveExceptedDay(c.excepted, s.now())
-	return sm.put(&t, e).with(out)
+	return sm.put(&t, e).withReport(out)
 }
 
 // A client can fire a timer by hand. A timer that fires once, or a run that waits for its retry, is then due at once. A
@@ -257,7 +257,7 @@ func (sm *machine) pause(t *target, c *command, m *logv1.Pause) Result {
 	return sm.once(c, func() Result { return sm.pauseNow(t, m, c.knownDue) })
 }
 
-func (sm *machine) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Result {
+func (sm *machine) pauseNow(t *target, m *logv1.Pause, knownDue *logv1.KnownDue) Result {
 	s := sm.s
 	if !t.pending {
 		return s.notPending(t)
@@ -272,15 +272,15 @@ func (sm *machine) pauseNow(t *target, m *logv1.Pause, known *logv1.KnownDue) Re
 	if e.extra.Paused {
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
 	}
-	e.adoptDue(known)
+	e.adoptDue(knownDue)
 	e.extra.Paused, e.extra.PausedMs, e.extra.Frozen = true, s.now(), m.Freeze
 	if m.Firing {
 		e.extra.OutRevision = s.table.tokenRevision(&t.record)
 	}
-	s.keepLeft(e)
+	s.updateTimeLeft(e)
 	var out Result
 	sm.reportInFlight(t, m.Firing, &out)
-	return sm.put(t, e).with(out)
+	return sm.put(t, e).withReport(out)
 }
 
 func (sm *machine) resume(t *target, c *command, m *logv1.Resume) Result {
@@ -316,15 +316,15 @@ func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepte
 		repeat.TickMs, repeat.BacklogMs = due, 0
 		s.markResumed(repeat)
 		ended = repeat.HasEnd && due > repeat.EndMs
-	case !e.stands(s.now()):
+	case !e.needsNoCatchUp(s.now()):
 		n := m.Next
 		if m.Revision != t.record.revision {
 			n = nil // it was for what the timer was before
 		}
-		if r := s.known(t, n); r != nil {
+		if r := s.checkNext(t, n); r != nil {
 			return *r
 		}
-		sm.skip(t, e, n)
+		sm.recordSkipped(t, e, n)
 		s.markArmed(repeat, n.TickMs)
 		repeat.ImportedBackoff = false // it is over, and the misfire policy may have dropped its run
 		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
@@ -345,7 +345,7 @@ func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepte
 		s.keepEvent(e, run)
 		out.Warning = e.leaveExceptedDay(excepted, s.now())
 	}
-	return sm.put(t, e).with(out)
+	return sm.put(t, e).withReport(out)
 }
 
 // exceptedLevel is the feature level of Command.excepted.

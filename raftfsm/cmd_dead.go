@@ -95,8 +95,8 @@ func (sm *machine) lettersOf(namespace, queue string, limit int) (keys []string,
 		if p.namespace != namespace {
 			return false
 		}
-		sm.looked++
-		if len(keys) == limit || sm.looked > lettersLook {
+		sm.lettersScanned++
+		if len(keys) == limit || sm.lettersScanned > lettersLook {
 			more = true
 			return false
 		}
@@ -163,12 +163,12 @@ func (sm *machine) purgeOne(letter *target, namespace string) Result {
 // deadRunsLevel is the feature level of Repeat.dead_runs.
 const deadRunsLevel = 4
 
-// die makes a dead letter of a timer whose last attempt has failed. One that recurs goes on without it.
-func (sm *machine) die(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
+// endAsDeadLetter makes a dead letter of a timer whose last attempt has failed. One that recurs goes on without it.
+func (sm *machine) endAsDeadLetter(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
 	r := e.extra.Repeat
 	event, child := e.event(), false
 	if r != nil {
-		if refused := sm.s.known(t, n); refused != nil {
+		if refused := sm.s.checkNext(t, n); refused != nil {
 			return *refused
 		}
 	}
@@ -178,13 +178,13 @@ func (sm *machine) die(t *target, e *edit, n *logv1.Next, reason uint32, l life)
 		if sm.s.level >= deadRunsLevel {
 			r.DeadRuns++
 		}
-		sm.skip(t, e, n)
+		sm.recordSkipped(t, e, n)
 		n = sm.s.withExtraRun(e, n)
-		child = e.lasts(n)
+		child = e.continues(n)
 	}
-	sm.bury(t, e, event, reason, child)
+	sm.addDeadLetter(t, e, event, reason, child)
 	if child {
-		sm.s.move(e, n)
+		sm.s.setNextRun(e, n)
 		return sm.put(t, e)
 	}
 	return sm.end(t, e, Dead, false, l)
@@ -195,11 +195,11 @@ func letterKey(revision uint64, place uint32) string {
 	return fmt.Sprintf("%016x%08x", revision, place)
 }
 
-// bury puts a dead letter of the edited timer into the table. Its key is in the order of the deaths.
-func (sm *machine) bury(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
+// addDeadLetter puts a dead letter of the edited timer into the table. Its key is in the order of the deaths.
+func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
 	s := sm.s
-	sm.buried++
-	key := letterKey(s.revise(), sm.buried)
+	sm.lettersAdded++
+	key := letterKey(s.revise(), sm.lettersAdded)
 	x := e.body.settings()
 	x.Failures = e.extra.Failures
 	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
@@ -239,9 +239,9 @@ func (sm *machine) purge(c *command, m *logv1.Purge) Result {
 		return sm.eachLetter(c, m, sm.purgeOne)
 	}
 	dropped := 0
-	for _, namespace := range slices.Sorted(maps.Keys(sm.s.receipts.of)) {
+	for _, namespace := range slices.Sorted(maps.Keys(sm.s.sideRecords.of)) {
 		if TenantOf(namespace) == c.namespace {
-			n, _ := sm.s.dropReceipts(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
+			n, _ := sm.s.dropSideRecords(namespace, int(min(m.Limit, MaxBatchItems))-dropped, func(Usage, int64) bool { return true })
 			dropped += n
 		}
 	}

@@ -204,7 +204,7 @@ func differing(settings ...setting) (names []string) {
 // differences names the settings of a timer that a schedule has otherwise, but for those of its rule.
 func (s *state) differences(r *record, c *body, x *logv1.Extra, m *logv1.Schedule) []string {
 	p, y := &s.table.profiles[r.profile], m.Extra
-	headers, labels := s.pairsOf(m)
+	headers, labels := s.encodePairs(m)
 	return differing(
 		setting{"target", p.queue == m.Queue && x.Webhook == y.GetWebhook()},
 		setting{"payload", bytes.Equal(c.payload, m.Payload)},
@@ -230,7 +230,7 @@ func sameTarget(a, b *logv1.NoticeTarget) bool {
 // adopt gives a timer the settings of a schedule.
 func (s *state) adopt(e *edit, m *logv1.Schedule) {
 	e.profile.queue, e.profile.contentType, e.profile.retry, e.body.payload = m.Queue, m.ContentType, policyOf(m.Retry), m.Payload
-	e.body.headers, e.body.labels = s.pairsOf(m)
+	e.body.headers, e.body.labels = s.encodePairs(m)
 	x, was := cmp.Or(decodeExtra(encodeExtra(m.Extra)), &logv1.Extra{}), e.extra
 	x.Paused, x.PausedMs, x.Frozen, x.LeftMs = was.Paused, was.PausedMs, was.Frozen, was.LeftMs
 	x.OutRevision, x.Failures, x.Event, x.Touched = was.OutRevision, was.Failures, was.Event, was.Touched

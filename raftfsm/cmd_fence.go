@@ -50,7 +50,7 @@ func (s *state) refuseFenced(c *command) *Result {
 	return nil
 }
 
-func overtaken(copy uint64) Result {
+func supersededFill(copy uint64) Result {
 	return *invalid("copy", "attempt %d to fill the shard was ended by another", copy)
 }
 
@@ -64,28 +64,28 @@ func (sm *machine) applyFence(m *logv1.Gate) Result {
 		sm.s.far.strays = sm.s.far.strays || m.Modulus > o.Modulus && sm.s.far.timers > 0
 		o.Modulus, o.Shards = max(o.Modulus, m.Modulus), max(o.Shards, m.Shards)
 	case m.Step == FenceOpen:
-		return sm.open(m)
+		return sm.openFence(m)
 	case m.Step == FenceAdopt && o.Modulus != 0 && !o.Adopting:
 		return Result{}
-	case m.Step != FenceDiscard && !o.Closed && sm.s.records() > sm.s.receipts.count:
+	case m.Step != FenceDiscard && !o.Closed && sm.s.records() > sm.s.sideRecords.count:
 		return Result{Code: AlreadyExists}
 	case m.Step == FenceAdopt:
-		sm.empty()
+		sm.discardImported()
 		o = Ownership{Modulus: m.Modulus, Shards: m.Shards, Closed: true, Adopting: true, copy: o.copy + 1}
 	case m.Step != FenceClose && m.Step != FenceDiscard:
 		return *invalid("step", "%d; 1 to %d are allowed", m.Step, FenceCut)
 	case m.Copy < o.copy || o.Adopting:
-		return overtaken(m.Copy)
+		return supersededFill(m.Copy)
 	case m.Copy > o.copy || m.Step == FenceDiscard:
-		sm.empty()
+		sm.discardImported()
 		o.Closed, o.copy, o.sequence = m.Step == FenceClose, m.Copy, 0
 	}
 	sm.s.ownership = o
 	return Result{Revision: o.copy}
 }
 
-// empty drops what Imports have brought to a shard that is closed.
-func (sm *machine) empty() {
+// discardImported drops what Imports have brought to a shard that is closed.
+func (sm *machine) discardImported() {
 	old := sm.s
 	if old.ownership.sequence == 0 {
 		return
@@ -99,14 +99,14 @@ func (sm *machine) empty() {
 	sm.setState(s)
 }
 
-// open counts as the beginning of an epoch: what is due may be out already, from the shard that had it.
-func (sm *machine) open(m *logv1.Gate) Result {
+// openFence counts as the beginning of an epoch: what is due may be out already, from the shard that had it.
+func (sm *machine) openFence(m *logv1.Gate) Result {
 	s, o := sm.s, &sm.s.ownership
 	switch {
 	case !o.Closed:
 		return Result{}
 	case m.Copy != o.copy:
-		return overtaken(m.Copy)
+		return supersededFill(m.Copy)
 	case s.epoch <= m.Epoch:
 		return Result{Code: StaleEpoch, Detail: "tokens would not grow under this epoch"}
 	case o.Adopting:
@@ -141,7 +141,7 @@ func (sm *machine) applyImport(m *logv1.Import) Result {
 			sm.s.giveBack(borrowed)
 		}
 	case !o.Closed || m.Copy != o.copy || m.Sequence > o.sequence+1:
-		return overtaken(m.Copy)
+		return supersededFill(m.Copy)
 	case m.Sequence > o.sequence:
 		if r := validImport(m); r != nil {
 			return *r
@@ -151,11 +151,11 @@ func (sm *machine) applyImport(m *logv1.Import) Result {
 			sm.evict(key.Key, key.Value)
 		}
 		for _, r := range m.Records {
-			sm.takeRecord(r)
+			sm.importRecord(r)
 		}
-		sm.takeMemories(m)
+		sm.importFinishedAndRequests(m)
 	}
-	return Result{ShardTimers: int64(s.records() - s.receipts.count)}
+	return Result{ShardTimers: int64(s.records() - s.sideRecords.count)}
 }
 
 // evict leaves no trace of a timer, and returns its place.
@@ -166,14 +166,14 @@ func (sm *machine) evict(namespace, id string) target {
 		sm.observer.timerRemoved(t.slot, t.key())
 		sm.disarm(t.slot)
 	} else if seq, ok := sm.s.findFinished(&t); ok {
-		sm.s.forget(seq)
+		sm.s.forgetFinished(seq)
 	}
 	return target{namespace: namespace, id: id, hash: t.hash}
 }
 
-func (sm *machine) takeRecord(m *logv1.Record) {
+func (sm *machine) importRecord(m *logv1.Record) {
 	s := sm.s
-	r, b := s.stored(m)
+	r, b := s.recordFromMessage(m)
 	if !s.ownership.Adopting { // those of several shards come together
 		r.accepted = s.accepted + 1
 		if m.Timer.Extra.GetDead() != nil {
@@ -187,18 +187,18 @@ func (sm *machine) takeRecord(m *logv1.Record) {
 	sm.observer.timerAdded(t.slot, t.key())
 }
 
-func (sm *machine) takeMemories(m *logv1.Import) {
+func (sm *machine) importFinishedAndRequests(m *logv1.Import) {
 	s := sm.s
 	for _, end := range m.Finished {
 		end.FinishedMs = min(end.FinishedMs, s.clock)
 		s.keepFinished(sm.evict(end.Namespace, end.Id).hash, finishedFrom(end))
 		for s.finished.Over() {
-			s.forget(s.finished.First())
+			s.forgetFinished(s.finished.First())
 		}
 	}
 	for _, write := range m.Requests {
 		write.AtMs = min(write.AtMs, s.clock)
-		s.remember(requestFrom(write))
+		s.rememberRequest(requestFrom(write))
 	}
 }
 

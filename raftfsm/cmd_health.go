@@ -303,7 +303,7 @@ func (sm *machine) recordAdvance(t *target, e *edit, m *logv1.Advance) {
 		return
 	}
 	timer.await(e.body.due)
-	if len(m.SpawnMs) == 0 && !e.lasts(m.Next) {
+	if len(m.SpawnMs) == 0 && !e.continues(m.Next) {
 		sm.missAtEnd(timer, "its last run was skipped")
 	}
 }

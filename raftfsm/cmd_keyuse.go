@@ -23,7 +23,7 @@ func (s *state) keyUsedAt(namespace, queue, key string) int64 {
 		return 0
 	}
 	useBody := s.table.body(&use.record)
-	return useBody.more().GetKeyUsedMs()
+	return useBody.decodedExtra().GetKeyUsedMs()
 }
 
 // recordKeyUse replaces the last use of a key.
@@ -35,8 +35,8 @@ func (sm *machine) recordKeyUse(m *logv1.KeyUse) Result {
 	if m.AtMs <= 0 || len(m.Queue) > MaxQueueBytes {
 		return *invalid("key_use", "at %d in a queue of %d bytes; expected an instant and a queue name", m.AtMs, len(m.Queue))
 	}
-	s.keepAside(aside{
-		namespace: keyUseNamespace(space(m.Namespace), m.Queue),
+	s.putSideRecord(sideRecord{
+		namespace: keyUseNamespace(namespaceOrDefault(m.Namespace), m.Queue),
 		id:        m.Key,
 		extra:     &logv1.Extra{KeyUsedMs: m.AtMs},
 		revision:  s.revise(),

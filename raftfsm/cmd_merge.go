@@ -32,7 +32,7 @@ func (sm *machine) merge(c *command, m *logv1.Merge) Result {
 		endRevision(x)
 		sm.recordReturn(&target{}, &edit{extra: x})
 	}
-	r, b := s.stored(m.Record)
+	r, b := s.recordFromMessage(m.Record)
 	s.accepted++
 	s.revision = max(s.revision, m.Revision)
 	r.accepted, r.revision = s.accepted, s.revise()
@@ -119,7 +119,7 @@ func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
 		return unknownFate
 	}
 	t, first := s.find(c.namespace, saved.laterID()), saved.firstCreated()
-	diedAgain := func(letter *body, _ *logv1.Dead) bool { return letter.more().FirstCreatedMs == first }
+	diedAgain := func(letter *body, _ *logv1.Dead) bool { return letter.decodedExtra().FirstCreatedMs == first }
 	switch end := s.finishedOrReceipt(&t); {
 	case t.pending && s.edit(&t).extra.FirstCreatedMs == first:
 		return Pending
@@ -127,9 +127,9 @@ func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
 		return Dead
 	case slices.Contains(s.goneLetters(purgedNamespace(t.namespace), t.id), first):
 		return Cancelled
-	case end != nil && end.known().firstCreated == first && end.state == Dead:
+	case end != nil && end.decodeLife().firstCreated == first && end.state == Dead:
 		return Cancelled // its letter is gone, and the deletion of its namespace has forgotten the purge
-	case end != nil && end.known().firstCreated == first:
+	case end != nil && end.decodeLife().firstCreated == first:
 		return end.state
 	case slices.Contains(s.goneLetters(redrivenNamespace(t.namespace), t.id), first): // another timer has its ID now
 		return Fired
@@ -160,7 +160,7 @@ func (s *state) rememberGone(namespace, id string, letter *edit) {
 	}
 	retention := letter.extra.Retention
 	gone := append(s.goneLetters(namespace, id), letter.firstCreated())
-	s.keepAside(aside{
+	s.putSideRecord(sideRecord{
 		namespace: namespace,
 		id:        id,
 		extra:     &logv1.Extra{GoneLetters: gone[max(0, len(gone)-MaxRunLetters):]},
@@ -169,14 +169,14 @@ func (s *state) rememberGone(namespace, id string, letter *edit) {
 		until:     s.clock + max(s.retention, retention.GetMs()),
 	})
 	if retention != nil {
-		s.trimReceipts(namespace, retention)
+		s.trimSideRecords(namespace, retention)
 	}
 }
 
 // dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.
 func (s *state) dropReceipt(t *target) {
-	if s.level >= recoveryLevel && s.receipts.count > 0 {
-		s.dropAside(receiptNamespace(t.namespace), t.id)
+	if s.level >= recoveryLevel && s.sideRecords.count > 0 {
+		s.dropSideRecord(receiptNamespace(t.namespace), t.id)
 	}
 }
 

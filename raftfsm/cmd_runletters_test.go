@@ -44,7 +44,7 @@ func TestDeadLettersOfARecurringTimerAreBounded(t *testing.T) {
 			r.f.machine.put(&job, e)
 			letter := c.letter(run)
 			parent := r.f.s.edit(new(r.f.s.find("default", "job")))
-			r.f.machine.bury(&target{namespace: "default", id: letter.Id}, parent, &logv1.Event{}, deadAttempts, letter.Child)
+			r.f.machine.addDeadLetter(&target{namespace: "default", id: letter.Id}, parent, &logv1.Event{}, deadAttempts, letter.Child)
 		}
 		if got := r.f.Stats().Dead; got != c.want {
 			t.Errorf("%s: %d dead letters, want %d", c.name, got, c.want)

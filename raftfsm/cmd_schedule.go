@@ -19,16 +19,16 @@ func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
 		*r = *refused
 		return
 	}
-	if !sm.s.again(c, r) {
+	if !sm.s.replayResult(c, r) {
 		sm.scheduleNow(c, m, r)
-		sm.s.keep(c, r)
+		sm.s.rememberResult(c, r)
 	}
 }
 
 func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 	s := sm.s
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
-	s.look(&t)
+	s.lookUp(&t)
 	switch r := scheduleDecided(&t, m); {
 	case m.Touch != nil:
 		*result = sm.touch(&t, c, m)
@@ -44,7 +44,7 @@ func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 			sm.reportInFlight(&t, m.Firing, result)
 		}
 		if m.Imported != nil {
-			s.takeImported(m)
+			s.setImportedState(m)
 		}
 		result.Revision, result.Due, result.Warning = sm.create(&t, c, m), m.DueMs, firstRunWarning(m)
 	}
@@ -90,7 +90,7 @@ func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	s.accepted++
 	r.nextDue, r.accepted, r.revision, r.profile = m.DueMs, s.accepted, s.revise(), s.profileOf(c.namespace, m)
 	b.id, b.due, b.created, b.payload, b.extra = c.id, m.DueMs, s.now(), m.Payload, encodeExtra(m.Extra)
-	b.headers, b.labels = s.pairsOf(m)
+	b.headers, b.labels = s.encodePairs(m)
 }
 
 // A schedule that is repeated is prepared anew, so its due time may now lie after its expiry or its end. It must get
@@ -146,8 +146,8 @@ func (s *state) validImported(m *logv1.Schedule) *Result {
 	return s.validDue(in.DueMs, false)
 }
 
-// takeImported writes the state that a schedule carries into the timer that it is about to create.
-func (s *state) takeImported(m *logv1.Schedule) {
+// setImportedState writes the state that a schedule carries into the timer that it is about to create.
+func (s *state) setImportedState(m *logv1.Schedule) {
 	in := m.Imported
 	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
 	x := m.Extra
@@ -162,7 +162,7 @@ func (s *state) takeImported(m *logv1.Schedule) {
 		x.Touched = &logv1.Touched{BoundMs: in.BoundMs, AtMs: s.now(), FirstMs: s.now()}
 	}
 	if x.Repeat != nil {
-		s.takeImportedRuns(x.Repeat, in)
+		s.setImportedRuns(x.Repeat, in)
 	}
 	if run := in.Event; run != nil {
 		run.Id = cmp.Or(run.Id, m.Id)
@@ -170,8 +170,8 @@ func (s *state) takeImported(m *logv1.Schedule) {
 	}
 }
 
-// takeImportedRuns is the part of takeImported for a recurring timer.
-func (s *state) takeImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
+// setImportedRuns is the part of setImportedState for a recurring timer.
+func (s *state) setImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
 	if in.Placed {
 		r.TickMs = in.TickMs
 	}
@@ -187,8 +187,8 @@ func (s *state) takeImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
 // remembered by the leader, which fires by the last of them (leader_correct.go). Whoever has just the log, be it a new
 // leader or a backup, fires late by the slack at most, and never early.
 
-// bounded is the due time that a touch gets, and its answer.
-func bounded(due, bound int64) (int64, uint32) {
+// capAtBound is the due time that a touch gets, and its answer.
+func capAtBound(due, bound int64) (int64, uint32) {
 	if bound != 0 && due >= bound {
 		return bound, AnswerAtBound
 	}
@@ -214,36 +214,36 @@ func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	case e.extra.ExpiryMs != 0:
 		return *invalid("keep_first", "the timer has an expiry, which a touch cannot keep")
 	}
-	written, due, answer := touched(m, e.extra.Touched)
+	written, due, answer := writtenTouch(m, e.extra.Touched)
 	if t.record.attempt > 0 { // what has failed comes with the next firing
-		written, due, _ = touched(m, nil)
+		written, due, _ = writtenTouch(m, nil)
 		answer = AnswerFiredBefore
-		e.renew()
+		e.resetAttempts()
 	}
 	if e.extra.Paused {
 		written.SlackMs = 0
 	}
 	e.extra.Touched, e.extra.Local, e.extra.Event, e.extra.OutRevision = written, nil, nil, 0
 	sm.s.accept(e, due+written.SlackMs)
-	sm.s.keepLeft(e)
+	sm.s.updateTimeLeft(e)
 	return Result{Revision: sm.put(t, e).Revision, Due: due, Answer: answer}
 }
 
 // touchFirst makes the timer.
 func (sm *machine) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
-	written, due, _ := touched(m, nil)
+	written, due, _ := writtenTouch(m, nil)
 	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
 	m.Extra.Touched, m.DueMs = written, due+written.SlackMs
 	return Result{Revision: sm.create(t, c, m), Due: due, Answer: answer}
 }
 
-// touched is what is kept of a touch; before is that of the one before it, or nil.
-func touched(m *logv1.Schedule, before *logv1.Touched) (written *logv1.Touched, due int64, answer uint32) {
+// writtenTouch is what is kept of a touch; before is that of the one before it, or nil.
+func writtenTouch(m *logv1.Schedule, before *logv1.Touched) (written *logv1.Touched, due int64, answer uint32) {
 	bound, first := before.GetBoundMs(), cmp.Or(before.GetFirstMs(), m.Touch.AtMs)
 	if bound == 0 && m.Touch.MaxWaitMs > 0 {
 		bound = first + m.Touch.MaxWaitMs
 	}
-	due, answer = bounded(m.DueMs, bound)
-	latest, _ := bounded(due+m.Touch.SlackMs, bound)
+	due, answer = capAtBound(m.DueMs, bound)
+	latest, _ := capAtBound(due+m.Touch.SlackMs, bound)
 	return &logv1.Touched{BoundMs: bound, SlackMs: latest - due, AtMs: m.Touch.AtMs, FirstMs: first}, due, answer
 }

@@ -55,7 +55,7 @@ func (s *state) leaveStandIn(t *target, e *edit) {
 			RunOf:        x.RunOf,
 		},
 	}
-	s.dropAside(standInNamespace(t.namespace), t.id)
+	s.dropSideRecord(standInNamespace(t.namespace), t.id)
 	place := s.find(standInNamespace(t.namespace), t.id)
 	standIn.record.nextDue = s.standInEnd(standIn)
 	s.refile(&place, standIn, s.revise())
@@ -72,7 +72,7 @@ func (s *state) standInEnd(e *edit) int64 {
 
 // standInOf finds the stand-in of a timer.
 func (s *state) standInOf(t *target) target {
-	if s.receipts.count == 0 {
+	if s.sideRecords.count == 0 {
 		return target{}
 	}
 	return s.find(standInNamespace(t.namespace), t.id)
@@ -165,7 +165,7 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 	if t.pending || it == nil || it.created != standIn.body.created {
 		return // a later timer has the ID
 	}
-	l := it.known()
+	l := it.decodeLife()
 	l.health = standIn.extra.Health
 	it.namespace, it.id, it.queue = t.namespace, t.id, strings.Clone(it.queue)
 	if a.revision == standIn.extra.Sent.Revision {
@@ -178,12 +178,12 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 	it.at, it.life = s.clock, l.append(nil, s.clock)
 	it.revision = s.revise() // a split finds by it that the receipt has changed
 	if seq, ok := s.findFinished(t); ok {
-		s.forget(seq)
+		s.forgetFinished(seq)
 	}
 	s.keepFinished(t.hash, it)
 	s.keepReceipt(s.finished.Last(), standIn.extra.Retention)
 	for s.finished.Over() {
-		s.forget(s.finished.First())
+		s.forgetFinished(s.finished.First())
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 func (sm *machine) complete(t *target, m *logv1.Complete) Result {
-	if r := sm.s.delivered(t, m); r != nil {
+	if r := sm.s.checkDelivery(t, m); r != nil {
 		if m.Ahead {
 			return *r
 		}
@@ -28,17 +28,17 @@ func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 		sm.recordSuccess(t, e, m)
 		return sm.end(t, e, Fired, false, l)
 	}
-	if r := sm.s.known(t, m.Next); r != nil {
+	if r := sm.s.checkNext(t, m.Next); r != nil {
 		return *r
 	}
 	sm.recordSuccess(t, e, m)
 	e.extra.Repeat.Fired++
-	sm.skip(t, e, m.Next)
+	sm.recordSkipped(t, e, m.Next)
 	return sm.moveToNextRun(t, e, sm.s.withExtraRun(e, m.Next), l)
 }
 
-// known refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
-func (s *state) known(t *target, n *logv1.Next) *Result {
+// checkNext refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
+func (s *state) checkNext(t *target, n *logv1.Next) *Result {
 	if n == nil || n.Rule != s.appliedRule(t) && (s.level < ReportingLevel || n.Rule != ruleHash(s.edit(t).extra.Repeat)) {
 		return &Result{Code: StaleEpoch, Detail: unknownRule}
 	}
@@ -53,15 +53,15 @@ func (r *Result) NeedsPrepareAgain() bool { return r.Code == StaleEpoch && r.Det
 
 // moveToNextRun moves a recurring timer on, or ends it if nothing follows.
 func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Result {
-	if !e.lasts(n) {
+	if !e.continues(n) {
 		return sm.end(t, e, Fired, false, l)
 	}
-	sm.s.move(e, n)
+	sm.s.setNextRun(e, n)
 	return sm.put(t, e)
 }
 
-// lasts says that a recurring timer goes on.
-func (e *edit) lasts(n *logv1.Next) bool {
+// continues says that a recurring timer goes on.
+func (e *edit) continues(n *logv1.Next) bool {
 	r := e.extra.Repeat
 	if n.Ended || r.MaxCount > 0 && r.Fired >= r.MaxCount {
 		return false
@@ -69,16 +69,16 @@ func (e *edit) lasts(n *logv1.Next) bool {
 	return e.extra.ExpiryMs == 0 || n.DueMs < e.extra.ExpiryMs
 }
 
-// move gives a recurring timer its next due time. A paused one stays paused.
-func (s *state) move(e *edit, n *logv1.Next) {
+// setNextRun gives a recurring timer its next due time. A paused one stays paused.
+func (s *state) setNextRun(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
 	e.dropEvent(n.TickMs)
 	s.markArmed(r, n.TickMs)
 	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
 	s.accept(e, n.DueMs)
-	e.renew()
+	e.resetAttempts()
 	e.extra.OutRevision = 0
-	s.keepLeft(e)
+	s.updateTimeLeft(e)
 }
 
 func (sm *machine) retry(t *target, m *logv1.Retry) Result {
@@ -86,7 +86,7 @@ func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 	if r := s.validDue(m.DueMs, false); r != nil && !m.Returned {
 		return *r
 	}
-	if r := sm.s.delivered(t, m); r != nil {
+	if r := sm.s.checkDelivery(t, m); r != nil {
 		if m.Returned {
 			return *r
 		}
@@ -112,9 +112,9 @@ func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 	sm.observer.attemptFailed(e.profile.queueKey(), m.Dead || usedUp)
 	switch {
 	case m.Dead:
-		return sm.die(t, e, m.Next, deadRefused, l)
+		return sm.endAsDeadLetter(t, e, m.Next, deadRefused, l)
 	case usedUp:
-		return sm.die(t, e, m.Next, deadAttempts, l)
+		return sm.endAsDeadLetter(t, e, m.Next, deadAttempts, l)
 	}
 	sm.recordFailure(t, e)
 	if e.extra.ExpiryMs != 0 && m.DueMs >= e.extra.ExpiryMs {
@@ -122,7 +122,7 @@ func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 		return sm.end(t, e, Expired, false, l)
 	}
 	e.record.nextDue = m.DueMs
-	s.keepLeft(e)
+	s.updateTimeLeft(e)
 	return sm.put(t, e)
 }
 
@@ -138,7 +138,7 @@ func (e *edit) fail(failure *logv1.Failure) {
 
 // expire ends a timer whose expiry has passed by the clock of the log.
 func (sm *machine) expire(t *target, m *logv1.Expire) Result {
-	if r := sm.s.undelivered(t, m.Revision, m.Attempt); r != nil {
+	if r := sm.s.checkUnchanged(t, m.Revision, m.Attempt); r != nil {
 		return *r
 	}
 	e := sm.s.edit(t)
@@ -149,9 +149,9 @@ func (sm *machine) expire(t *target, m *logv1.Expire) Result {
 	return sm.end(t, e, Expired, false, life{})
 }
 
-// delivered says that the target is still at the delivery that a command settles, which no epoch to come can have
+// checkDelivery says that the target is still at the delivery that a command settles, which no epoch to come can have
 // dispatched. A delivery that was in flight when its timer was paused still counts.
-func (s *state) delivered(t *target, m interface {
+func (s *state) checkDelivery(t *target, m interface {
 	GetRevision() uint64
 	GetAttempt() uint32
 	GetTokenEpoch() uint64
@@ -159,17 +159,17 @@ func (s *state) delivered(t *target, m interface {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
-	if !s.isAt(t, m.GetRevision(), m.GetAttempt()) {
+	if !s.tokenMatches(t, m.GetRevision(), m.GetAttempt()) {
 		return stale(t)
 	}
 	if epoch := m.GetTokenEpoch(); epoch > s.epoch {
-		return forged(t, epoch, s.epoch)
+		return futureEpoch(t, epoch, s.epoch)
 	}
 	return nil
 }
 
-// isAt says that a token of the revision and attempt is good for the target.
-func (s *state) isAt(t *target, revision uint64, attempt uint32) bool {
+// tokenMatches says that a token of the revision and attempt is good for the target.
+func (s *state) tokenMatches(t *target, revision uint64, attempt uint32) bool {
 	if !t.pending || t.record.attempt != attempt {
 		return false
 	}
@@ -180,8 +180,8 @@ func (s *state) isAt(t *target, revision uint64, attempt uint32) bool {
 	return s.table.tokenRevision(&t.record) == revision
 }
 
-// undelivered says that the target is still what a command is about that no delivery stands behind.
-func (s *state) undelivered(t *target, revision uint64, attempt uint32) *Result {
+// checkUnchanged says that the target is still what a command is about that no delivery stands behind.
+func (s *state) checkUnchanged(t *target, revision uint64, attempt uint32) *Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
@@ -191,8 +191,8 @@ func (s *state) undelivered(t *target, revision uint64, attempt uint32) *Result 
 	return nil
 }
 
-// forged is the answer to a token of an epoch that has not been.
-func forged(t *target, tokenEpoch, epoch uint64) *Result {
+// futureEpoch is the answer to a token of an epoch that has not been.
+func futureEpoch(t *target, tokenEpoch, epoch uint64) *Result {
 	return &Result{
 		Code:     StaleToken,
 		Revision: t.record.revision,

@@ -52,11 +52,11 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s.insert(&kept, &e.record, &e.body)
 }
 
-// void keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too, or a later one
+// invalidateUndoCopies keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too, or a later one
 // with its ID has ended.
-func (s *state) void(t *target, revision uint64) {
+func (s *state) invalidateUndoCopies(t *target, revision uint64) {
 	var copies []target
-	for job := range s.receipts.jobs[t.namespace] {
+	for job := range s.sideRecords.jobs[t.namespace] {
 		if kept := s.find(job, t.id); kept.pending && s.edit(&kept).extra.Before.Cancelled {
 			copies = append(copies, kept)
 		}
@@ -73,7 +73,7 @@ func (s *state) void(t *target, revision uint64) {
 // copyAt finds the copy of the job that gave a timer a revision.
 func (s *state) copyAt(t *target, revision uint64) (found target) {
 	jobs := JobNamespace(t.namespace, "")
-	for namespace := range s.receipts.of {
+	for namespace := range s.sideRecords.of {
 		if !strings.HasPrefix(namespace, jobs) || found.pending && found.namespace < namespace {
 			continue
 		}
@@ -139,7 +139,7 @@ func (c *command) firesNothing() bool {
 // keepUndoable is called after the cluster has changed a timer without firing it. An undo would take the timer's new
 // revision for a client's change, so the copy of the last job gets it too. The target is the timer as it was before.
 func (s *state) keepUndoable(was *target) {
-	if !was.pending || s.receipts.count == 0 {
+	if !was.pending || s.sideRecords.count == 0 {
 		return
 	}
 	t, kept := s.find(was.namespace, was.id), s.copyAt(was, was.record.revision)
@@ -176,7 +176,7 @@ func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
 	before := e.extra.Before
 	e.extra.Before, e.extra.OutRevision, e.record.nextDue = nil, 0, before.GetNextDueMs()
 	if m.Rearm != nil {
-		_ = s.takeRearm(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
+		_ = s.setRearmedTimes(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
 	}
 	switch {
 	case before.GetCancelled() && !t.pending:

@@ -42,18 +42,18 @@ func (f *FSM) faultIn(namespace, id string) bool {
 		_ = f.failFar(s, err) // whoever has looked asks for the poison before it answers
 		return false
 	}
-	f.takeFetched(name, found)
+	f.noteFetched(name, found)
 	f.push()
 	return found != nil
 }
 
-// takeFetched notes what the store has under a name; found is nil for nothing.
-func (f *FSM) takeFetched(name string, found *farRecord) {
+// noteFetched notes what the store has under a name; found is nil for nothing.
+func (f *FSM) noteFetched(name string, found *farRecord) {
 	switch s := f.s; {
 	case found == nil:
 		s.far.absent.add(name)
 	case s.far.hidden[name] == 0:
-		r := f.bringIn(found)
+		r := f.addToTable(found)
 		s.countSpillable(&r, 1)
 	}
 }
@@ -105,7 +105,7 @@ func (f *FSM) fetch(names []string) loan {
 		if f.s == s && s.far.generation == generation {
 			borrowed := f.s.borrow()
 			for i, timer := range found {
-				f.takeFetched(names[i], timer)
+				f.noteFetched(names[i], timer)
 			}
 			f.push()
 			return borrowed
@@ -157,7 +157,7 @@ func (f *FSM) giveBackTimer(hidden tombstone) bool {
 		return false
 	}
 	s.countSpillable(&t.record, -1)
-	f.takeOut(t.slot, &timer, hidden.sum)
+	f.dropFromTable(t.slot, &timer, hidden.sum)
 	s.far.reveal(hidden.name)
 	s.far.forgetMove(hidden.name)
 	return true
@@ -242,9 +242,9 @@ func freesTimer(cmd *Command) bool {
 	return cmd.GetJob() == "" && (cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
 }
 
-// bringIn moves a visible timer from the store into the table, and returns its record there. The sums and the usage of
+// addToTable moves a visible timer from the store into the table, and returns its record there. The sums and the usage of
 // the state count table and store, so they stay. Called with mu held.
-func (f *FSM) bringIn(c *farRecord) record {
+func (f *FSM) addToTable(c *farRecord) record {
 	s := f.s
 	r := c.record
 	r.profile = s.table.intern(s.seed, &c.profile)

@@ -64,8 +64,8 @@ func TestCallsKeepNoFarTimerThatTheyDoNotChange(t *testing.T) {
 		if *most > maxFetchBytes+2*largePayload || stats.TableBytes > 0 || stats.SpillableBytes > 0 || stats.Timers != c.left {
 			t.Errorf("%s: the table had %d bytes, and is left with %+v", name, *most, stats)
 		}
-		if moves := len(copied.moved.names); moves != timers-c.left || len(g.f.leader.absent) > 0 {
-			t.Errorf("%s: a split is told of %d moves, and %d locks are left", name, moves, len(g.f.leader.absent))
+		if moves := len(copied.moved.names); moves != timers-c.left || len(g.f.leader.absentLocks) > 0 {
+			t.Errorf("%s: a split is told of %d moves, and %d locks are left", name, moves, len(g.f.leader.absentLocks))
 		}
 		copied.Release()
 	}

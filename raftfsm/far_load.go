@@ -48,7 +48,7 @@ func (f *FSM) Load(until int64, progress Progress) (loaded int, more bool, err e
 		for i := range timers {
 			if t := &timers[i]; c.hidden[t.name] == 0 {
 				f.moveNext(t.at)
-				f.bringIn(t)
+				f.addToTable(t)
 				loaded++
 			}
 		}

@@ -73,7 +73,7 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 		return 0, nil
 	}
 	p := &spill{f: f, s: s, progress: progress, view: s.table.share()}
-	beyond, part, estimate := f.leader.readerNow(DefaultNamespace)+s.horizon, f.s.part(), s.far.spillableBytes
+	beyond, part, estimate := f.leader.nowIn(DefaultNamespace)+s.horizon, f.s.part(), s.far.spillableBytes
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 
@@ -137,12 +137,12 @@ func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 		}
 		far += v.memoryOf(&r)
 	}
-	p.take(slots)
+	p.readChosen(slots)
 	return far
 }
 
-// take reads the chosen timers. A spilled is larger than most timers, so their slice is not left to grow.
-func (p *spill) take(slots []uint32) {
+// readChosen reads the chosen timers. A spilled is larger than most timers, so their slice is not left to grow.
+func (p *spill) readChosen(slots []uint32) {
 	p.timers = make([]spilled, len(slots))
 	var scratch []byte
 	for i, slot := range slots {
@@ -308,7 +308,7 @@ func (p *spill) finish() (moved int) {
 			c.spillableBytes = max(0, c.spillableBytes-p.view.memoryOf(&t.record))
 		}
 		if unchanged && f.mayLeave(t) {
-			f.takeOut(t.slot, &t.farRecord, t.sum)
+			f.dropFromTable(t.slot, &t.farRecord, t.sum)
 			c.noteMove(t.name)
 			if t.recurs() {
 				c.recurringSpilled++
@@ -335,7 +335,7 @@ func (p *spill) isUnchanged(t *spilled) bool {
 // with mu held.
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
-	near := t.at.wake <= f.leader.readerNow(t.profile.namespace)+f.s.horizon/2
+	near := t.at.wake <= f.leader.nowIn(t.profile.namespace)+f.s.horizon/2
 	return !near && f.s.owns(&r) && f.leader.flags.At(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
 }
 
@@ -352,16 +352,16 @@ func (p *spill) compact() {
 	}
 }
 
-// takeOut is the reverse of bringIn, for a timer that the store has. Called with mu held.
-func (f *FSM) takeOut(slot uint32, c *farRecord, sum uint64) {
+// dropFromTable is the reverse of addToTable, for a timer that the store has. Called with mu held.
+func (f *FSM) dropFromTable(slot uint32, c *farRecord, sum uint64) {
 	s := f.s
 	r := s.table.at(slot)
 	s.count(&r, &c.body, -1)
 	s.order.remove(slot)
 	s.byKey.Remove(s.hash(c.profile.namespace, c.body.id), slot)
 	s.table.free(slot)
-	s.table.kill(r.where)
-	s.table.forgo(r.profile)
+	s.table.freeBlob(r.where)
+	s.table.releaseProfile(r.profile)
 	s.far.count(c, sum, 1)
 	if c.at.before(s.far.next) {
 		s.far.next = c.at

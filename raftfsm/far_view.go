@@ -162,9 +162,9 @@ func (f *FSM) readerOf(v *view) *reader {
 	s.level = f.s.level
 	s.ownership = f.s.ownership
 	l := f.viewReader.leader
-	l.led = f.leader.led
+	l.dispatchEpoch = f.leader.dispatchEpoch
 	l.epoch = f.leader.epoch
-	l.begun = f.leader.begun
+	l.revisionBeforeEpoch = f.leader.revisionBeforeEpoch
 	return f.viewReader
 }
 
@@ -173,7 +173,7 @@ func (f *FSM) readerOf(v *view) *reader {
 func (f *FSM) newestReader(past *reader, of *state, slot uint32) (*reader, uint32, record) {
 	shared := &past.s.table.view
 	r := shared.at(slot)
-	if f.s == of && f.s.table.isAt(slot, shared, &r) {
+	if f.s == of && f.s.table.hasSameRecord(slot, shared, &r) {
 		return &f.reader, slot, f.s.table.at(slot)
 	}
 	return past, noSlot, r

@@ -37,14 +37,14 @@ type applyBuffers struct {
 
 var bufferPool = sync.Pool{New: func() any { return new(applyBuffers) }}
 
-// takeBuffers is called with mu held; returnBuffers gives them back.
-func (f *FSM) takeBuffers() *applyBuffers {
+// getBuffers is called with mu held; putBuffers gives them back.
+func (f *FSM) getBuffers() *applyBuffers {
 	r := bufferPool.Get().(*applyBuffers)
 	f.s.scratch, f.s.attributes = r.scratch, r.attributes
 	return r
 }
 
-func (f *FSM) returnBuffers(r *applyBuffers) {
+func (f *FSM) putBuffers(r *applyBuffers) {
 	r.scratch, r.attributes = f.s.scratch, f.s.attributes
 	f.s.scratch, f.s.attributes = nil, nil
 	r.in.reset()
@@ -56,7 +56,7 @@ func New(o Options) *FSM {
 	f := &FSM{o: o.withDefaults()}
 	f.liveState = liveState{s: f.newState(), onTestClock: o.TestClock != nil}
 	f.machine = machine{liveState: &f.liveState, observer: &f.leader}
-	f.leader = leader{liveState: &f.liveState, o: &f.o, absent: map[timerKey]inflight.Flags{}}
+	f.leader = leader{liveState: &f.liveState, o: &f.o, absentLocks: map[timerKey]inflight.Flags{}}
 	f.reader = reader{liveState: &f.liveState, leader: &f.leader}
 	return f
 }
@@ -105,8 +105,8 @@ func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	if f.poison != nil {
 		return Applied{}, f.poison
 	}
-	r := f.takeBuffers()
-	defer f.returnBuffers(r)
+	r := f.getBuffers()
+	defer f.putBuffers(r)
 	e := &r.in
 	err := e.read(data)
 	if err == nil {

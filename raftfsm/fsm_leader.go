@@ -100,8 +100,8 @@ func (f *FSM) growthOfOne(cmd *Command) Growth {
 func (f *FSM) Lead(epoch uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leader.enter(epoch)
-	f.leader.led = epoch
+	f.leader.enterEpoch(epoch)
+	f.leader.dispatchEpoch = epoch
 	f.push()
 }
 
@@ -112,7 +112,7 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := len(f.s.epochs)
-	if f.leader.led == 0 || n < 2 || f.s.epochs[n-1].Epoch != f.leader.led || f.s.epochs[n-2].Epoch != from {
+	if f.leader.dispatchEpoch == 0 || n < 2 || f.s.epochs[n-1].Epoch != f.leader.dispatchEpoch || f.s.epochs[n-2].Epoch != from {
 		return false
 	}
 	f.leader.markInFlight(tokens)
@@ -124,7 +124,7 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 func (f *FSM) TakeOverFromParent(tokens []Token) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.leader.led == 0 {
+	if f.leader.dispatchEpoch == 0 {
 		return false
 	}
 	f.leader.markInFlight(tokens)
@@ -136,8 +136,8 @@ func (f *FSM) TakeOverFromParent(tokens []Token) bool {
 func (f *FSM) Follow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leader.led = 0
-	f.leader.rearm(func(n inflight.Flags) inflight.Flags { return n &^ inflight.InFlight })
+	f.leader.dispatchEpoch = 0
+	f.leader.resetFlags(func(n inflight.Flags) inflight.Flags { return n &^ inflight.InFlight })
 	f.push()
 }
 
@@ -203,10 +203,10 @@ func (f *FSM) RecurringSpilled() uint64 {
 func (f *FSM) ClockWentBack(now int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.leader.latest-now <= ClockBackMillis {
+	if f.leader.latestClock-now <= ClockBackMillis {
 		return false
 	}
-	f.leader.latest = now
+	f.leader.latestClock = now
 	return true
 }
 
@@ -247,7 +247,7 @@ func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
 	defer f.mu.Unlock()
 	for i := range tokens {
 		k := &tokens[i]
-		t := f.s.find(space(k.Namespace), k.ID)
+		t := f.s.find(namespaceOrDefault(k.Namespace), k.ID)
 		ref := Ref{}
 		if t.pending && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
 			ref = Ref{Slot: t.slot, Revision: k.Revision, Accepted: t.record.accepted}
@@ -321,7 +321,7 @@ func (f *FSM) KeyUsedAt(slot uint32) int64 {
 		return 0
 	}
 	p, timerBody := &table.profiles[timer.profile], table.body(&timer)
-	return f.s.keyUsedAt(p.namespace, p.queue, timerBody.more().GetKey())
+	return f.s.keyUsedAt(p.namespace, p.queue, timerBody.decodedExtra().GetKey())
 }
 
 // QueueUsedAt is KeyUsedAt for the rate of a whole queue.

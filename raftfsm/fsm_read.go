@@ -4,7 +4,7 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
 // Get returns a timer that is pending, that finished within the retention, or that has a dead letter.
 func (f *FSM) Get(namespace, id string) (Status, bool) {
-	namespace = space(namespace)
+	namespace = namespaceOrDefault(namespace)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer f.giveBack(f.fetchTimer(namespace, id))
@@ -27,10 +27,10 @@ func (f *FSM) Usage(namespace string) *logv1.ShardUsage {
 }
 
 // EachQueue tells how many timers and dead letters the queues of a namespace have. A queue may come several times.
-func (f *FSM) EachQueue(namespace string, tell func(queue string, timers, dead int64)) {
+func (f *FSM) EachQueue(namespace string, visit func(queue string, timers, dead int64)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.reader.eachQueue(namespace, tell)
+	f.reader.eachQueue(namespace, visit)
 }
 
 // UsageOf is what one timer counts against the quotas of its namespace; nothing if it is not pending.
@@ -47,12 +47,12 @@ func (f *FSM) UsageOf(namespace, id string) Usage {
 }
 
 // EachUnhealthyQueue tells of the queues that have failing or missed timers; of those of all namespaces if none is named.
-func (f *FSM) EachUnhealthyQueue(namespace string, tell func(namespace, queue string, health QueueHealth)) {
+func (f *FSM) EachUnhealthyQueue(namespace string, visit func(namespace, queue string, health QueueHealth)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for key, health := range f.s.unhealthy {
 		if namespace == "" || key.namespace == namespace {
-			tell(key.namespace, key.queue, health)
+			visit(key.namespace, key.queue, health)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (f *FSM) Stats() Stats {
 	defer f.mu.Unlock()
 	s := f.s
 	return Stats{
-		Pending:      s.records() - s.paused - s.far.paused - s.dead - s.receipts.count,
+		Pending:      s.records() - s.paused - s.far.paused - s.dead - s.sideRecords.count,
 		Paused:       s.paused + s.far.paused,
 		Dead:         s.dead,
 		Finished:     s.finished.Len(),
@@ -132,5 +132,5 @@ func (f *FSM) HasExpired(now int64) bool {
 	s := f.s
 	return s.finished.Len() > 0 && now-s.finishedAt(s.finished.First()).at > s.retention ||
 		s.requests.Len() > 0 && now-requestOf(s.requests.At(s.requests.First())).at > s.retention ||
-		s.receipts.count > 0 && now >= s.receipts.notBefore
+		s.sideRecords.count > 0 && now >= s.sideRecords.notBefore
 }

@@ -18,35 +18,35 @@ type leader struct {
 	*liveState
 	o *Options
 
-	// led is the epoch under which timers may be dispatched; 0 if none.
-	led uint64
+	// dispatchEpoch is the epoch under which timers may be dispatched; 0 if none.
+	dispatchEpoch uint64
 	// epoch is the epoch that the flags and locks belong to.
 	epoch uint64
 	// now is the leader's clock at the last Prepare; clock is what that gave to the entry, so that those on their way
 	// do not run back.
-	now, clock int64
-	// latest is the latest clock by which commands were prepared, since it last went back.
-	latest int64
-	// begun is the last revision before the entry that opened the epoch, as far as this process knows: a record of a
+	now, entryClock int64
+	// latestClock is the latest clock by which commands were prepared, since it last went back.
+	latestClock int64
+	// revisionBeforeEpoch is the last revision before the entry that opened the epoch, as far as this process knows: a record of a
 	// later one cannot have been dispatched under an older epoch.
-	begun uint64
-	// told is the clock of the last entry as it was written, reached how far that of the epoch before had come.
-	told, reached int64
+	revisionBeforeEpoch uint64
+	// lastEntryClock is the clock of the last entry as it was written, reached how far that of the epoch before had come.
+	lastEntryClock, previousEpochClock int64
 
 	flags inflight.Table
-	// absent counts the locks on timers that are not in the table: a schedule is in flight, or an earlier command has
+	// absentLocks counts the locks on timers that are not in the table: a schedule is in flight, or an earlier command has
 	// removed the timer. A timer that is added takes its locks over.
-	absent map[timerKey]inflight.Flags
-	locks  inflight.Locks
+	absentLocks map[timerKey]inflight.Flags
+	locks       inflight.Locks
 	// touches are those that were not written, by slot.
 	touches map[uint32]unwrittenTouch
-	// followers has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
-	followers map[uint32][]uint32
+	// waitingNotices has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
+	waitingNotices map[uint32][]uint32
 	// spawns is what one call of Prepare has let become timers, and placed the due times that it has placed in windows.
 	spawns spawns
 	placed []int64
-	// applied is what the leader remembers of recent applies.
-	applied recentApplies
+	// recentApplies is what the leader remembers of recent applies.
+	recentApplies recentApplies
 	// returned are deliveries that came back lately.
 	returned map[timerKey]Returned
 	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_overlap.go).
@@ -58,10 +58,10 @@ type leader struct {
 }
 
 // leads says that this replica does, under the epoch of the table.
-func (l *leader) leads() bool { return l.led != 0 && l.led == l.s.epoch }
+func (l *leader) leads() bool { return l.dispatchEpoch != 0 && l.dispatchEpoch == l.s.epoch }
 
-// readerNow is the present time of a namespace for a reader. Apply never asks for it.
-func (l *leader) readerNow(namespace string) int64 {
+// nowIn is the present time of a namespace for a reader. Apply never asks for it.
+func (l *leader) nowIn(namespace string) int64 {
 	switch {
 	case l.o.TestClock != nil:
 		return l.o.TestClock(namespace)
@@ -71,27 +71,27 @@ func (l *leader) readerNow(namespace string) int64 {
 	return l.s.clock
 }
 
-// enter drops the flags and locks of any other epoch.
-func (l *leader) enter(epoch uint64) {
+// enterEpoch drops the flags and locks of any other epoch.
+func (l *leader) enterEpoch(epoch uint64) {
 	if epoch == l.epoch {
 		return
 	}
-	l.rearm(func(inflight.Flags) inflight.Flags { return 0 })
+	l.resetFlags(func(inflight.Flags) inflight.Flags { return 0 })
 	l.forgetLocksAndTouches()
 	l.epoch = epoch
 }
 
 // forgetLocksAndTouches forgets all that is remembered of slots beside their flags.
 func (l *leader) forgetLocksAndTouches() {
-	clear(l.absent)
+	clear(l.absentLocks)
 	l.locks.EndAll()
 	l.touches = nil
-	l.followers = nil
+	l.waitingNotices = nil
 }
 
-// rearm changes the flags of all slots, and arms those that were in flight or locked in the order of (NextDue,
+// resetFlags changes the flags of all slots, and arms those that were in flight or locked in the order of (NextDue,
 // Accepted).
-func (l *leader) rearm(change func(inflight.Flags) inflight.Flags) {
+func (l *leader) resetFlags(change func(inflight.Flags) inflight.Flags) {
 	type noted struct {
 		slot   uint32
 		flags  inflight.Flags
@@ -114,9 +114,9 @@ func (l *leader) rearm(change func(inflight.Flags) inflight.Flags) {
 // timerAdded gives the slot the locks that its timer had while it was absent.
 func (l *leader) timerAdded(slot uint32, key timerKey) {
 	locks := inflight.Flags(0)
-	if len(l.absent) > 0 {
-		locks = l.absent[key]
-		delete(l.absent, key)
+	if len(l.absentLocks) > 0 {
+		locks = l.absentLocks[key]
+		delete(l.absentLocks, key)
 	}
 	l.flags.Set(slot, locks)
 }
@@ -124,15 +124,15 @@ func (l *leader) timerAdded(slot uint32, key timerKey) {
 // timerRemoved keeps the locks of the timer, and forgets all else about its slot.
 func (l *leader) timerRemoved(slot uint32, key timerKey) {
 	if locks := l.flags.At(slot) & inflight.LockCount; locks > 0 {
-		l.absent[key.clone()] = locks
+		l.absentLocks[key.clone()] = locks
 	}
 	l.flags.Set(slot, 0)
 	delete(l.touches, slot)
 }
 
 func (l *leader) timerEnded(slot uint32, how State) {
-	if len(l.followers) > 0 {
-		l.armFollowers(slot)
+	if len(l.waitingNotices) > 0 {
+		l.armWaitingNotices(slot)
 	}
 	if how == Expired && l.countsSkips() {
 		l.o.Skips.Expired.Add(1)
@@ -145,30 +145,30 @@ func (l *leader) timerChanging(t target) { l.noteChangeInOverlap(&t) }
 func (l *leader) tokenEnded(slot uint32) { l.flags.Set(slot, l.flags.At(slot)&inflight.LockCount) }
 
 func (l *leader) timerDeclared(slot uint32, revision uint64) {
-	*l.applied.of(slot) = recentApply{revision: revision}
+	*l.recentApplies.of(slot) = recentApply{revision: revision}
 }
 
 // epochOpening notes which timers the leader before can have seen, and until when, by its own clock, it may have
 // dispatched.
 func (l *leader) epochOpening(entryClock int64) {
 	l.forgetEndedOverlap()
-	l.begun = l.s.revision
-	l.reached = max(l.told, entryClock)
+	l.revisionBeforeEpoch = l.s.revision
+	l.previousEpochClock = max(l.lastEntryClock, entryClock)
 }
 
 // entryApplied is called after each entry that was not stale.
 func (l *leader) entryApplied(entryClock int64) {
 	l.forgetEndedOverlap()
-	l.told = entryClock
+	l.lastEntryClock = entryClock
 }
 
 // stateReplaced forgets all flags, locks and unwritten touches. Any timer of the new state may be older than the epoch.
 func (l *leader) stateReplaced() {
 	l.flags = inflight.Table{}
 	l.forgetLocksAndTouches()
-	l.begun = l.s.revision
-	l.told = l.s.clock
-	l.reached = l.s.epochClock
+	l.revisionBeforeEpoch = l.s.revision
+	l.lastEntryClock = l.s.clock
+	l.previousEpochClock = l.s.epochClock
 }
 
 func (l *leader) attemptFailed(queue queueKey, dead bool) {

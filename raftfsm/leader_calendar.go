@@ -6,13 +6,13 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// ready is Rules.Ready.
-func (l *leader) ready(r *logv1.Repeat) bool {
+// calendarsLoaded is Rules.Ready.
+func (l *leader) calendarsLoaded(r *logv1.Repeat) bool {
 	return r.Except == "" || l.o.Rules == nil || l.o.Rules.Ready(r)
 }
 
-// excluded says that an instant is on a day which a rule leaves out.
-func (l *leader) excluded(r *logv1.Repeat, at int64) bool {
+// isExcepted says that an instant is on a day which a rule leaves out.
+func (l *leader) isExcepted(r *logv1.Repeat, at int64) bool {
 	return r.Except != "" && l.o.Rules.Count(r, at, at) == 0
 }
 
@@ -24,15 +24,15 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 		return 0, false
 	}
 	c := l.s.table.body(r)
-	x := c.more()
+	x := c.decodedExtra()
 	repeat := x.Repeat
 	if repeat.GetExcept() == "" || l.o.Rules == nil || x.Health.GetAwaitedMs() != 0 || r.attempt > 0 || c.due < repeat.TickMs {
 		return d.at, true
 	}
-	if !l.ready(repeat) {
+	if !l.calendarsLoaded(repeat) {
 		return 0, false
 	}
-	if !l.excluded(repeat, repeat.TickMs) {
+	if !l.isExcepted(repeat, repeat.TickMs) {
 		return d.at, true
 	}
 	// Without a consumer the timer stays at that due time, so the run after it must be judged from here.
@@ -47,7 +47,7 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 // exceptedAt says what follows if the run of an edited timer is at a tick; nil unless that is on an excepted day.
 func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {
 	r := e.extra.Repeat
-	if l.s.level < exceptedLevel || r.GetExcept() == "" || l.o.Rules == nil || !l.ready(r) || !l.excluded(r, tick) {
+	if l.s.level < exceptedLevel || r.GetExcept() == "" || l.o.Rules == nil || !l.calendarsLoaded(r) || !l.isExcepted(r, tick) {
 		return nil
 	}
 	excepted := &logv1.Excepted{Revision: t.record.revision, TickMs: tick}
@@ -59,7 +59,7 @@ func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {
 
 // exceptedByMove is exceptedAt for a reschedule. The day of a frozen timer's run is open until its resume.
 func (l *leader) exceptedByMove(m *logv1.Reschedule) *logv1.Excepted {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending || !l.s.table.header(&t.record).Recurs || m.DueMs < minDueMillis || m.DueMs > maxDueMillis {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (l *leader) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *log
 	}
 	r, skipped := e.extra.Repeat, n.Skipped
 	first := r.TickMs
-	if cause == afterDelivery && !e.firedByHand() || l.excluded(r, first) {
+	if cause == afterDelivery && !e.firedByHand() || l.isExcepted(r, first) {
 		first, _ = l.o.Rules.Next(r, first) // there is one, since it was counted
 	}
 	if cause == afterPause {
@@ -151,7 +151,7 @@ func (l *leader) withSkippedRuns(t *target, n *logv1.Next, cause skipCause) *log
 	add(SkipMisfire, first, skipped.Misfire)
 	add(SkipLate, first, skipped.Late)
 	if skipped.Late > 0 && skipped.Merged > 0 {
-		first, _ = l.o.Rules.Next(r, e.lateness(l.now)-r.MaxLateMs-1)
+		first, _ = l.o.Rules.Next(r, e.misfireClock(l.now)-r.MaxLateMs-1)
 	}
 	add(SkipMerged, first, skipped.Merged)
 	return n
@@ -165,16 +165,16 @@ func skippedRuns(reason SkipReason, first, count int64) *logv1.Run {
 // none. It does not count them, which may take thousands of steps.
 func (l *leader) exceptedRuns(x *logv1.Extra, created, now int64) *logv1.Run {
 	r, health := x.GetRepeat(), x.GetHealth()
-	if r.GetExcept() == "" || l.o.Rules == nil || !l.ready(r) {
+	if r.GetExcept() == "" || l.o.Rules == nil || !l.calendarsLoaded(r) {
 		return nil
 	}
 	everyDay := withoutExcept(r)
 	after := max(created, health.GetExceptedUntilMs(), health.GetLastSuccessMs())
 	first, ok := l.o.Rules.Next(everyDay, after)
-	if ok && first <= now && !l.excluded(r, first) { // that run was late, and may have a holiday behind it
+	if ok && first <= now && !l.isExcepted(r, first) { // that run was late, and may have a holiday behind it
 		first, ok = l.o.Rules.Next(everyDay, first)
 	}
-	if !ok || first > now || !l.excluded(r, first) {
+	if !ok || first > now || !l.isExcepted(r, first) {
 		return nil
 	}
 	return skippedRuns(SkipExcepted, first, 0)

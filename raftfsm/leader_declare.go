@@ -16,7 +16,7 @@ import (
 // files it anew. Without the lock the run could be dispatched between Prepare and Apply. Its ack would then be stale,
 // and the run would be delivered twice.
 func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Result {
-	t, now := l.s.find(space(m.Namespace), m.Id), l.now
+	t, now := l.s.find(namespaceOrDefault(m.Namespace), m.Id), l.now
 	if m.Extra.GetRepeat() == nil || l.o.Rules == nil {
 		return l.prepareSettings(m) // it is refused there, or by Apply
 	}
@@ -45,7 +45,7 @@ func (l *leader) hasEnded(m *logv1.Schedule, now int64) bool {
 	case m.First:
 		first, ok = l.firstOf(proto.CloneOf(r), now)
 	case m.IsDelay:
-		first = l.later(now, m.DelayMs)
+		first = l.addDelay(now, m.DelayMs)
 	}
 	first = max(first, now)
 	return !ok || r.HasEnd && first > r.EndMs || m.Extra.ExpiryMs != 0 && first >= m.Extra.ExpiryMs
@@ -133,11 +133,11 @@ func (n *recentApplies) of(slot uint32) *recentApply { return &n[slot%uint32(len
 // applyYields says that an apply should wait a moment. Each locks its timer's delivery, so an unbroken series of them
 // would keep a run that is due from its consumers.
 func (l *leader) applyYields(m *logv1.Schedule, now int64) bool {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending || t.record.nextDue > now || l.s.table.profiles[t.record.profile].parked {
 		return false
 	}
-	flags, last := l.flags.At(t.slot), l.applied.of(t.slot)
+	flags, last := l.flags.At(t.slot), l.recentApplies.of(t.slot)
 	switch {
 	case flags&inflight.InFlight != 0:
 		return false

@@ -10,7 +10,7 @@ import (
 
 // describe is FSM.Describe.
 func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
-	l.touched = l.s.table.load(slots, (*view).touch)
+	l.prefetched = l.s.table.prefetchSlots(slots, (*view).prefetch)
 	for _, slot := range slots {
 		r := l.s.table.at(slot)
 		if r.where == 0 {
@@ -54,11 +54,11 @@ func (l *leader) describeExtra(info *DueInfo, r *record) {
 
 // dispatch is FSM.Dispatch.
 func (l *leader) dispatch(epoch uint64, now int64, refs []Ref, out []Decision) []Decision {
-	leads := epoch != 0 && epoch == l.led && epoch >= l.s.epoch
+	leads := epoch != 0 && epoch == l.dispatchEpoch && epoch >= l.s.epoch
 	for _, ref := range refs {
 		// Load all records and blobs before the first is used, as readAhead does.
 		if where := l.s.table.where(ref.Slot); where != 0 {
-			l.touched += l.s.table.touchAll(where)
+			l.prefetched += l.s.table.prefetchAll(where)
 		}
 	}
 	for _, ref := range refs {
@@ -98,7 +98,7 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	switch g := headerOf(r, &c); {
 	case g.Expiry != 0 && now >= g.Expiry:
 		return PastExpiry
-	case g.Recurs && (g.Spawns || r.attempt == 0 && l.missed(&c, now)):
+	case g.Recurs && (g.Spawns || r.attempt == 0 && l.hasMisfired(&c, now)):
 		return Missed
 	case g.AtMostOnce:
 		return Ahead
@@ -135,7 +135,7 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 		if c == nil {
 			return false
 		}
-		t := l.s.find(space(c.Namespace), c.Id)
+		t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 		if t.pending && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.isRecurringAt(&t, c.Revision, c.Attempt)) {
 			return false
 		}
@@ -153,7 +153,7 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 // awaitedNotice finds an earlier notice that must be delivered before a timer. It is not pending if there is none.
 func (s *state) awaitedNotice(r *record) target {
 	c := s.table.body(r)
-	x := c.more()
+	x := c.decodedExtra()
 	for _, id := range x.GetFollows() {
 		earlier := s.find(s.table.namespace(r), id)
 		if earlier.pending && !s.table.profiles[earlier.record.profile].parked && (x.Webhook != "" || earlier.record.attempt > 0) {
@@ -169,24 +169,24 @@ func (l *leader) waitsForNotice(slot uint32, r *record) bool {
 	if !earlier.pending {
 		return false
 	}
-	if l.followers == nil {
-		l.followers = map[uint32][]uint32{}
+	if l.waitingNotices == nil {
+		l.waitingNotices = map[uint32][]uint32{}
 	}
-	if waiting := l.followers[earlier.slot]; !slices.Contains(waiting, slot) {
-		l.followers[earlier.slot] = append(waiting, slot)
+	if waiting := l.waitingNotices[earlier.slot]; !slices.Contains(waiting, slot) {
+		l.waitingNotices[earlier.slot] = append(waiting, slot)
 	}
 	return true
 }
 
-// armFollowers is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks at the
+// armWaitingNotices is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks at the
 // followers again after a lease.
-func (l *leader) armFollowers(ended uint32) {
-	for _, slot := range l.followers[ended] {
+func (l *leader) armWaitingNotices(ended uint32) {
+	for _, slot := range l.waitingNotices[ended] {
 		if r := l.s.table.at(slot); r.where != 0 {
 			l.arm(slot, &r)
 		}
 	}
-	delete(l.followers, ended)
+	delete(l.waitingNotices, ended)
 }
 
 // noticeWaitReason says that a timer waits for an earlier notice; empty if it does not.

@@ -70,7 +70,7 @@ func (l *leader) isSpillable(t *target) bool {
 
 func (l *leader) isBeyondHorizon(namespace string, wake int64) bool {
 	horizon := l.s.horizon
-	return horizon > 0 && wake > l.readerNow(namespace)+horizon
+	return horizon > 0 && wake > l.nowIn(namespace)+horizon
 }
 
 // growthOfSpillable says what a command does to the memory of a replica that has its timer on disk. A command that is not
@@ -119,14 +119,14 @@ type timed interface {
 // askedDue is the due time of a command that is not prepared yet.
 func (l *leader) askedDue(namespace string, m timed) int64 {
 	if m.GetIsDelay() {
-		return l.readerNow(namespace) + m.GetDelayMs()
+		return l.nowIn(namespace) + m.GetDelayMs()
 	}
 	return m.GetDueMs()
 }
 
 // staysSpillable says that a timer can be spilled after a schedule has replaced, touched or applied it.
 func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
-	x, now := m.Extra, l.readerNow(t.namespace)
+	x, now := m.Extra, l.nowIn(t.namespace)
 	if x.GetWindowMs() > 0 || x.GetReporting().GetSucceedWithinMs() > 0 || x.GetFrozen() || m.Imported != nil {
 		return false
 	}
@@ -141,7 +141,7 @@ func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 		wake -= zoneShiftMillis
 	}
 	if m.Touch != nil {
-		_, due, _ := touched(&logv1.Schedule{
+		_, due, _ := writtenTouch(&logv1.Schedule{
 			DueMs: wake,
 			Touch: &logv1.Touch{AtMs: now, MaxWaitMs: m.Touch.MaxWaitMs},
 		}, l.s.edit(t).extra.Touched)
@@ -153,7 +153,7 @@ func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 
 // enlarges says whether a schedule makes a timer, or a larger one.
 func (l *leader) enlarges(m *logv1.Schedule) bool {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending {
 		return true
 	}
@@ -163,7 +163,7 @@ func (l *leader) enlarges(m *logv1.Schedule) bool {
 
 // leavesByproduct says whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
 func (l *leader) leavesByproduct(m *logv1.Retry) bool {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending || m.Returned {
 		return false
 	}
@@ -174,6 +174,6 @@ func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 
 // makesRuns says whether an advance is that of a recurring timer whose runs become timers.
 func (l *leader) makesRuns(m *logv1.Advance) bool {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	return t.pending && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
 }

@@ -17,7 +17,7 @@ func (l *leader) lockDelivery(epoch uint64, t *target) uint64 {
 	case t.pending:
 		l.flags.Set(t.slot, l.flags.At(t.slot)+1)
 	default:
-		l.absent[t.key().clone()]++
+		l.absentLocks[t.key().clone()]++
 	}
 	return l.locks.Begin()
 }
@@ -33,10 +33,10 @@ func (l *leader) unlockDelivery(epoch, number uint64, t target) bool {
 		return n&inflight.LockCount == 0
 	}
 	key := t.key()
-	if n := l.absent[key]; n > 1 {
-		l.absent[key.clone()] = n - 1
+	if n := l.absentLocks[key]; n > 1 {
+		l.absentLocks[key.clone()] = n - 1
 	} else {
-		delete(l.absent, key)
+		delete(l.absentLocks, key)
 	}
 	return false
 }
@@ -71,7 +71,7 @@ func (l *leader) wasDispatched(slot uint32) bool { return l.flags.At(slot)&infli
 func (l *leader) markInFlight(tokens []Token) {
 	for i := range tokens {
 		k := &tokens[i]
-		t := l.s.find(space(k.Namespace), k.ID)
+		t := l.s.find(namespaceOrDefault(k.Namespace), k.ID)
 		if !t.pending || l.s.table.profiles[t.record.profile].parked {
 			continue
 		}
@@ -96,7 +96,7 @@ func (l *leader) inFlightBefore(epoch uint64, namespace, id string) bool {
 	if l.s.level == 0 {
 		return false
 	}
-	t := l.s.find(space(namespace), id)
+	t := l.s.find(namespaceOrDefault(namespace), id)
 	return t.pending && l.mayBeInFlight(epoch, &t)
 }
 
@@ -133,9 +133,9 @@ func (l *leader) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
 	}
 	if epoch != l.s.epoch {
 		// The entry that opens the epoch is not applied yet: its clock is at most the one given out now.
-		return t.record.nextDue <= max(l.told, l.clock)+l.failoverMargin()
+		return t.record.nextDue <= max(l.lastEntryClock, l.entryClock)+l.failoverMargin()
 	}
-	return l.s.table.tokenRevision(&t.record) <= l.begun && t.record.nextDue <= l.reached+l.failoverMargin()
+	return l.s.table.tokenRevision(&t.record) <= l.revisionBeforeEpoch && t.record.nextDue <= l.previousEpochClock+l.failoverMargin()
 }
 
 // hasLapsed says that an attempt got no answer in time: its consumer may have done the work, or still be at it.
@@ -144,7 +144,7 @@ func (s *state) hasLapsed(t *target) bool {
 		return false
 	}
 	c := s.table.body(&t.record)
-	return slices.ContainsFunc(c.more().GetFailures(), (*logv1.Failure).GetLapsed)
+	return slices.ContainsFunc(c.decodedExtra().GetFailures(), (*logv1.Failure).GetLapsed)
 }
 
 // A leader that is replaced early may dispatch until its lease ends, and sees none of its successor's changes. So a timer
@@ -183,7 +183,7 @@ func (l *leader) noteChangeInOverlap(t *target) {
 
 // oldRevisionMayStart says that an earlier leader may still dispatch the timer as it was before a change.
 func (l *leader) oldRevisionMayStart(t *target) bool {
-	if l.changedInOverlap == nil || !l.leadersMayOverlap(l.clock) {
+	if l.changedInOverlap == nil || !l.leadersMayOverlap(l.entryClock) {
 		return false
 	}
 	_, found := l.changedInOverlap[t.hashOf(0)]

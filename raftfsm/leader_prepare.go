@@ -16,11 +16,11 @@ import (
 
 // setClocks sets the two times for the commands that are prepared next.
 func (l *leader) setClocks(now int64) {
-	last := max(l.clock, l.told)
-	l.now, l.clock = now, now
-	l.latest = max(l.latest, now)
+	last := max(l.entryClock, l.lastEntryClock)
+	l.now, l.entryClock = now, now
+	l.latestClock = max(l.latestClock, now)
 	if now < last && last-now <= stillMillis {
-		l.clock = last
+		l.entryClock = last
 	}
 }
 
@@ -30,16 +30,16 @@ func (l *leader) logClock() int64 {
 		return l.now
 	}
 	if l.s.level == 0 {
-		return max(l.s.clock, l.clock)
+		return max(l.s.clock, l.entryClock)
 	}
-	return l.clock
+	return l.entryClock
 }
 
 // prepare is FSM.Prepare.
 func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
 	l.setClocks(nowMs)
 	if epoch > l.epoch && epoch >= l.s.epoch {
-		l.enter(epoch)
+		l.enterEpoch(epoch)
 	}
 	l.spawns = spawns{}
 	rejected = make([]*Result, len(cmds))
@@ -48,7 +48,7 @@ func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int6
 		rejected[i] = l.prepareCommand(epoch, c)
 	}
 	l.forgetPlaced()
-	return l.clock, rejected
+	return l.entryClock, rejected
 }
 
 func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
@@ -71,21 +71,21 @@ func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
 	case *logv1.Command_Reschedule:
 		return l.prepareReschedule(epoch, c, k.Reschedule)
 	case *logv1.Command_Cancel:
-		t := l.s.find(space(k.Cancel.Namespace), k.Cancel.Id)
+		t := l.s.find(namespaceOrDefault(k.Cancel.Namespace), k.Cancel.Id)
 		k.Cancel.Firing = t.pending && l.cancelIsLate(epoch, &t)
 		k.Cancel.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Pause:
-		t := l.s.find(space(k.Pause.Namespace), k.Pause.Id)
+		t := l.s.find(namespaceOrDefault(k.Pause.Namespace), k.Pause.Id)
 		k.Pause.Firing = t.pending && l.mayBeInFlight(epoch, &t)
 		k.Pause.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Undo:
-		t := l.s.find(space(k.Undo.Namespace), k.Undo.Id)
+		t := l.s.find(namespaceOrDefault(k.Undo.Namespace), k.Undo.Id)
 		k.Undo.Firing = t.pending && l.revisionMayBeInFlight(epoch, &t)
 		k.Undo.Rearm = l.rearmOfCopy(k.Undo)
 		k.Undo.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Resume:
-		t := l.s.find(space(k.Resume.Namespace), k.Resume.Id)
-		k.Resume.Next, k.Resume.Revision = l.withSkippedRuns(&t, l.resumed(&t), afterPause), t.record.revision
+		t := l.s.find(namespaceOrDefault(k.Resume.Namespace), k.Resume.Id)
+		k.Resume.Next, k.Resume.Revision = l.withSkippedRuns(&t, l.nextAfterPause(&t), afterPause), t.record.revision
 		c.Excepted = l.exceptedByResume(&t)
 	case *logv1.Command_Complete:
 		return l.prepareComplete(epoch, k.Complete)
@@ -94,7 +94,7 @@ func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
 	case *logv1.Command_Advance:
 		return l.prepareAdvance(epoch, k.Advance)
 	case *logv1.Command_Expire:
-		t := l.s.find(space(k.Expire.Namespace), k.Expire.Id)
+		t := l.s.find(namespaceOrDefault(k.Expire.Namespace), k.Expire.Id)
 		if r := l.staleVerdict(epoch, &t, k.Expire.Revision, k.Expire.Attempt); r != nil {
 			return r
 		}
@@ -133,7 +133,7 @@ func (l *leader) prepareAtomic(epoch uint64, m *logv1.Atomic) *Result {
 }
 
 func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
-	t := l.s.find(space(c.Namespace), c.Id)
+	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
 		if !c.Ahead && l.s.awaitingAnswer(&t, c.Revision).pending {
 			return nil
@@ -151,7 +151,7 @@ func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 	l.prepareNote(&t, c)
 	c.Next = nil
 	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
-		c.Next = l.withSkippedRuns(&t, l.nextOf(&t), afterDelivery)
+		c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
 		c.Next.Rule = l.s.appliedRule(&t)
 		if c.Ahead && l.s.level >= answersLevel { // the answer to the run before may be applied first, and give it a token revision
 			c.Next.Rule = ruleHash(l.s.edit(&t).extra.Repeat)
@@ -162,7 +162,7 @@ func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 }
 
 func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
-	t := l.s.find(space(c.Namespace), c.Id)
+	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
 		if !c.Returned && l.s.awaitingAnswer(&t, c.Revision).pending {
 			return nil
@@ -176,7 +176,7 @@ func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
 	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		most := l.s.table.profiles[t.record.profile].retry.MaxAttempts
 		if c.Dead || most > 0 && c.Attempt+1 >= most {
-			c.Next = l.withSkippedRuns(&t, l.nextOf(&t), afterDelivery)
+			c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
 			c.Next.Rule = l.s.appliedRule(&t)
 		}
 	}
@@ -200,24 +200,24 @@ func (l *leader) prepareDue(due, delay *int64, isDelay *bool) *Result {
 	if !*isDelay {
 		return nil
 	}
-	at, r := l.after("delay", *delay)
+	at, r := l.dueAfter("delay", *delay)
 	if r == nil {
 		*due, *delay, *isDelay = at, 0, false
 	}
 	return r
 }
 
-// after is the first millisecond that is the delay away from now by the leader's clock.
-func (l *leader) after(field string, delay int64) (int64, *Result) {
+// dueAfter is the first millisecond that is the delay away from now by the leader's clock.
+func (l *leader) dueAfter(field string, delay int64) (int64, *Result) {
 	if delay < 0 || delay > MaxAheadMillis {
 		return 0, invalid(field, "%d ms; 0 to %d are allowed", delay, int64(MaxAheadMillis))
 	}
-	return l.later(l.now, delay), nil
+	return l.addDelay(l.now, delay), nil
 }
 
-// later adds a delay to a reading of the clock. A clock that runs is a millisecond cut short, so unless there is
+// addDelay adds a delay to a reading of the clock. A clock that runs is a millisecond cut short, so unless there is
 // nothing to wait for it takes one more not to be early.
-func (l *leader) later(now, delay int64) int64 {
+func (l *leader) addDelay(now, delay int64) int64 {
 	if delay == 0 || l.o.TestClock != nil {
 		return now + delay
 	}
@@ -231,11 +231,11 @@ func (l *leader) staleToken(epoch uint64, t *target, revision uint64, attempt ui
 	if epoch != l.s.epoch {
 		return nil
 	}
-	if !l.s.isAt(t, revision, attempt) {
+	if !l.s.tokenMatches(t, revision, attempt) {
 		return stale(t)
 	}
 	if tokenEpoch > epoch {
-		return forged(t, tokenEpoch, epoch)
+		return futureEpoch(t, tokenEpoch, epoch)
 	}
 	if tokenEpoch < epoch && epoch == l.epoch && l.wasDispatched(t.slot) {
 		r := Result{
@@ -255,7 +255,7 @@ func (l *leader) prepareNextAttempt(t *target, c *logv1.Retry) *Result {
 		return nil
 	}
 	if c.HasDelay {
-		at, r := l.after("retry delay", c.DelayMs)
+		at, r := l.dueAfter("retry delay", c.DelayMs)
 		if r == nil {
 			c.DueMs = at
 		}
@@ -291,13 +291,13 @@ func (l *leader) prefetchForPrepare(cmds []*Command) {
 	for _, c := range cmds {
 		switch k := c.Kind.(type) {
 		case *logv1.Command_Complete:
-			hashes = append(hashes, s.hash(space(k.Complete.Namespace), k.Complete.Id))
+			hashes = append(hashes, s.hash(namespaceOrDefault(k.Complete.Namespace), k.Complete.Id))
 		case *logv1.Command_Schedule:
 			if k.Schedule.Touch != nil {
-				hashes = append(hashes, s.hash(space(k.Schedule.Namespace), k.Schedule.Id))
+				hashes = append(hashes, s.hash(namespaceOrDefault(k.Schedule.Namespace), k.Schedule.Id))
 			}
 		case *logv1.Command_Cancel:
-			hashes = append(hashes, s.hash(space(k.Cancel.Namespace), k.Cancel.Id))
+			hashes = append(hashes, s.hash(namespaceOrDefault(k.Cancel.Namespace), k.Cancel.Id))
 		}
 	}
 	l.hashes = hashes
@@ -311,7 +311,7 @@ func (l *leader) prefetchForPrepare(cmds []*Command) {
 		}
 	}
 	l.slots = slots
-	l.touched = sum + s.table.load(slots, (*view).touch)
+	l.prefetched = sum + s.table.prefetchSlots(slots, (*view).prefetch)
 }
 
 func (l *leader) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
@@ -340,7 +340,7 @@ func (l *leader) prepareSettings(c *logv1.Schedule) *Result {
 		}
 	}
 	if x.WindowMs > 0 && x.WindowMs <= MaxWindowMillis && c.DueMs >= minDueMillis && c.DueMs-l.now <= MaxAheadMillis+1 {
-		t := target{namespace: space(c.Namespace), id: c.Id}
+		t := target{namespace: namespaceOrDefault(c.Namespace), id: c.Id}
 		c.DueMs = l.place(c.DueMs, x.WindowMs, x.ExpiryMs, t.hashOf(l.s.index))
 	}
 	return nil

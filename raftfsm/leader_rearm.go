@@ -72,7 +72,7 @@ func (l *leader) collectOutdated(t *target, now int64, page *OutdatedPage) {
 		now = l.o.TestClock(e.profile.namespace)
 	}
 	switch r := e.extra.Repeat; {
-	case r != nil && !l.ready(r):
+	case r != nil && !l.calendarsLoaded(r):
 		page.Postponed = true
 	case !l.rearmEdit(e, now, func(tick, _ int64) int64 { return tick }):
 	case l.flags.At(t.slot)&(inflight.InFlight|inflight.LockCount) != 0:
@@ -105,7 +105,7 @@ func (l *leader) prepareRearm(epoch uint64, t *target, c *logv1.Advance) *Result
 // rearmOfCopy is rearmOf for the copy that an undo is about to bring back. The job's copy is as old as the job, and no
 // pass over the table looks at it.
 func (l *leader) rearmOfCopy(m *logv1.Undo) *logv1.Rearm {
-	kept := l.s.find(JobNamespace(space(m.Namespace), m.Job), m.Id)
+	kept := l.s.find(JobNamespace(namespaceOrDefault(m.Namespace), m.Job), m.Id)
 	if !kept.pending {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
 	if l.s.level < recurringLevel || l.o.Rules == nil {
 		return nil
 	}
-	if r := e.extra.Repeat; r != nil && !l.ready(r) {
+	if r := e.extra.Repeat; r != nil && !l.calendarsLoaded(r) {
 		return nil
 	}
 	place := func(first, last int64) int64 { return l.place(first, last-first, 0, t.hashOf(t.record.revision)) }
@@ -250,7 +250,7 @@ func (l *leader) afterReturn(t *target, e *edit, first int64) *logv1.Next {
 	if r.FixedDelay {
 		last = first // it never misses more than one
 	}
-	if passed := l.between(r, first, last+1); passed > 0 {
+	if passed := l.countBetween(r, first, last+1); passed > 0 {
 		n.Skipped = &logv1.Skipped{Merged: passed}
 	}
 	return n
@@ -266,7 +266,7 @@ func (l *leader) followCalendars(e *edit, now int64, place placer) bool {
 	if e.hasFailed() && !e.firedByHand() {
 		return false // the run has come, and only its back-off lies ahead
 	}
-	armed, excluded := armedOf(r), !e.extra.Frozen && l.excluded(r, r.TickMs)
+	armed, excluded := armedOf(r), !e.extra.Frozen && l.isExcepted(r, r.TickMs)
 	switch {
 	case armed == nil && !excluded:
 		return false
@@ -274,7 +274,7 @@ func (l *leader) followCalendars(e *edit, now int64, place placer) bool {
 		armed = &logv1.Armed{AfterMs: from, ChosenMs: r.TickMs}
 	}
 	chosen := armed.ChosenMs
-	restored := chosen > from && !l.excluded(r, chosen)
+	restored := chosen > from && !l.isExcepted(r, chosen)
 	tick, ok := chosen, true
 	if !restored {
 		tick, ok = l.o.Rules.Next(r, max(armed.AfterMs, chosen, from-e.extra.WindowMs))

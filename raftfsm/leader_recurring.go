@@ -60,24 +60,24 @@ func (l *leader) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
 	case r.Period != "":
 		r.StartMs = now
 	case r.Except != "":
-		r.StartMs = l.later(now, r.EveryMs)
+		r.StartMs = l.addDelay(now, r.EveryMs)
 	default:
-		return l.later(now, r.EveryMs), true
+		return l.addDelay(now, r.EveryMs), true
 	}
 	return l.o.Rules.Next(r, now)
 }
 
 // isRecurringAt says that the target recurs, and is what a token is about.
 func (l *leader) isRecurringAt(t *target, revision uint64, attempt uint32) bool {
-	return l.o.Rules != nil && l.s.isAt(t, revision, attempt) && l.s.table.header(&t.record).Recurs
+	return l.o.Rules != nil && l.s.tokenMatches(t, revision, attempt) && l.s.table.header(&t.record).Recurs
 }
 
-// nextOf is where a recurring timer goes on from a due time whose delivery is settled now.
-func (l *leader) nextOf(t *target) *logv1.Next {
+// nextAfterDelivery is where a recurring timer goes on from a due time whose delivery is settled now.
+func (l *leader) nextAfterDelivery(t *target) *logv1.Next {
 	e := l.s.edit(t)
 	r, clock := e.extra.Repeat, l.now
 	if r.FixedDelay {
-		due := l.later(clock, r.EveryMs)
+		due := l.addDelay(clock, r.EveryMs)
 		return l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 	}
 	due, ok := r.TickMs, !r.HasEnd || r.TickMs <= r.EndMs
@@ -100,12 +100,12 @@ func (l *leader) nextOf(t *target) *logv1.Next {
 		newest.TickMs, newest.Misfire, newest.MaxLateMs = due, misfireOne, 0
 		if turn := l.o.Rules.Turn(newest, clock); len(turn.Fire) > 0 {
 			last := turn.Fire[len(turn.Fire)-1]
-			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: l.overlapped(r, due, last)}
+			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: l.countOverlapped(r, due, last)}
 		}
 	}
 	next, ok := l.o.Rules.Next(r, clock)
 	n := l.nextAt(t, e, next, ok)
-	n.Skipped = l.overlapped(r, due, end(n, clock))
+	n.Skipped = l.countOverlapped(r, due, skippedUntil(n, clock))
 	return n
 }
 
@@ -121,9 +121,9 @@ func (l *leader) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
 	return n
 }
 
-// caughtUp is what follows from due times that have passed by an instant: those to fire, one after the other, or the
+// nextAfterMisfire is what follows from due times that have passed by an instant: those to fire, one after the other, or the
 // next one.
-func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
+func (l *leader) nextAfterMisfire(t *target, e *edit, now int64) *logv1.Next {
 	if e.clockReturned(l.now) {
 		return l.afterReturn(t, e, e.extra.Repeat.TickMs)
 	}
@@ -135,9 +135,9 @@ func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 		if due > now {
 			return l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
 		}
-		due = l.later(l.now, r.EveryMs)
+		due = l.addDelay(l.now, r.EveryMs)
 		n := l.nextAt(t, e, due, !r.HasEnd || due <= r.EndMs)
-		n.Skipped = l.dropped(r, r.TickMs+1, now)
+		n.Skipped = l.countDropped(r, r.TickMs+1, now)
 		return n
 	}
 	r := e.extra.Repeat
@@ -148,54 +148,54 @@ func (l *leader) caughtUp(t *target, e *edit, now int64) *logv1.Next {
 			TickMs:    turn.Fire[0],
 			DueMs:     turn.Fire[0],
 			BacklogMs: turn.Fire[n-1],
-			Skipped:   l.dropped(r, turn.Fire[0], now),
+			Skipped:   l.countDropped(r, turn.Fire[0], now),
 		}
 	}
 	n := l.nextAt(t, e, turn.Next, !turn.Ended)
-	n.Skipped = l.dropped(r, end(n, now), now)
+	n.Skipped = l.countDropped(r, skippedUntil(n, now), now)
 	return n
 }
 
-// resumed is where a paused recurring timer goes on; nil if it does not recur, or Apply needs no leader to know.
-func (l *leader) resumed(t *target) *logv1.Next {
+// nextAfterPause is where a paused recurring timer goes on; nil if it does not recur, or Apply needs no leader to know.
+func (l *leader) nextAfterPause(t *target) *logv1.Next {
 	if !t.pending || l.o.Rules == nil || !l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
 	e := l.s.edit(t)
-	if e.extra.Repeat == nil || e.extra.Frozen || t.record.attempt > 0 || e.stands(l.logClock()) { // as Apply asks
+	if e.extra.Repeat == nil || e.extra.Frozen || t.record.attempt > 0 || e.needsNoCatchUp(l.logClock()) { // as Apply asks
 		return nil
 	}
-	return l.caughtUp(t, e, e.lateness(l.now))
+	return l.nextAfterMisfire(t, e, e.misfireClock(l.now))
 }
 
-// lateness is the instant by which the due times of a recurring timer are judged: a window makes none of them late.
-func (e *edit) lateness(now int64) int64 {
+// misfireClock is the instant by which the due times of a recurring timer are judged: a window makes none of them late.
+func (e *edit) misfireClock(now int64) int64 {
 	r := e.extra.Repeat
 	return max(r.TickMs, now-(e.body.due-r.TickMs))
 }
 
-// missed says that a recurring timer which falls due is not to be fired as it stands, but by its misfire policy. Due
+// hasMisfired says that a recurring timer which falls due is not to be fired as it stands, but by its misfire policy. Due
 // times of a backlog, and one that was fired ahead of its time, have been decided about; but a calendar counts until
 // the last moment.
-func (l *leader) missed(c *body, now int64) bool {
+func (l *leader) hasMisfired(c *body, now int64) bool {
 	if l.o.Rules == nil {
 		return false
 	}
-	e := edit{body: *c, extra: c.more()}
+	e := edit{body: *c, extra: c.decodedExtra()}
 	r := e.extra.Repeat
 	switch {
 	case e.firedByHand() || e.body.due > now:
 		return false
-	case !l.ready(r) || l.excluded(r, r.TickMs) || e.clockReturned(now):
+	case !l.calendarsLoaded(r) || l.isExcepted(r, r.TickMs) || e.clockReturned(now):
 		return true
 	case inBacklog(r, r.TickMs):
 		return false
 	}
 	if r.FixedDelay {
-		return tooLate(r, e.lateness(now))
+		return tooLate(r, e.misfireClock(now))
 	}
 	r.MaxCatchUp = min(r.MaxCatchUp, 2) // what else was missed is for Prepare to find
-	turn := l.o.Rules.Turn(r, e.lateness(now))
+	turn := l.o.Rules.Turn(r, e.misfireClock(now))
 	return len(turn.Fire) != 1 || turn.Fire[0] != r.TickMs
 }
 
@@ -208,7 +208,7 @@ func tooLate(r *logv1.Repeat, now int64) bool {
 
 // prepareAdvance finds out what follows from due times that were missed or become timers.
 func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
-	t := l.s.find(space(c.Namespace), c.Id)
+	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 	if r := l.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
 		return r
 	}
@@ -220,10 +220,10 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		e := l.s.edit(&t)
 		switch r := e.extra.Repeat; {
-		case !l.ready(r):
+		case !l.calendarsLoaded(r):
 			return &Result{Code: StaleEpoch, Detail: "its calendars are not loaded yet"}
 		case r.Overlap != overlapAllow || e.clockReturned(l.now):
-			c.Next = l.caughtUp(&t, e, e.lateness(l.now))
+			c.Next = l.nextAfterMisfire(&t, e, e.misfireClock(l.now))
 		default:
 			if refused := l.prepareRuns(&t, e, c, admitted); refused != nil {
 				return refused
@@ -253,7 +253,7 @@ func (l *leader) markImported(r *logv1.Repeat, tick int64) {
 // mayBeRepeated says that Apply may remember a schedule. Until the first entry of the epoch is applied, the table
 // cannot tell.
 func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
-	c := command{message: m, namespace: space(m.Namespace), id: m.Id, requestID: m.RequestId}
+	c := command{message: m, namespace: namespaceOrDefault(m.Namespace), id: m.Id, requestID: m.RequestId}
 	behind := l.epoch != l.s.epoch
 	return l.s.level >= outlivedLevel && len(m.RequestId) > 0 && m.Apply == nil && (behind || l.s.remembers(&c))
 }
@@ -265,7 +265,7 @@ func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
 
 // prepareRuns decides which runs become timers in this entry, and where the recurring timer goes on.
 func (l *leader) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int) *Result {
-	r, now := e.extra.Repeat, e.lateness(l.now)
+	r, now := e.extra.Repeat, e.misfireClock(l.now)
 	turn := Turn{Fire: []int64{e.body.due}, Next: r.TickMs, Ended: r.HasEnd && r.TickMs > r.EndMs}
 	if !e.firedByHand() {
 		turn = l.o.Rules.Turn(r, now)
@@ -276,7 +276,7 @@ func (l *leader) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int)
 	} else if runs > 0 && !l.admitsRuns(e, c, runs) {
 		return &Result{Code: StaleEpoch, Detail: "its runs wait for their queue or their quota"}
 	}
-	runs = l.spawns.take(&e.body, runs)
+	runs = l.spawns.reserve(&e.body, runs)
 	c.SpawnMs = turn.Fire[:runs]
 	if runs < len(turn.Fire) {
 		c.Next = &logv1.Next{TickMs: turn.Fire[runs], DueMs: turn.Fire[runs]} // it is due, and goes on there in the next entry
@@ -284,9 +284,9 @@ func (l *leader) prepareRuns(t *target, e *edit, c *logv1.Advance, admitted int)
 		c.Next = l.nextAt(t, e, turn.Next, !turn.Ended)
 	}
 	if len(turn.Fire) > 0 {
-		c.Next.Skipped = l.dropped(r, turn.Fire[0], now)
+		c.Next.Skipped = l.countDropped(r, turn.Fire[0], now)
 	} else {
-		c.Next.Skipped = l.dropped(r, end(c.Next, now), now)
+		c.Next.Skipped = l.countDropped(r, skippedUntil(c.Next, now), now)
 	}
 	return nil
 }
@@ -322,9 +322,9 @@ func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {
 // spawns is what the due times of one entry that become timers take.
 type spawns struct{ timers, bytes int }
 
-// take is how many of so many due times may become timers in this entry: together no more than a batch may have, but of
+// reserve is how many of so many due times may become timers in this entry: together no more than a batch may have, but of
 // each recurring timer one at least.
-func (s *spawns) take(c *body, most int) int {
+func (s *spawns) reserve(c *body, most int) int {
 	size := 1 + len(c.payload) + len(c.headers) + len(c.labels)
 	n := min(most, max(1, min(MaxBatchItems-s.timers, (MaxBatchBytes-s.bytes)/size)))
 	s.timers += n
@@ -332,10 +332,10 @@ func (s *spawns) take(c *body, most int) int {
 	return n
 }
 
-// dropped counts the due times of a recurring timer from its tick on that are before an end and are not fired, as its
+// countDropped counts the due times of a recurring timer from its tick on that are before an end and are not fired, as its
 // misfire policy has it. They are judged by an instant.
-func (l *leader) dropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
-	n := l.between(r, r.TickMs, end)
+func (l *leader) countDropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
+	n := l.countBetween(r, r.TickMs, end)
 	switch {
 	case n == 0:
 		return nil
@@ -344,28 +344,28 @@ func (l *leader) dropped(r *logv1.Repeat, end, now int64) *logv1.Skipped {
 	case r.MaxLateMs <= 0:
 		return &logv1.Skipped{Merged: n}
 	}
-	late := l.between(r, r.TickMs, min(end, now-r.MaxLateMs))
+	late := l.countBetween(r, r.TickMs, min(end, now-r.MaxLateMs))
 	return &logv1.Skipped{Late: late, Merged: n - late}
 }
 
-// overlapped counts the due times from one on that are before an end and came while a delivery was in flight.
-func (l *leader) overlapped(r *logv1.Repeat, due, end int64) *logv1.Skipped {
-	if n := l.between(r, due, end); n > 0 {
+// countOverlapped counts the due times from one on that are before an end and came while a delivery was in flight.
+func (l *leader) countOverlapped(r *logv1.Repeat, due, end int64) *logv1.Skipped {
+	if n := l.countBetween(r, due, end); n > 0 {
 		return &logv1.Skipped{Overlap: n}
 	}
 	return nil
 }
 
-// between counts the due times from one on that are before an end. Below level 1 the log has no place for them.
-func (l *leader) between(r *logv1.Repeat, from, end int64) int64 {
+// countBetween counts the due times from one on that are before an end. Below level 1 the log has no place for them.
+func (l *leader) countBetween(r *logv1.Repeat, from, end int64) int64 {
 	if l.s.level == 0 || end <= from {
 		return 0
 	}
 	return l.o.Rules.Count(r, from, end-1)
 }
 
-// end is where the due times that are not fired end: at the next one, or, if there is none, now.
-func end(n *logv1.Next, now int64) int64 {
+// skippedUntil is where the due times that are not fired end: at the next one, or, if there is none, now.
+func skippedUntil(n *logv1.Next, now int64) int64 {
 	if n.Ended {
 		return now + 1
 	}

@@ -55,7 +55,7 @@ func (l *leader) yields(c *Command, now int64) bool {
 	if m.GetTouch() == nil {
 		return m.GetApply() != nil && l.applyYields(m, now)
 	}
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending || t.record.nextDue > now {
 		return false
 	}
@@ -84,13 +84,13 @@ func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	if !ok {
 		return false
 	}
-	written := c.more().GetTouched()
+	written := c.decodedExtra().GetTouched()
 	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
 // needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
 func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
-	return l.flags.At(slot)&^inflight.LockCount != 0 || l.followers[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
+	return l.flags.At(slot)&^inflight.LockCount != 0 || l.waitingNotices[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
 }
 
 // absorb answers a touch that need not be written; else it is nil.
@@ -99,12 +99,12 @@ func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 		return nil
 	}
 	r, c := &t.record, l.s.table.body(&t.record)
-	x, flags := c.more(), l.touches[t.slot]
+	x, flags := c.decodedExtra(), l.touches[t.slot]
 	written := x.GetTouched()
 	if written == nil || flags.closed == r.revision || written.BoundMs == 0 && m.Touch.MaxWaitMs != 0 {
 		return nil
 	}
-	due, answer := bounded(l.later(now, m.DelayMs), written.BoundMs)
+	due, answer := capAtBound(l.addDelay(now, m.DelayMs), written.BoundMs)
 	switch {
 	case due < r.nextDue-written.SlackMs || due > r.nextDue,
 		due <= now && (l.flags.At(t.slot) != 0 || l.mayBeInFlight(l.s.epoch, t)),
@@ -121,7 +121,7 @@ func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 
 // prepareTouch keeps the timer from firing until the touch is applied.
 func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
-	t := l.s.find(space(m.Namespace), m.Id)
+	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	m.Touch.AtMs, m.OutRevision, m.Hold = l.now, l.outRevision(&t), l.lockDelivery(epoch, &t)
 	if l.o.TestClock != nil {
 		m.Touch.SlackMs = 0
@@ -138,7 +138,7 @@ func (l *leader) trueDue(slot uint32, r *record, g Header) int64 {
 		return r.nextDue
 	}
 	c := l.s.table.body(r)
-	switch x := c.more(); {
+	switch x := c.decodedExtra(); {
 	case g.slack > 0:
 		return l.touchedDue(slot, r, x.Touched)
 	case x.Local.DueMs == r.nextDue && r.attempt == 0 && l.o.Rules != nil:
@@ -161,7 +161,7 @@ func (l *leader) touchedDue(slot uint32, r *record, written *logv1.Touched) int6
 	switch flags := l.touches[slot]; {
 	case flags.at >= written.AtMs:
 		return min(max(due, flags.due), r.nextDue)
-	case r.revision <= l.begun:
+	case r.revision <= l.revisionBeforeEpoch:
 		return r.nextDue
 	}
 	return due

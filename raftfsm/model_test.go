@@ -354,13 +354,13 @@ func (m *model) reschedule(c *logv1.Reschedule) Result {
 	case c.Now && t.paused:
 		return Result{Code: IsPaused, Revision: t.revision}
 	case c.Now && t.next <= m.clock && t.repeats && m.level >= afterwardsLevel:
-		return m.fireAfterwards(c.Id, t, c.Firing && !t.once).with(Result{Answer: answer})
+		return m.fireAfterwards(c.Id, t, c.Firing && !t.once).withReport(Result{Answer: answer})
 	case c.Now && t.next <= m.clock:
 		return Result{Revision: t.revision, Due: t.next, Answer: answer}
 	case c.Now:
 		m.accepted++
 		t.accepted, t.next, t.due = m.accepted, m.clock, min(t.due, m.clock)
-		return m.put(c.Id, t).with(Result{Answer: answer})
+		return m.put(c.Id, t).withReport(Result{Answer: answer})
 	case t.repeat.hasEnd && c.DueMs > t.repeat.end, t.expiry != 0 && c.DueMs >= t.expiry:
 		return Result{Code: Invalid}
 	}
@@ -370,7 +370,7 @@ func (m *model) reschedule(c *logv1.Reschedule) Result {
 		t.repeat.tick, t.repeat.backlog = c.DueMs, 0
 	}
 	m.freeze(&t)
-	return m.put(c.Id, t).with(Result{Answer: answer})
+	return m.put(c.Id, t).withReport(Result{Answer: answer})
 }
 
 // knownEnd is how a timer ended: within the retention, or by its newest dead letter.

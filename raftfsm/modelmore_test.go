@@ -23,7 +23,7 @@ func (m *model) pause(c *logv1.Pause) Result {
 		t.out = t.tokenRevision()
 	}
 	m.freeze(&t)
-	return m.put(c.Id, t).with(Result{Answer: answer})
+	return m.put(c.Id, t).withReport(Result{Answer: answer})
 }
 
 func (m *model) resume(c *logv1.Resume) Result {
@@ -61,7 +61,7 @@ func (m *model) resume(c *logv1.Resume) Result {
 	}
 	answer := m.reportInFlight(false, t)
 	t.paused, t.frozen, t.left, t.out = false, false, 0, 0
-	return m.put(c.Id, t).with(Result{Answer: answer})
+	return m.put(c.Id, t).withReport(Result{Answer: answer})
 }
 
 // delivery finds the timer of a delivery.

@@ -7,7 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-func space(namespace string) string {
+func namespaceOrDefault(namespace string) string {
 	if namespace == "" {
 		return DefaultNamespace
 	}
@@ -36,7 +36,7 @@ func (p Part) Has(namespace, id string) bool {
 		return true
 	}
 	var buffer [320]byte
-	key := append(append(append(buffer[:0], space(namespace)...), 0), hashTag(id)...)
+	key := append(append(append(buffer[:0], namespaceOrDefault(namespace)...), 0), hashTag(id)...)
 	return xxhash.Sum64(key)%uint64(p.Modulus) == uint64(p.Shard)
 }
 

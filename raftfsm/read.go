@@ -19,7 +19,7 @@ type reader struct {
 func (rd *reader) get(namespace, id string) (Status, bool) {
 	t := rd.s.find(namespace, id)
 	if t.pending {
-		st := rd.pending(t.slot, &t.record)
+		st := rd.statusOf(t.slot, &t.record)
 		rd.countShownRuns(st.Record)
 		st.Epochs, st.Returned = rd.s.epochs, rd.leader.returnedOf(namespace, id, st.Record.Created)
 		if st.State == Pending && len(st.Record.Extra.GetFollows()) > 0 {
@@ -39,7 +39,7 @@ func (rd *reader) get(namespace, id string) (Status, bool) {
 
 // finishedStatus is the status of a timer that has finished.
 func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status {
-	l := it.known()
+	l := it.decodeLife()
 	record := &Record{
 		Namespace: strings.Clone(namespace),
 		ID:        strings.Clone(id),
@@ -81,7 +81,7 @@ func (s *state) letterOf(namespace, id string, revision uint64) *Record {
 			return false
 		}
 		c := s.table.body(&r)
-		if c.more().GetDead().GetId() == id {
+		if c.decodedExtra().GetDead().GetId() == id {
 			letter = s.table.build(&r)
 		}
 		return letter == nil
@@ -89,8 +89,8 @@ func (s *state) letterOf(namespace, id string, revision uint64) *Record {
 	return letter
 }
 
-// pending is the status of a record in the table.
-func (rd *reader) pending(slot uint32, r *record) Status {
+// statusOf is the status of a record in the table.
+func (rd *reader) statusOf(slot uint32, r *record) Status {
 	st := Status{Record: rd.s.table.build(r), State: rd.stateOf(slot, r)}
 	if st.State == Firing {
 		st.DispatchedAt = rd.leader.flags.DispatchedAt(slot)
@@ -150,7 +150,7 @@ func (rd *reader) showExceptedRuns(r *Record) {
 	if x.GetReporting().GetKeepRuns() == 0 || x.Paused {
 		return
 	}
-	if excepted := rd.leader.exceptedRuns(x, r.Created, rd.leader.readerNow(r.Namespace)); excepted != nil {
+	if excepted := rd.leader.exceptedRuns(x, r.Created, rd.leader.nowIn(r.Namespace)); excepted != nil {
 		e := edit{extra: x}
 		e.monitored(&target{}).addRun(excepted)
 	}
@@ -160,7 +160,7 @@ func (rd *reader) showExceptedRuns(r *Record) {
 func (rd *reader) countShownRuns(r *Record) {
 	for _, run := range r.Extra.GetHealth().GetRuns() {
 		if SkipReason(run.SkipReason) == SkipExcepted && run.Skipped == 0 && r.Extra.Repeat != nil {
-			run.Skipped = rd.leader.countExcepted(r.Extra.Repeat, run.DueMs, rd.leader.readerNow(r.Namespace))
+			run.Skipped = rd.leader.countExcepted(r.Extra.Repeat, run.DueMs, rd.leader.nowIn(r.Namespace))
 		}
 	}
 }
@@ -185,8 +185,8 @@ func (rd *reader) dueOf(slot uint32, r *record) int64 {
 	}
 	if p.parked {
 		c := rd.s.table.body(r)
-		if x := c.more(); x.Frozen {
-			return rd.leader.readerNow(p.namespace) + x.LeftMs
+		if x := c.decodedExtra(); x.Frozen {
+			return rd.leader.nowIn(p.namespace) + x.LeftMs
 		}
 	}
 	return rd.leader.trueDue(slot, r, rd.s.table.header(r))
@@ -204,7 +204,7 @@ func (rd *reader) usage(namespace string) *logv1.ShardUsage {
 		})
 	}
 	all := rd.s.usages.all
-	for tenant, jobs := range rd.s.receipts.jobs {
+	for tenant, jobs := range rd.s.sideRecords.jobs {
 		if namespace != "" && namespace != tenant {
 			continue
 		}
@@ -229,19 +229,19 @@ func (rd *reader) usage(namespace string) *logv1.ShardUsage {
 }
 
 // eachQueue is FSM.EachQueue.
-func (rd *reader) eachQueue(namespace string, tell func(queue string, timers, dead int64)) {
+func (rd *reader) eachQueue(namespace string, visit func(queue string, timers, dead int64)) {
 	for n, count := range rd.s.table.index.refs {
 		switch p := &rd.s.table.profiles[n]; {
 		case count == 0:
 		case p.namespace == namespace:
-			tell(p.queue, int64(count), 0)
+			visit(p.queue, int64(count), 0)
 		case p.isDeadLetter() && TenantOf(p.namespace) == namespace:
-			tell(p.queue, 0, int64(count))
+			visit(p.queue, 0, int64(count))
 		}
 	}
 	for key, counts := range rd.s.far.queues {
 		if key.namespace == namespace {
-			tell(key.queue, counts.timers, 0)
+			visit(key.queue, counts.timers, 0)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (rd *reader) passedDeadlines(most int) []PassedDeadline {
 	}
 	var passed []PassedDeadline
 	for namespace, deadlines := range rd.s.deadlines {
-		now := rd.leader.readerNow(namespace)
+		now := rd.leader.nowIn(namespace)
 		deadlines.eachUntil(now, func(slot uint32) bool {
 			r := rd.s.table.at(slot)
 			if at, open := rd.leader.missedAt(&r); open && at <= now && len(passed) < most {
@@ -46,7 +46,7 @@ func (rd *reader) passedDeadlines(most int) []PassedDeadline {
 
 func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
 	d, _ := rd.s.table.deadlineOf(r)
-	status := rd.pending(slot, r)
+	status := rd.statusOf(slot, r)
 	timer := status.Record
 	p := PassedDeadline{
 		ID:        timer.ID,
@@ -70,7 +70,7 @@ func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
 	}
 	if id, refused := childID(timer.ID, tick); ok && refused == nil {
 		if run := rd.s.find(timer.Namespace, id); run.pending {
-			p.Run = rd.pending(run.slot, &run.record)
+			p.Run = rd.statusOf(run.slot, &run.record)
 		}
 	}
 	return p

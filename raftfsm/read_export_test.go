@@ -59,7 +59,7 @@ func TestExportIsTheListOfOneInstant(t *testing.T) {
 			}
 			listed = listed[min(1, len(listed)):]
 			added++
-			w.addPlain(space(query.Namespace), fmt.Sprint("t1-new", added, "-"), 2, 50*hourMillis)
+			w.addPlain(namespaceOrDefault(query.Namespace), fmt.Sprint("t1-new", added, "-"), 2, 50*hourMillis)
 			w.spill()
 			w.far.load(random.Int64N(100)*hourMillis, nil)
 		})

@@ -10,8 +10,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
-// choice is filter for a query, which may be for dead letters or finished timers, and may search for a text.
-func (rd *reader) choice(q ListQuery) func(slot uint32, r *record) bool {
+// filterFor is filter for a query, which may be for dead letters or finished timers, and may search for a text.
+func (rd *reader) filterFor(q ListQuery) func(slot uint32, r *record) bool {
 	switch {
 	case q.Finished:
 		return rd.finishedFilter(q.Filter)

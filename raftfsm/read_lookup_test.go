@@ -141,7 +141,7 @@ func holding(cmds []*Command) *FSM {
 // copiedUnderLock is how many timers a list by time notes while it holds the lock.
 func copiedUnderLock(f *FSM, q ListQuery) int {
 	q.ByTime = &logv1.ByTime{}
-	s := &survey{timeScan: &timeScan{walk: f.newWalk(q)}, pace: &pacer{}}
+	s := &survey{timeScan: &timeScan{walk: f.newWalk(q)}, pace: &stepCounter{}}
 	s.prepare()
 	f.locked(s.begin)
 	defer f.locked(s.end)

@@ -18,10 +18,10 @@ import (
 func scanned(f *FSM, q ListQuery) (all []Status) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	fits := f.reader.choice(q)
+	fits := f.reader.filterFor(q)
 	for slot := range f.s.table.allSlots() {
-		if r := f.s.table.at(slot); f.s.table.namespace(&r) == space(q.Namespace) && fits(slot, &r) && f.s.owns(&r) {
-			all = append(all, f.reader.pending(slot, &r))
+		if r := f.s.table.at(slot); f.s.table.namespace(&r) == namespaceOrDefault(q.Namespace) && fits(slot, &r) && f.s.owns(&r) {
+			all = append(all, f.reader.statusOf(slot, &r))
 		}
 	}
 	slices.SortFunc(all, func(a, b Status) int { return cmp.Compare(a.Record.ID, b.Record.ID) })

@@ -129,8 +129,8 @@ type Applied struct {
 // resultPool has the result slices that were released. All shards share it, like bufferPool.
 var resultPool = sync.Pool{New: func() any { return new([]Result) }}
 
-// takeResults sets Results to n zero results.
-func (a *Applied) takeResults(n int) {
+// allocResults sets Results to n zero results.
+func (a *Applied) allocResults(n int) {
 	a.pooled = resultPool.Get().(*[]Result)
 	if cap(*a.pooled) < n {
 		*a.pooled = make([]Result, n)

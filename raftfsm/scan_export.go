@@ -44,7 +44,7 @@ func (f *FSM) OpenExport(namespace, prefix string) *Export {
 	table := f.s.table.share()
 	return &Export{
 		f:         f,
-		namespace: space(namespace),
+		namespace: namespaceOrDefault(namespace),
 		prefix:    prefix,
 		table:     &table,
 		onDisk:    f.viewFar(),
@@ -54,7 +54,7 @@ func (f *FSM) OpenExport(namespace, prefix string) *Export {
 
 // Selects reports whether the export was opened for a namespace and a prefix.
 func (e *Export) Selects(namespace, prefix string) bool {
-	return e.namespace == space(namespace) && e.prefix == prefix
+	return e.namespace == namespaceOrDefault(namespace) && e.prefix == prefix
 }
 
 // Next returns the next page, of the size that the query allows. It may be empty, and have another one behind it.
@@ -129,7 +129,7 @@ func (e *Export) readTable(page *exportPage) {
 		past := f.readerOf(v)
 		for _, slot := range slots {
 			in, slot, r := f.newestReader(past, e.onDisk.s, slot)
-			page.timers = append(page.timers, in.pending(slot, &r))
+			page.timers = append(page.timers, in.statusOf(slot, &r))
 		}
 	})
 	if e.slot == end {
@@ -145,7 +145,7 @@ func (e *Export) readStore(page *exportPage) (more bool, err error) {
 		e.underLock(func(f *FSM) {
 			in := f.readerOf(&batch)
 			for i := range records {
-				page.timers = append(page.timers, in.pending(noSlot, &records[i]))
+				page.timers = append(page.timers, in.statusOf(noSlot, &records[i]))
 			}
 		})
 		batch, records = view{}, records[:0]

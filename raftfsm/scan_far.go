@@ -129,7 +129,7 @@ const recordCost = 4
 //
 // It begins with the records, in the order of waking. But those of all namespaces are mixed, and nothing tells how many a
 // range has. So once they have cost as much as the selection's summaries would, it takes the rest from those.
-func (v *farView) eachSelected(s *farSelection, pace *pacer, visit func(*farRecord)) error {
+func (v *farView) eachSelected(s *farSelection, pace *stepCounter, visit func(*farRecord)) error {
 	if s.most == 0 || s.from >= s.before {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (v *farView) eachSelected(s *farSelection, pace *pacer, visit func(*farReco
 
 // uncountStrays takes the timers that a split has given to another shard out of the view's counts: for a namespace, or
 // for all if that is empty. It reads the summaries, until a read of all has found that the strays are gone.
-func (v *farView) uncountStrays(namespace string, pace *pacer) error {
+func (v *farView) uncountStrays(namespace string, pace *stepCounter) error {
 	if !v.strays {
 		return nil
 	}

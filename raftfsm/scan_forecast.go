@@ -24,7 +24,7 @@ func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error)
 		return nil, &RangeError{Field: "from", Value: q.From, Allowed: "the years 1 to 9999"}
 	}
 	q.Step = min(q.Step, maxForecastStep)
-	c, p := &forecast{f: f, query: q}, &pacer{pace: pace}
+	c, p := &forecast{f: f, query: q}, &stepCounter{pace: pace}
 	f.lookForStrays(p)
 	f.needDueIndex(p)
 	f.needMinutes(&q, p)
@@ -142,7 +142,7 @@ func (c *forecast) countProfile(n uint32) {
 }
 
 // readTable adds the timers of the table that the index has not.
-func (c *forecast) readTable(pace *pacer) {
+func (c *forecast) readTable(pace *stepCounter) {
 	v := &c.table
 	rowOfProfile := make([]*ForecastRow, len(v.profiles))
 	slots := v.allSlots()
@@ -203,10 +203,10 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 const maxMinutesAhead = 2 * millisPerHour
 
 // needMinutes makes counters by the minute, if the forecast can use them and there are none.
-func (f *FSM) needMinutes(q *ForecastQuery, pace *pacer) {
+func (f *FSM) needMinutes(q *ForecastQuery, pace *stepCounter) {
 	f.mu.Lock()
 	c, end := &f.s.far, q.end()
-	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.leader.readerNow(DefaultNamespace)+maxMinutesAhead
+	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.leader.nowIn(DefaultNamespace)+maxMinutesAhead
 	exist := c.counters.minutes != nil && c.counters.minutes.before >= end
 	if f.poison != nil || !useful || exist || c.timers == 0 || c.next.wake >= end {
 		f.mu.Unlock()
@@ -265,7 +265,7 @@ func (c *forecast) moveCounted(row *ForecastRow, counts dueCounts, unitMillis in
 }
 
 // readFar adds the far timers, and reads those that wake within the range and that countFar has not moved.
-func (c *forecast) readFar(pace *pacer) error {
+func (c *forecast) readFar(pace *stepCounter) error {
 	v, q := c.onDisk, &c.query
 	if err := v.uncountStrays(q.Namespace, pace); err != nil {
 		return err

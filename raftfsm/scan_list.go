@@ -38,15 +38,15 @@ type Pace interface {
 	Rest() bool
 }
 
-// pacer counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a read.
-type pacer struct {
+// stepCounter counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a read.
+type stepCounter struct {
 	pace    Pace
 	timers  int
 	stopped bool
 }
 
 // next counts a timer, and says whether the read goes on.
-func (p *pacer) next() bool {
+func (p *stepCounter) next() bool {
 	p.timers++
 	if p.timers%scanStep == 0 {
 		return p.rest()
@@ -55,7 +55,7 @@ func (p *pacer) next() bool {
 }
 
 // rest ends a step, and says whether the read goes on.
-func (p *pacer) rest() bool {
+func (p *stepCounter) rest() bool {
 	if p.pace != nil && !p.stopped {
 		p.stopped = !p.pace.Rest()
 	}
@@ -138,11 +138,11 @@ func (w *walk) keepIfFirst(t *visited, page *ListPage) {
 func (q ListQuery) indexRange() (namespace, prefix string) {
 	switch {
 	case q.Dead:
-		return deadLetterNamespace(space(q.Namespace)), ""
+		return deadLetterNamespace(namespaceOrDefault(q.Namespace)), ""
 	case q.Finished:
-		return receiptNamespace(space(q.Namespace)), q.Prefix
+		return receiptNamespace(namespaceOrDefault(q.Namespace)), q.Prefix
 	}
-	return space(q.Namespace), q.Prefix
+	return namespaceOrDefault(q.Namespace), q.Prefix
 }
 
 // isOfTimers says that the query is not for dead letters, receipts or the copies of a job.
@@ -250,7 +250,7 @@ func (s *timeScan) positionOf(in *reader, slot uint32, r *record) (ms int64, nam
 		return c.created, c.id // a receipt is created when its timer finishes
 	case t.profiles[r.profile].parked && s.query.ByTime != nil:
 		c := t.body(r)
-		if x := c.more(); x.GetFrozen() {
+		if x := c.decodedExtra(); x.GetFrozen() {
 			return frozenPosition(x), c.id
 		}
 	}
@@ -299,7 +299,7 @@ func (s *timeScan) statusOf(t *visited) Status {
 		return s.show(t)
 	}
 	c := s.f.s.table.body(&t.record)
-	status := s.f.reader.finishedStatus(space(s.query.Namespace), t.id, finishedFrom(c.more().Receipt))
+	status := s.f.reader.finishedStatus(namespaceOrDefault(s.query.Namespace), t.id, finishedFrom(c.decodedExtra().Receipt))
 	status.Epochs, status.Returned = nil, nil
 	return status
 }

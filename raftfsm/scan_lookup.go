@@ -214,7 +214,7 @@ func (s *survey) correctForFlights(l *lookup) {
 	if wantsFiring == wantsState(s.query.Filter, Pending) {
 		return
 	}
-	fits := f.reader.choice(s.query)
+	fits := f.reader.filterFor(s.query)
 	f.leader.flags.Each(func(slot uint32, _ inflight.Flags) {
 		r := table.at(slot)
 		switch {
@@ -265,7 +265,7 @@ func (s *survey) considerFirst(g dueGroup, looks *int) (rest dueKey, more bool) 
 	if after := s.query.ByTime.GetAfter(); after != nil && after.Ms >= from {
 		first.due, first.id = after.Ms, after.Name
 	}
-	fits := f.reader.choice(s.query)
+	fits := f.reader.filterFor(s.query)
 	for e := range x.between(first, before) {
 		if s.until != nil && x.compare(e, &dueKey{dueEntry: g.at(s.until.Ms).dueEntry, id: s.until.Name}) > 0 {
 			break

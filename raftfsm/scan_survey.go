@@ -12,7 +12,7 @@ import (
 // survey is one under way. It gathers what it finds as a list by time does.
 type survey struct {
 	*timeScan
-	pace *pacer
+	pace *stepCounter
 	// All of these are of one instant.
 	table     view
 	lookup    lookup
@@ -30,7 +30,7 @@ func (f *FSM) survey(q ListQuery, pace Pace) (page ListPage, ok bool) {
 	}
 	s := &survey{
 		timeScan: &timeScan{walk: f.newWalk(q), until: q.ByTime.GetUntil()},
-		pace:     &pacer{pace: pace},
+		pace:     &stepCounter{pace: pace},
 	}
 	s.prepare()
 	if s.pace.stopped {
@@ -151,7 +151,7 @@ func (s *survey) considerSlots(slots []uint32) {
 	f := s.f
 	f.locked(func() {
 		past := f.readerOf(&s.table)
-		fitsNow, fitted := f.reader.choice(s.query), past.choice(s.query)
+		fitsNow, fitted := f.reader.filterFor(s.query), past.filterFor(s.query)
 		for _, slot := range slots {
 			in, slot, r := f.newestReader(past, s.onDisk.s, slot)
 			fits := fitted
@@ -236,7 +236,7 @@ func (s *survey) considerFar(batch *view, records []record) {
 	before := len(s.candidates)
 	s.f.locked(func() {
 		in := s.f.readerOf(batch)
-		fits := in.choice(s.query)
+		fits := in.filterFor(s.query)
 		for i := range records {
 			if r := &records[i]; fits(noSlot, r) && in.s.owns(r) {
 				s.consider(in, noSlot, r)
@@ -250,7 +250,7 @@ func (s *survey) considerFar(batch *view, records []record) {
 
 // needDueIndex builds the index, a step under the lock at a time, or keeps it for longer. If the read ends first, the next
 // one goes on from there.
-func (f *FSM) needDueIndex(pace *pacer) {
+func (f *FSM) needDueIndex(pace *stepCounter) {
 	for f.dueIndexStep() && pace.rest() {
 	}
 }
@@ -264,7 +264,7 @@ func (f *FSM) dueIndexStep() bool {
 		s.due = &dueIndex{table: &s.table}
 	}
 	x := s.due
-	x.keepUntil = max(s.clock, f.leader.readerNow(DefaultNamespace)) + dueIndexKeptMillis
+	x.keepUntil = max(s.clock, f.leader.nowIn(DefaultNamespace)) + dueIndexKeptMillis
 	for n := 0; n < scanStep && x.covered < s.table.length; n++ {
 		if r := s.table.at(x.covered); r.where != 0 && s.table.profiles[r.profile].isTimer() {
 			x.add(s.table.dueKeyOf(&r))
@@ -281,7 +281,7 @@ func (f *FSM) dueIndexStep() bool {
 // strays, so a read relies on them only once it knows that all strays are gone.
 
 // lookForStrays finds out whether the strays are gone, unless that is known. It stops at the first one.
-func (f *FSM) lookForStrays(pace *pacer) {
+func (f *FSM) lookForStrays(pace *stepCounter) {
 	f.mu.Lock()
 	s := f.s
 	if f.poison != nil || s.ownsAll() {

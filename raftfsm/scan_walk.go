@@ -115,7 +115,7 @@ func (t *visited) size() int {
 
 // show is the status of a visited timer. It is complete when from has returned.
 func (w *walk) show(t *visited) Status {
-	status := t.in.pending(t.slot, &t.record)
+	status := t.in.statusOf(t.slot, &t.record)
 	if t.far != nil {
 		if w.unfilled == nil {
 			w.unfilled = map[*Record]stretchTimer{}
@@ -145,7 +145,7 @@ func (w *walk) at(id string, visit func(*visited)) {
 		t := f.s.findInTable(w.namespace, id)
 		inTable = t.pending
 		if inTable {
-			visit(&visited{in: &f.reader, slot: t.slot, record: t.record, id: id, choose: f.reader.choice(w.query)})
+			visit(&visited{in: &f.reader, slot: t.slot, record: t.record, id: id, choose: f.reader.filterFor(w.query)})
 		}
 	})
 	if inTable {
@@ -164,12 +164,12 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	f := w.f
 	w.stretch = w.read(start, most)
 	rest, last := w.stretch.timers, ""
-	hot := visited{in: &f.reader, choose: f.reader.choice(w.query)}
+	hot := visited{in: &f.reader, choose: f.reader.filterFor(w.query)}
 	onDisk := visited{slot: noSlot}
 	if len(rest) > 0 {
 		_, last = splitFarName(rest[len(rest)-1].name)
 		onDisk.in = f.readerOf(&w.stretch.view)
-		onDisk.choose = onDisk.in.choice(w.query)
+		onDisk.choose = onDisk.in.filterFor(w.query)
 	}
 	stopped := false
 	visitFarUpTo := func(id string) {

@@ -56,8 +56,8 @@ type Snapshot struct {
 	f      *FSM
 	header logv1.SnapshotHeader
 	hash   uint64
-	// receipts is how many of the records are.
-	receipts uint64
+	// sideRecords is how many of the records are.
+	sideRecords uint64
 	// owner is the table that the pages are shared with. Guarded by f.mu.
 	owner *table
 	// released is set once. Guarded by f.mu.
@@ -86,7 +86,7 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 }
 
 // snapshot is Snapshot with one way to take the far timers. Called with mu held.
-func (f *FSM) snapshot(takeFar func() *farView) (*Snapshot, error) {
+func (f *FSM) snapshot(viewOfFar func() *farView) (*Snapshot, error) {
 	if f.poison != nil {
 		return nil, fmt.Errorf("snapshot: %w", f.poison)
 	}
@@ -97,7 +97,7 @@ func (f *FSM) snapshot(takeFar func() *farView) (*Snapshot, error) {
 		view:     s.table.share(),
 		finished: s.finished.Share(),
 		requests: s.requests.Share(),
-		far:      takeFar(),
+		far:      viewOfFar(),
 	}
 	snap.far.counters = s.far.counters.share()
 	h := &snap.header
@@ -111,7 +111,7 @@ func (f *FSM) snapshot(takeFar func() *farView) (*Snapshot, error) {
 	for _, r := range s.epochs {
 		h.Epochs = append(h.Epochs, &logv1.EpochStart{Epoch: r.Epoch, Node: r.Node, BegunMs: r.Begun})
 	}
-	snap.owner, snap.receipts = &s.table, uint64(s.receipts.count)
+	snap.owner, snap.sideRecords = &s.table, uint64(s.sideRecords.count)
 	return snap, nil
 }
 

@@ -23,7 +23,7 @@ func (s *Snapshot) Epoch() uint64        { return s.header.Epoch }
 func (s *Snapshot) Revision() uint64     { return s.header.Revision }
 func (s *Snapshot) Ownership() Ownership { return ownershipOf(s.header.Ownership) }
 func (s *Snapshot) Timers() uint64 {
-	return s.header.Records + s.header.Cold.GetTimers() - s.receipts
+	return s.header.Records + s.header.Cold.GetTimers() - s.sideRecords
 }
 
 // ReadsStore says that the snapshot keeps a view of the far-timer store open until Release.
@@ -227,7 +227,7 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	}
 	for slot := range uint32(len(since.view.pages) * pageSize) {
 		r := since.view.at(slot)
-		if r.where != 0 && !s.view.isAt(slot, &since.view, &r) && p.needs(&since.view, &r) {
+		if r.where != 0 && !s.view.hasSameRecord(slot, &since.view, &r) && p.needs(&since.view, &r) {
 			e.recordGone(&since.view, &r)
 		}
 	}

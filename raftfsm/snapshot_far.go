@@ -138,7 +138,7 @@ func (t *tombstone) append(b []byte) []byte {
 }
 
 // eachTombstone reads a run of tombstones.
-func eachTombstone(b []byte, take func(tombstone)) error {
+func eachTombstone(b []byte, visit func(tombstone)) error {
 	return readable(kindTombstones, func() error {
 		for len(b) > 0 {
 			flags := b[positionBytes]
@@ -150,14 +150,14 @@ func eachTombstone(b []byte, take func(tombstone)) error {
 				tags, b = wire.CutText(b)
 				t.tags = tagList(strings.Clone(tags))
 			}
-			take(t)
+			visit(t)
 		}
 		return nil
 	})
 }
 
 // farQueue takes over the counts of a queue.
-func (d *restoring) farQueue(m *logv1.ColdQueue) error {
+func (d *snapshotLoader) farQueue(m *logv1.ColdQueue) error {
 	if m.Timers <= 0 || m.Namespace == "" {
 		return fmt.Errorf("queue %q of namespace %q has %d far timers: %w", m.Queue, m.Namespace, m.Timers, ErrCorrupt)
 	}
@@ -181,7 +181,7 @@ func (d *restoring) farQueue(m *logv1.ColdQueue) error {
 }
 
 // closeFar takes over the summary, once the messages that it counts have been read.
-func (d *restoring) closeFar() error {
+func (d *snapshotLoader) closeFar() error {
 	c, m := &d.s.far, d.header.Cold
 	if uint64(c.timers) != m.GetTimers() || uint64(len(c.tombstones)) != m.GetTombstones() {
 		return fmt.Errorf("%d far timers and %d tombstones are not what the header counts: %w",

@@ -145,7 +145,7 @@ func readable(kind byte, read func() error) (err error) {
 }
 
 // packed takes over a message of version 2.
-func (d *restoring) packed(kind byte, body []byte) error {
+func (d *snapshotLoader) packed(kind byte, body []byte) error {
 	s := d.s
 	switch kind {
 	case kindProfile:
@@ -168,7 +168,7 @@ func (d *restoring) packed(kind byte, body []byte) error {
 }
 
 // timers makes a run a slab of the table.
-func (d *restoring) timers(body []byte) error {
+func (d *snapshotLoader) timers(body []byte) error {
 	s, t := d.s, &d.s.table
 	slab := t.addSlab(len(body))
 	t.slabs[slab] = append(t.slabs[slab], body...)
@@ -184,11 +184,11 @@ func (d *restoring) timers(body []byte) error {
 		if slot != blobSlot(body[at:]) {
 			return fmt.Errorf("timer %d has number %d: %w", slot, blobSlot(body[at:]), ErrCorrupt)
 		}
-		*t.own(slot) = r.where
+		*t.writable(slot) = r.where
 		t.index.refs[r.profile]++
 		c := bodyOf(in)
 		s.byKey.Put(s.hash(t.profiles[r.profile].namespace, c.id), slot)
-		s.tally(&r, &c)
+		s.countIn(&r, &c)
 		at += blobSize(len(in))
 		d.last = r
 		d.records++
@@ -198,7 +198,7 @@ func (d *restoring) timers(body []byte) error {
 }
 
 // end takes over a finished timer.
-func (d *restoring) end(seq uint64, item []byte) error {
+func (d *snapshotLoader) end(seq uint64, item []byte) error {
 	w, it := &d.s.finished, finishedOf(item)
 	if seq <= w.Last() || seq > d.header.FinishedSequence || w.Len() > 0 && seq-w.First() > MaxWindow || it.revision > d.s.revision {
 		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", seq, w.Last(), ErrCorrupt)

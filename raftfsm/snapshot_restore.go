@@ -68,8 +68,8 @@ func (f *FSM) Replace(r io.Reader) error {
 // maxReserve bounds what is made room for on the word of a header.
 const maxReserve = 1 << 22
 
-// restoring is a snapshot on its way in.
-type restoring struct {
+// snapshotLoader is a snapshot on its way in.
+type snapshotLoader struct {
 	o      *Options
 	s      *state
 	header *logv1.SnapshotHeader
@@ -85,7 +85,7 @@ func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &restoring{o: o, s: empty}
+	d := &snapshotLoader{o: o, s: empty}
 	for before := byte(0); before != kindTrailer && before != kindEnd; {
 		kind, body, err := in.Next()
 		if err != nil {
@@ -102,7 +102,7 @@ func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
 	return d.s, in.End()
 }
 
-func (d *restoring) message(kind byte, body []byte) error {
+func (d *snapshotLoader) message(kind byte, body []byte) error {
 	if kind >= kindProfile && kind < kindEnd {
 		return readable(kind, func() error { return d.packed(kind, body) })
 	}
@@ -134,7 +134,7 @@ func (d *restoring) message(kind byte, body []byte) error {
 	return d.close(m.(*logv1.SnapshotTrailer))
 }
 
-func (d *restoring) open(h *logv1.SnapshotHeader) error {
+func (d *snapshotLoader) open(h *logv1.SnapshotHeader) error {
 	s := d.s
 	d.header = h
 	if err := d.o.knownLevel(h.Level); err != nil {
@@ -163,7 +163,7 @@ func (d *restoring) open(h *logv1.SnapshotHeader) error {
 	return nil
 }
 
-func (d *restoring) record(m *logv1.Record) error {
+func (d *snapshotLoader) record(m *logv1.Record) error {
 	s, c := d.s, m.Timer
 	if err := CheckRecord(m, s.revision); err != nil {
 		return err
@@ -171,7 +171,7 @@ func (d *restoring) record(m *logv1.Record) error {
 	if m.Accepted > s.accepted {
 		return fmt.Errorf("a record is younger than the snapshot: %w", ErrCorrupt)
 	}
-	r, b := s.stored(m)
+	r, b := s.recordFromMessage(m)
 	if d.records > 0 && compareDue(&d.last, &r) >= 0 {
 		return fmt.Errorf("records are not in order: %w", ErrCorrupt)
 	}
@@ -185,7 +185,7 @@ func (d *restoring) record(m *logv1.Record) error {
 	return nil
 }
 
-func (d *restoring) finish(m *logv1.Finished) error {
+func (d *snapshotLoader) finish(m *logv1.Finished) error {
 	s, w := d.s, &d.s.finished
 	if err := checkFinished(m, s.revision); err != nil {
 		return err
@@ -203,7 +203,7 @@ func (d *restoring) finish(m *logv1.Finished) error {
 	return nil
 }
 
-func (d *restoring) request(m *logv1.Request) error {
+func (d *snapshotLoader) request(m *logv1.Request) error {
 	s := d.s
 	if len(m.Key) != 16 || m.Revision > s.revision || d.requests == d.header.Requests {
 		return fmt.Errorf("a remembered write with a key of %d bytes and revision %d: %w", len(m.Key), m.Revision, ErrCorrupt)
@@ -213,7 +213,7 @@ func (d *restoring) request(m *logv1.Request) error {
 	return nil
 }
 
-func (d *restoring) close(m *logv1.SnapshotTrailer) error {
+func (d *snapshotLoader) close(m *logv1.SnapshotTrailer) error {
 	h, s := d.header, d.s
 	if d.records != h.Records || d.finished != h.Finished || d.requests != h.Requests ||
 		m.Messages != d.records+d.finished+d.requests {
@@ -232,7 +232,7 @@ func (d *restoring) close(m *logv1.SnapshotTrailer) error {
 		return fmt.Errorf("the state hash is %016x, the content gives %016x: %w", m.StateHash, got, ErrCorrupt)
 	}
 	for s.finished.Over() {
-		s.forget(s.finished.First())
+		s.forgetFinished(s.finished.First())
 	}
 	for s.requests.Over() {
 		s.forgetRequest()

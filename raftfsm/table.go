@@ -90,21 +90,21 @@ func (v *view) body(r *record) body { return bodyOf(v.inner(r.where)) }
 func (v *view) id(r *record) []byte        { return blobID(v.inner(r.where)) }
 func (v *view) namespace(r *record) string { return v.profiles[r.profile].namespace }
 
-// touch loads the beginning of a blob: the ID and the record most likely end in its second cache line.
-func (v *view) touch(p place) uint64 {
+// prefetch loads the beginning of a blob: the ID and the record most likely end in its second cache line.
+func (v *view) prefetch(p place) uint64 {
 	b := v.slabs[p.slab()][p.offset():]
 	return uint64(b[0]) + uint64(b[min(63, len(b)-1)])
 }
 
-// touchAll loads a blob of the usual size, and whoever changes it reads all of it.
-func (v *view) touchAll(p place) uint64 {
+// prefetchAll loads a blob of the usual size, and whoever changes it reads all of it.
+func (v *view) prefetchAll(p place) uint64 {
 	b := v.slabs[p.slab()][p.offset():]
 	last := len(b) - 1
 	return uint64(b[0]) + uint64(b[min(64, last)]) + uint64(b[min(128, last)]) + uint64(b[min(192, last)])
 }
 
-// load brings the timers of some slots into the caches, as touch does: many misses together cost little more than one.
-func (v *view) load(slots []uint32, touch func(*view, place) uint64) (sum uint64) {
+// prefetchSlots brings the timers of some slots into the caches, as touch does: many misses together cost little more than one.
+func (v *view) prefetchSlots(slots []uint32, touch func(*view, place) uint64) (sum uint64) {
 	for _, slot := range slots {
 		sum += uint64(v.where(slot))
 	}
@@ -194,7 +194,7 @@ func (t *table) alloc() uint32 {
 // free gives a slot back, and its page if that was the last in it.
 func (t *table) free(slot uint32) {
 	n := slot >> pageBits
-	*t.own(slot) = 0
+	*t.writable(slot) = 0
 	info := &t.infos[n]
 	if info.used == pageSize {
 		t.open = append(t.open, n)
@@ -208,8 +208,8 @@ func (t *table) free(slot uint32) {
 	}
 }
 
-// own returns the place of a slot to write to.
-func (t *table) own(slot uint32) *place {
+// writable returns the place of a slot to write to.
+func (t *table) writable(slot uint32) *place {
 	n := slot >> pageBits
 	if info := &t.infos[n]; info.generation < t.generation {
 		if t.alive > 0 {
@@ -228,7 +228,7 @@ func (t *table) set(slot uint32, r *record, c *body) {
 	into, where := t.reserve(blobSize(inner))
 	c.put(into, slot, r, inner)
 	r.where = where
-	*t.own(slot) = where
+	*t.writable(slot) = where
 }
 
 // share returns the view as it is now; it stays so until release.
@@ -246,9 +246,9 @@ func (t *table) count() int { return t.used }
 // noSlot is no number of a slot.
 const noSlot = ^uint32(0)
 
-// isAt says that a slot has a record of an earlier view, at the same revision. The revision alone does not tell: the
+// hasSameRecord says that a slot has a record of an earlier view, at the same revision. The revision alone does not tell: the
 // timers that an entry below level 1 has made share one, and any of them may come back from the store into the slot.
-func (v *view) isAt(slot uint32, earlier *view, was *record) bool {
+func (v *view) hasSameRecord(slot uint32, earlier *view, was *record) bool {
 	r := v.at(slot)
 	return r.where != 0 && r.revision == was.revision &&
 		wire.AsText(v.id(&r)) == wire.AsText(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
@@ -333,8 +333,8 @@ func (t *table) addSlab(size int) uint32 {
 	return uint32(len(t.slabs) - 1)
 }
 
-// kill gives a blob up.
-func (t *table) kill(p place) {
+// freeBlob gives a blob up.
+func (t *table) freeBlob(p place) {
 	s, n := &t.heap, p.slab()
 	size := blobSize(len(t.inner(p)))
 	s.dead += int64(size)
@@ -377,9 +377,9 @@ func (t *table) compact() {
 			into, to := t.reserve(size)
 			copy(into, t.slabs[victim][from.offset():])
 			before := t.copied
-			*t.own(slot) = to
+			*t.writable(slot) = to
 			budget -= int64(t.copied-before) * int64(unsafe.Sizeof(page{}))
-			t.kill(from)
+			t.freeBlob(from)
 			s.died -= int64(size)
 			s.moved += uint64(size)
 		}

@@ -93,7 +93,7 @@ func (v *view) dueKeyOf(r *record) dueKey {
 	}
 	if p.parked {
 		c := v.body(r)
-		if x := c.more(); x.GetFrozen() {
+		if x := c.decodedExtra(); x.GetFrozen() {
 			key.due, key.group = frozenPosition(x), key.group|groupFrozen
 			return key
 		}

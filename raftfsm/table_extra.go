@@ -55,13 +55,13 @@ func encodeExtra(x *logv1.Extra) []byte {
 	return b
 }
 
-// more is what the body has beside what all have; nil if there is nothing. It shares no memory with the body.
-func (c *body) more() *logv1.Extra { return decodeExtra(c.extra) }
+// decodedExtra is what the body has beside what all have; nil if there is nothing. It shares no memory with the body.
+func (c *body) decodedExtra() *logv1.Extra { return decodeExtra(c.extra) }
 
 // settings is the client's part of what few timers have, for another timer to take over: a dead letter, a child of a
 // recurring timer. It has the fields below number 10, but for the rule.
 func (c *body) settings() *logv1.Extra {
-	x := c.more()
+	x := c.decodedExtra()
 	if x == nil {
 		return &logv1.Extra{}
 	}

@@ -81,8 +81,8 @@ type life struct {
 // maxFinishedFailureBytes is how much is kept of what each failed attempt of a finished timer said.
 const maxFinishedFailureBytes = 100
 
-// known is the life of an item.
-func (it *finishedItem) known() life {
+// decodeLife is the life of an item.
+func (it *finishedItem) decodeLife() life {
 	if len(it.life) == 0 {
 		return life{}
 	}
@@ -175,7 +175,7 @@ func (s *state) finishedItem(t *target) *finishedItem {
 		return nil
 	}
 	it := s.finishedAt(seq)
-	if s.expired(it.at) {
+	if s.isOverRetention(it.at) {
 		return nil
 	}
 	return &it
@@ -184,7 +184,7 @@ func (s *state) finishedItem(t *target) *finishedItem {
 // finishedOrReceipt is finishedItem that also looks among the receipts.
 func (s *state) finishedOrReceipt(t *target) *finishedItem {
 	it := s.finishedItem(t)
-	if it == nil && s.receipts.count > 0 {
+	if it == nil && s.sideRecords.count > 0 {
 		return s.receipt(t.namespace, t.id)
 	}
 	return it
@@ -210,11 +210,11 @@ func (s *state) finish(t *target, how State, firing bool, l life) {
 		life:      l.append(buffer[:0], s.clock),
 	}
 	s.keepFinished(t.hash, &it)
-	if keep := retentionOf(c.extra); keep != nil || s.receipts.count > 0 {
+	if keep := retentionOf(c.extra); keep != nil || s.sideRecords.count > 0 {
 		s.keepReceipt(s.finished.Last(), keep)
 	}
 	for s.finished.Over() {
-		s.forget(s.finished.First())
+		s.forgetFinished(s.finished.First())
 	}
 }
 
@@ -237,8 +237,8 @@ func (s *state) keepFinished(hash uint64, it *finishedItem) {
 	s.sum += s.finishedSum(seq, it)
 }
 
-// forget drops a finished timer.
-func (s *state) forget(seq uint64) {
+// forgetFinished drops a finished timer.
+func (s *state) forgetFinished(seq uint64) {
 	it := s.finishedAt(seq)
 	s.byFinished.Remove(s.hash(it.namespace, it.id), uint32(seq))
 	s.sum -= s.finishedSum(seq, &it)
@@ -263,7 +263,7 @@ func (s *state) finishedSum(seq uint64, it *finishedItem) uint64 {
 }
 
 func finishedMessage(seq uint64, it finishedItem) *logv1.Finished {
-	l := it.known()
+	l := it.decodeLife()
 	return &logv1.Finished{
 		Namespace:      it.namespace,
 		Id:             it.id,

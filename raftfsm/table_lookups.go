@@ -142,7 +142,7 @@ func (s *state) indexLetter(r *record, n int) {
 // timerOfLetter is the ID of the timer that a dead letter comes from.
 func (v *view) timerOfLetter(r *record) string {
 	c := v.body(r)
-	return c.more().GetDead().GetId()
+	return c.decodedExtra().GetDead().GetId()
 }
 
 // newestLetter is the dead letter of a timer ID that died last; nil if there is none. It looks only at the letters of
@@ -172,7 +172,7 @@ func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) b
 	for slot := range s.letters.All(s.hash(namespace, id)) {
 		r := s.table.at(slot)
 		letter := s.table.body(&r)
-		dead := letter.more().GetDead()
+		dead := letter.decodedExtra().GetDead()
 		if s.table.namespace(&r) == namespace && dead.GetId() == id && match(&letter, dead) {
 			return true
 		}
@@ -202,7 +202,7 @@ func seriesOf(namespace string, dead *logv1.Dead) (runSeries, bool) {
 // countRunLetter counts a dead letter in, or out. The series follow from the table, so no snapshot has them.
 func (s *state) countRunLetter(namespace string, r *record, n int) {
 	c := s.table.body(r)
-	series, ok := seriesOf(namespace, c.more().GetDead())
+	series, ok := seriesOf(namespace, c.decodedExtra().GetDead())
 	if !ok {
 		return
 	}

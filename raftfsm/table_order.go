@@ -36,8 +36,8 @@ type order struct {
 	late uint32
 	// key and other are buffers.
 	key, other []byte
-	// touched keeps what is loaded together from being optimized away.
-	touched uint64
+	// prefetched keeps what is loaded together from being optimized away.
+	prefetched uint64
 }
 
 // orderLeaf has some slots, and noSlot in place of those that went. Guarded by FSM.mu.
@@ -140,7 +140,7 @@ func (o *order) enter() {
 
 func (o *order) enterYoung() {
 	for group := range slices.Chunk(o.young, orderGroup) {
-		o.touched = o.table.load(group, (*view).touch)
+		o.prefetched = o.table.prefetchSlots(group, (*view).prefetch)
 		var leaves [orderGroup]uint32
 		count, sum := len(o.order), uint64(0)
 		for i, slot := range group {
@@ -153,7 +153,7 @@ func (o *order) enterYoung() {
 				sum += uint64(l.slots[min(l.n, orderFan-1)])
 			}
 		}
-		o.touched = sum
+		o.prefetched = sum
 		for i, slot := range group {
 			switch {
 			case *o.place(slot) != orderWaits:
@@ -229,7 +229,7 @@ func (o *order) makeSpace(i int, k []byte) {
 	} // else what comes at the end is most likely followed by more: leave the left leaf full
 	right := o.insert(i+1, string(k))
 	l.n, l.live = 0, 0
-	o.touched = o.table.load(slots, (*view).touch)
+	o.prefetched = o.table.prefetchSlots(slots, (*view).prefetch)
 	for _, slot := range slots {
 		if bytes.Compare(o.keyOf(slot), k) < 0 {
 			o.push(leaf, slot)
@@ -332,7 +332,7 @@ func (o *order) sort(leaf uint32) []uint32 {
 	if l.sorted || l.n == 0 {
 		return slots
 	}
-	o.touched = o.table.load(slots, (*view).touch)
+	o.prefetched = o.table.prefetchSlots(slots, (*view).prefetch)
 	type headed struct {
 		head uint64
 		slot uint32
@@ -380,7 +380,7 @@ func (o *order) from(namespace, id string, f func(slot uint32) bool) {
 			slots = slots[at:]
 		}
 		for group := range slices.Chunk(slots, orderGroup) {
-			o.touched = o.table.load(group, (*view).touchAll)
+			o.prefetched = o.table.prefetchSlots(group, (*view).prefetchAll)
 			for _, slot := range group {
 				if !f(slot) {
 					return

@@ -30,8 +30,8 @@ func (m *orderModel) toggle(namespace, id string) {
 		m.order.remove(slot)
 		r := m.table.at(slot)
 		m.table.free(slot)
-		m.table.kill(r.where)
-		m.table.forgo(r.profile)
+		m.table.freeBlob(r.where)
+		m.table.releaseProfile(r.profile)
 		delete(m.slots, key)
 		return
 	}

@@ -13,9 +13,9 @@ import (
 // a namespace of receipts, and its next due time is when it goes: so snapshots, the hash and splits carry it as they do
 // a dead letter.
 
-// receipts knows which of them goes next. It follows from the table, so no snapshot has it.
-type receipts struct {
-	of    map[string]*receiptHeap // by namespace of receipts
+// sideRecords knows which of them goes next. It follows from the table, so no snapshot has it.
+type sideRecords struct {
+	of    map[string]*sideRecordHeap // by namespace of receipts
 	count int
 	// jobs are those of these namespaces that have copies of cancelled timers, by tenant (cmd_undo.go).
 	jobs map[string]map[string]bool
@@ -23,40 +23,40 @@ type receipts struct {
 	notBefore int64
 }
 
-// receiptHeap has those of a namespace, the next to go first, among items of some that have gone.
-type receiptHeap struct {
-	minheap.Heap[receiptItem]
+// sideRecordHeap has those of a namespace, the next to go first, among items of some that have gone.
+type sideRecordHeap struct {
+	minheap.Heap[sideRecordItem]
 	Usage
 }
 
-type receiptItem struct {
+type sideRecordItem struct {
 	end      int64
 	accepted uint64
 	slot     uint32
 }
 
-func (r receiptItem) Less(other receiptItem) bool {
+func (r sideRecordItem) Less(other sideRecordItem) bool {
 	return cmp.Or(cmp.Compare(r.end, other.end), cmp.Compare(r.accepted, other.accepted)) < 0
 }
 
-func (s *state) hasGone(item receiptItem) bool {
+func (s *state) hasGone(item sideRecordItem) bool {
 	return s.table.at(item.slot).accepted != item.accepted
 }
 
-// countReceipt counts one in, or out.
-func (s *state) countReceipt(namespace string, r *record, n int) {
-	all := &s.receipts
+// countSideRecord counts one in, or out.
+func (s *state) countSideRecord(namespace string, r *record, n int) {
+	all := &s.sideRecords
 	h := all.of[namespace]
 	if h == nil {
-		h = (&receiptHeap{})
+		h = (&sideRecordHeap{})
 		if all.of == nil {
-			all.of, all.jobs = map[string]*receiptHeap{}, map[string]map[string]bool{}
+			all.of, all.jobs = map[string]*sideRecordHeap{}, map[string]map[string]bool{}
 		}
 		all.of[namespace] = h
 	}
 	c := s.table.body(r)
 	tenant := TenantOf(namespace)
-	if kindOf(namespace) == undoCopyRecord && !all.jobs[tenant][namespace] && c.more().GetBefore().GetCancelled() {
+	if kindOf(namespace) == undoCopyRecord && !all.jobs[tenant][namespace] && c.decodedExtra().GetBefore().GetCancelled() {
 		if all.jobs[tenant] == nil {
 			all.jobs[tenant] = map[string]bool{}
 		}
@@ -65,7 +65,7 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
 	switch {
 	case n > 0:
-		h.Push(receiptItem{r.nextDue, r.accepted, s.table.slotOf(r)})
+		h.Push(sideRecordItem{r.nextDue, r.accepted, s.table.slotOf(r)})
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
@@ -78,10 +78,10 @@ func (s *state) countReceipt(namespace string, r *record, n int) {
 	}
 }
 
-// dropReceipts drops up to so many of a namespace, in their order, while one is to go. It returns how many, and the end
+// dropSideRecords drops up to so many of a namespace, in their order, while one is to go. It returns how many, and the end
 // of the next.
-func (s *state) dropReceipts(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
-	for h := s.receipts.of[namespace]; h != nil && h.Timers > 0; {
+func (s *state) dropSideRecords(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
+	for h := s.sideRecords.of[namespace]; h != nil && h.Timers > 0; {
 		first := h.Min()
 		if s.hasGone(first) {
 			h.Pop()
@@ -98,16 +98,16 @@ func (s *state) dropReceipts(namespace string, most int, goes func(kept Usage, e
 	return dropped, math.MaxInt64
 }
 
-// expireReceipts drops up to so many of each namespace that are over their time. What one namespace drops does not
+// expireSideRecords drops up to so many of each namespace that are over their time. What one namespace drops does not
 // depend on another.
-func (s *state) expireReceipts(most int) {
-	if s.clock < s.receipts.notBefore {
+func (s *state) expireSideRecords(most int) {
+	if s.clock < s.sideRecords.notBefore {
 		return
 	}
-	s.receipts.notBefore = math.MaxInt64
-	for namespace := range s.receipts.of {
-		_, next := s.dropReceipts(namespace, most, func(_ Usage, end int64) bool { return end <= s.clock })
-		s.receipts.notBefore = min(s.receipts.notBefore, next)
+	s.sideRecords.notBefore = math.MaxInt64
+	for namespace := range s.sideRecords.of {
+		_, next := s.dropSideRecords(namespace, most, func(_ Usage, end int64) bool { return end <= s.clock })
+		s.sideRecords.notBefore = min(s.sideRecords.notBefore, next)
 	}
 }
 
@@ -125,37 +125,37 @@ func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
 	it := s.finishedAt(seq)
 	namespace := receiptNamespace(it.namespace)
 	if keep == nil {
-		s.dropAside(namespace, it.id)
+		s.dropSideRecord(namespace, it.id)
 		return
 	}
-	s.keepAside(aside{
+	s.putSideRecord(sideRecord{
 		namespace: namespace,
 		id:        it.id,
 		extra:     &logv1.Extra{Receipt: finishedMessage(0, it)},
 		revision:  it.revision,
-		since:     cmp.Or(it.known().testEnd, it.at),
+		since:     cmp.Or(it.decodeLife().testEnd, it.at),
 		until:     it.at + keep.Ms,
 	})
-	s.trimReceipts(namespace, keep)
+	s.trimSideRecords(namespace, keep)
 }
 
-// trimReceipts drops the oldest of a namespace that are beyond the limits of a retention.
-func (s *state) trimReceipts(namespace string, keep *logv1.Retention) {
+// trimSideRecords drops the oldest of a namespace that are beyond the limits of a retention.
+func (s *state) trimSideRecords(namespace string, keep *logv1.Retention) {
 	overLimit := func(kept Usage, _ int64) bool { return kept.Timers > keep.Count || kept.Bytes > keep.Bytes }
-	s.dropReceipts(namespace, expireBase, overLimit)
+	s.dropSideRecords(namespace, expireBase, overLimit)
 }
 
-// aside is a record without a payload that lies among the receipts, and goes as they do.
-type aside struct {
+// sideRecord is a record without a payload that lies among the receipts, and goes as they do.
+type sideRecord struct {
 	namespace, id string
 	extra         *logv1.Extra
 	revision      uint64
 	since, until  int64
 }
 
-// keepAside puts such a record in the place of the one with its ID.
-func (s *state) keepAside(a aside) {
-	s.dropAside(a.namespace, a.id)
+// putSideRecord puts such a record in the place of the one with its ID.
+func (s *state) putSideRecord(a sideRecord) {
+	s.dropSideRecord(a.namespace, a.id)
 	p := profile{namespace: a.namespace, queue: "-", retry: policyOf(nil)}
 	p.mark(a.extra)
 	s.accepted++
@@ -164,7 +164,7 @@ func (s *state) keepAside(a aside) {
 	s.insert(&t, &r, &body{id: a.id, due: a.until, created: a.since, extra: encodeExtra(a.extra)})
 }
 
-func (s *state) dropAside(namespace, id string) {
+func (s *state) dropSideRecord(namespace, id string) {
 	if t := s.find(namespace, id); t.pending {
 		s.remove(&t)
 	}
@@ -177,5 +177,5 @@ func (s *state) receipt(namespace, id string) *finishedItem {
 		return nil
 	}
 	c := s.table.body(&t.record)
-	return finishedFrom(c.more().Receipt)
+	return finishedFrom(c.decodedExtra().Receipt)
 }

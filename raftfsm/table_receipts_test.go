@@ -84,7 +84,7 @@ func TestReceiptsTravel(t *testing.T) {
 		}
 		parent.apply(entry)
 	}
-	kept := parent.f.s.receipts.of[receiptNamespace("shop")].Usage
+	kept := parent.f.s.sideRecords.of[receiptNamespace("shop")].Usage
 	if s := parent.snapshot(); kept.Bytes > 1000 || kept.Bytes < 950 || s.Timers() != 0 || len(slices.Collect(s.Records())) != 0 {
 		t.Errorf("%+v are kept, %d in a backup", kept, s.Timers())
 	}

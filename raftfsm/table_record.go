@@ -209,7 +209,7 @@ func (v *view) build(r *record) *Record {
 		Attempt:     r.attempt,
 		Created:     c.created,
 		LastError:   c.lastError,
-		Extra:       c.more(),
+		Extra:       c.decodedExtra(),
 		Headers:     wire.ReadPairs(c.headers, nil),
 		Labels:      wire.ReadPairs(c.labels, nil),
 	}
@@ -240,8 +240,8 @@ func byDue(a, b dueItem) int {
 	return cmp.Compare(a.accepted, b.accepted)
 }
 
-// pairsOf is the headers and labels of a timer as they lie in a blob, good until the next call.
-func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
+// encodePairs is the headers and labels of a timer as they lie in a blob, good until the next call.
+func (s *state) encodePairs(m *logv1.Schedule) (headers, labels []byte) {
 	b := wire.AppendPairs(s.attributes[:0], m.Headers)
 	n := len(b)
 	b = wire.AppendPairs(b, m.Labels)
@@ -249,8 +249,8 @@ func (s *state) pairsOf(m *logv1.Schedule) (headers, labels []byte) {
 	return b[:n], b[n:]
 }
 
-// stored is the two parts of a record; its profile is counted.
-func (s *state) stored(m *logv1.Record) (record, body) {
+// recordFromMessage is the two parts of a record; its profile is counted.
+func (s *state) recordFromMessage(m *logv1.Record) (record, body) {
 	c := m.Timer
 	b := body{
 		id:        c.Id,
@@ -260,7 +260,7 @@ func (s *state) stored(m *logv1.Record) (record, body) {
 		payload:   c.Payload,
 		extra:     encodeExtra(c.Extra),
 	}
-	b.headers, b.labels = s.pairsOf(c)
+	b.headers, b.labels = s.encodePairs(c)
 	return record{
 		nextDue:  m.NextDueMs,
 		accepted: m.Accepted,
@@ -285,7 +285,7 @@ func (m *recordMessage) of(v *view, r *record) *logv1.Record {
 	policy := p.retry
 	m.retry.LeaseMs, m.retry.InitialBackoffMs, m.retry.MaxBackoffMs = policy.Lease, policy.InitialBackoff, policy.MaxBackoff
 	m.retry.Multiplier, m.retry.MaxAttempts = policy.Multiplier, policy.MaxAttempts
-	t.Retry, t.Extra = &m.retry, c.more()
+	t.Retry, t.Extra = &m.retry, c.decodedExtra()
 	out := &m.record
 	out.Timer, out.Accepted, out.Revision, out.Attempt = t, r.accepted, r.revision, r.attempt
 	out.NextDueMs, out.CreatedMs, out.LastError = r.nextDue, c.created, c.lastError
@@ -362,9 +362,9 @@ func (t *table) addProfile(p profile) uint32 {
 	return n
 }
 
-// forgo counts one use less. The texts of a profile that nobody uses stay until its number is given anew, since a
+// releaseProfile counts one use less. The texts of a profile that nobody uses stay until its number is given anew, since a
 // snapshot may look at them; so do at most as many as were ever in use at once.
-func (t *table) forgo(n uint32) {
+func (t *table) releaseProfile(n uint32) {
 	x := &t.index
 	x.refs[n]--
 	if x.refs[n] > 0 {

@@ -87,8 +87,8 @@ type requestKey [2]uint64
 // place is where the write is in the index.
 func (h requestKey) place() uint64 { return (h[1] ^ h[1]>>32 ^ h[0]) * 0x9E3779B97F4A7C15 }
 
-// over goes on with the hash. It multiplies by the prime 2^88 + 0x13b.
-func (h *requestKey) over(text string) {
+// mix goes on with the hash. It multiplies by the prime 2^88 + 0x13b.
+func (h *requestKey) mix(text string) {
 	high, low := h[0], h[1]
 	for i := range len(text) {
 		low ^= uint64(text[i])
@@ -106,7 +106,7 @@ func (s *state) findRequest(key requestKey) (requestItem, bool) {
 		if b := s.requests.At(seq); requestKeyOf(b) != key {
 			continue
 		}
-		if it := requestOf(s.requests.At(seq)); !s.expired(it.at) {
+		if it := requestOf(s.requests.At(seq)); !s.isOverRetention(it.at) {
 			return it, true
 		}
 	}
@@ -120,8 +120,8 @@ func (it *requestItem) result(kind resultKind) Result {
 	return r
 }
 
-// remember keeps the answer to a write.
-func (s *state) remember(it *requestItem) {
+// rememberRequest keeps the answer to a write.
+func (s *state) rememberRequest(it *requestItem) {
 	s.keepRequest(it)
 	for s.requests.Over() {
 		s.forgetRequest()

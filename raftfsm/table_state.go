@@ -41,7 +41,7 @@ type state struct {
 	// paused and dead count the parked timers.
 	paused, dead int
 	usages       usages
-	receipts     receipts
+	sideRecords  sideRecords
 	letters      hashindex.Lists
 	// unhealthy has the queues with failing or missed timers, deadlines those of each namespace (table_health.go).
 	unhealthy map[queueKey]QueueHealth
@@ -107,8 +107,8 @@ type liveState struct {
 	ops []Op
 	// onTestClock says that namespaces have clocks of their own, so the wheel cannot know when a timer is due.
 	onTestClock bool
-	// touched keeps what is read ahead from being optimized away.
-	touched uint64
+	// prefetched keeps what is read ahead from being optimized away.
+	prefetched uint64
 }
 
 // arm pushes what follows from a record that has come into a slot. One that is parked is not in the wheel; one that
@@ -170,14 +170,14 @@ func (s *state) find(namespace, id string) target {
 
 func (s *state) findHash(namespace, id string, hash uint64) target {
 	t := target{namespace: namespace, id: id, hash: hash}
-	s.look(&t)
+	s.lookUp(&t)
 	return t
 }
 
 // findInTable is find that leaves a far timer where it is, and does not find it.
 func (s *state) findInTable(namespace, id string) target {
 	t := target{namespace: namespace, id: id, hash: s.hash(namespace, id)}
-	s.lookInTable(&t)
+	s.lookUpInTable(&t)
 	return t
 }
 
@@ -190,18 +190,18 @@ func (k timerKey) clone() timerKey {
 	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
 }
 
-// look finds the target, which has a key and its hash and nothing else. A far timer comes into the table.
-func (s *state) look(t *target) {
-	s.lookInTable(t)
+// lookUp finds the target, which has a key and its hash and nothing else. A far timer comes into the table.
+func (s *state) lookUp(t *target) {
+	s.lookUpInTable(t)
 	if t.pending || s.far.store == nil {
 		return
 	}
 	if s.lender.faultIn(t.namespace, t.id) { // passing t to an interface would move every target to the heap
-		s.lookInTable(t)
+		s.lookUpInTable(t)
 	}
 }
 
-func (s *state) lookInTable(t *target) {
+func (s *state) lookUpInTable(t *target) {
 	namespace, id := t.namespace, t.id
 	for slot, at, ok := s.byKey.First(t.hash); ok; slot, at, ok = s.byKey.Next(t.hash, at) {
 		where := s.table.where(slot)
@@ -220,8 +220,8 @@ func (s *state) unchanged(t *target) bool {
 	return t.pending && s.table.where(t.slot) == t.record.where
 }
 
-// expired says that what happened at the time is over its retention by the last clock.
-func (s *state) expired(at int64) bool { return s.clock-at > s.retention }
+// isOverRetention says that what happened at the time is over its retention by the last clock.
+func (s *state) isOverRetention(at int64) bool { return s.clock-at > s.retention }
 
 // insert puts the target, which is not there, into a slot.
 func (s *state) insert(t *target, r *record, c *body) {
@@ -233,7 +233,7 @@ func (s *state) insert(t *target, r *record, c *body) {
 
 // replace puts a changed timer in the place of the target's.
 func (s *state) replace(t *target, r *record, c *body) {
-	s.give(t.record.where)
+	s.discard(t.record.where)
 	s.write(t.slot, r, c)
 }
 
@@ -242,17 +242,17 @@ func (s *state) remove(t *target) {
 	s.order.remove(t.slot)
 	s.byKey.Remove(t.hash, t.slot)
 	s.table.free(t.slot)
-	s.give(t.record.where)
+	s.discard(t.record.where)
 }
 
 // write puts a timer into its slot, and into all counts but that of its profile.
 func (s *state) write(slot uint32, r *record, c *body) {
 	s.table.set(slot, r, c)
-	s.tally(r, c)
+	s.countIn(r, c)
 }
 
-// tally adds a timer to all counts.
-func (s *state) tally(r *record, c *body) {
+// countIn adds a timer to all counts.
+func (s *state) countIn(r *record, c *body) {
 	s.sum += s.recordSum(r, c)
 	s.payloads += int64(len(c.payload))
 	s.usages.add(s.table.namespace(r), 1, c)
@@ -285,7 +285,7 @@ func (s *state) countRare(p *profile, r *record, n int) {
 		s.countRunLetter(p.namespace, r, n)
 		s.indexLetter(r, n)
 	case p.isSideRecord():
-		s.countReceipt(p.namespace, r, n)
+		s.countSideRecord(p.namespace, r, n)
 		s.indexDeadline(TenantOf(p.namespace), r, int64(n)) // only a stand-in has one
 	default:
 		s.paused += n
@@ -303,8 +303,8 @@ func (s *state) countLoad() *spread.Load {
 	return counts
 }
 
-// give takes the timer at a place that is in no slot any more out of all counts.
-func (s *state) give(where place) {
+// discard takes the timer at a place that is in no slot any more out of all counts.
+func (s *state) discard(where place) {
 	r := record{where: where}
 	r.read(s.table.inner(where))
 	c := s.table.body(&r)
@@ -313,8 +313,8 @@ func (s *state) give(where place) {
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))
 	s.usages.add(s.table.namespace(&r), -1, &c)
-	s.table.kill(where)
-	s.table.forgo(r.profile)
+	s.table.freeBlob(where)
+	s.table.releaseProfile(r.profile)
 }
 
 // expireBase and expirePerCommand bound what one entry drops: more than one entry can add, so the windows shrink to
