@@ -98,8 +98,12 @@ func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Resul
 		sm.s.revise()
 	}
 	if e != nil {
-		l.fired, l.failures, t.record.attempt = e.extra.Repeat.GetFired(), e.extra.Failures, e.record.attempt
-		l.deadRuns, l.health, l.firstCreated = e.extra.Repeat.GetDeadRuns(), e.extra.Health, e.extra.FirstCreatedMs
+		l.fired = e.extra.Repeat.GetFired()
+		l.failures = e.extra.Failures
+		t.record.attempt = e.record.attempt
+		l.deadRuns = e.extra.Repeat.GetDeadRuns()
+		l.health = e.extra.Health
+		l.firstCreated = e.extra.FirstCreatedMs
 	}
 	sm.s.finish(t, how, firing, l)
 	sm.s.remove(t)
@@ -113,15 +117,21 @@ func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Resul
 // refile makes an edited record ready for the place of a target.
 func (s *state) refile(t *target, e *edit, revision uint64) {
 	s.accepted++
-	e.body.id, e.body.extra, e.profile.namespace = t.id, encodeExtra(e.extra), t.namespace
+	e.body.id = t.id
+	e.body.extra = encodeExtra(e.extra)
+	e.profile.namespace = t.namespace
 	e.profile.mark(e.extra)
-	e.record.accepted, e.record.revision, e.record.profile = s.accepted, revision, s.table.intern(s.seed, &e.profile)
+	e.record.accepted = s.accepted
+	e.record.revision = revision
+	e.record.profile = s.table.intern(s.seed, &e.profile)
 }
 
 // accept gives the timer a new due time, and a new place in the order of acceptance.
 func (s *state) accept(e *edit, due int64) {
 	s.accepted++
-	e.record.accepted, e.record.nextDue, e.body.due = s.accepted, due, due
+	e.record.accepted = s.accepted
+	e.record.nextDue = due
+	e.body.due = due
 }
 
 // setDue makes the timer due at an instant. A frozen timer gets the time left that goes with it.
@@ -154,7 +164,9 @@ func (e *edit) adoptDue(knownDue *logv1.KnownDue) {
 
 // resetAttempts forgets the failed attempts.
 func (e *edit) resetAttempts() {
-	e.record.attempt, e.body.lastError, e.extra.Failures = 0, "", nil
+	e.record.attempt = 0
+	e.body.lastError = ""
+	e.extra.Failures = nil
 	if r := e.extra.Repeat; r != nil {
 		r.ImportedBackoff = false
 	}

@@ -111,7 +111,10 @@ func commandsOf(messages []*logv1.Command, into []command) []command {
 
 // of reads a message into a command that is empty.
 func (c *command) of(m *logv1.Command) {
-	c.job, c.testClock, c.knownDue, c.excepted = m.Job, m.TestClockMs, m.KnownDue, m.Excepted
+	c.job = m.Job
+	c.testClock = m.TestClockMs
+	c.knownDue = m.KnownDue
+	c.excepted = m.Excepted
 	switch k := m.Kind.(type) {
 	case *logv1.Command_Schedule:
 		c.message = k.Schedule
@@ -191,9 +194,13 @@ func (c *command) requestParts() (kind byte, namespace, id string) {
 	case *logv1.Resume:
 		kind = requestResume
 	case *logv1.Redrive:
-		kind, namespace, id = requestRedrive, deadLetterNamespace(namespace), ""
+		kind = requestRedrive
+		namespace = deadLetterNamespace(namespace)
+		id = ""
 	case *logv1.Purge:
-		kind, namespace, id = requestPurge, deadLetterNamespace(namespace), ""
+		kind = requestPurge
+		namespace = deadLetterNamespace(namespace)
+		id = ""
 	}
 	return kind, namespace, id
 }
@@ -230,7 +237,10 @@ func (c *command) resultKind() resultKind {
 
 // readAhead finds the places of all timers and requests in the indexes, and loads what lies there.
 func (sm *machine) readAhead(e *entry) {
-	s, sum, cmds, requests := sm.s, uint64(0), e.commands, 0
+	s := sm.s
+	sum := uint64(0)
+	cmds := e.commands
+	requests := 0
 	for i := range cmds {
 		c := &cmds[i]
 		c.hash = s.hash(c.namespace, c.id)

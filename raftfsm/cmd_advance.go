@@ -90,7 +90,11 @@ func (sm *machine) spawn(parent *target, e *edit, run *logv1.Event, n *logv1.Nex
 		x.LateLimitMs = limit + e.body.due - e.extra.Repeat.TickMs
 	}
 	b := e.body
-	b.id, b.due, b.created, b.lastError, b.extra = t.id, due, s.now(), "", encodeExtra(x)
+	b.id = t.id
+	b.due = due
+	b.created = s.now()
+	b.lastError = ""
+	b.extra = encodeExtra(x)
 	sm.addLike(&t, e, &b, x, due)
 }
 

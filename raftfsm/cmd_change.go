@@ -37,7 +37,9 @@ func (sm *machine) reportInFlight(t *target, firing bool, r *Result) {
 // withReport adds what reportInFlight has found, and a warning, to the answer, if the change was made.
 func (r Result) withReport(out Result) Result {
 	if r.Code == OK {
-		r.Answer, r.inFlight, r.Warning = out.Answer, out.inFlight, cmp.Or(r.Warning, out.Warning)
+		r.Answer = out.Answer
+		r.inFlight = out.inFlight
+		r.Warning = cmp.Or(r.Warning, out.Warning)
 	}
 	return r
 }
@@ -273,7 +275,9 @@ func (sm *machine) pauseNow(t *target, m *logv1.Pause, knownDue *logv1.KnownDue)
 		return Result{Revision: t.record.revision, Due: t.record.nextDue}
 	}
 	e.adoptDue(knownDue)
-	e.extra.Paused, e.extra.PausedMs, e.extra.Frozen = true, s.now(), m.Freeze
+	e.extra.Paused = true
+	e.extra.PausedMs = s.now()
+	e.extra.Frozen = m.Freeze
 	if m.Firing {
 		e.extra.OutRevision = s.table.tokenRevision(&t.record)
 	}
@@ -327,14 +331,21 @@ func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepte
 		sm.recordSkipped(t, e, n)
 		s.markArmed(repeat, n.TickMs)
 		repeat.ImportedBackoff = false // it is over, and the misfire policy may have dropped its run
-		repeat.TickMs, repeat.BacklogMs, due, ended = n.TickMs, n.BacklogMs, n.DueMs, n.Ended
+		repeat.TickMs = n.TickMs
+		repeat.BacklogMs = n.BacklogMs
+		due = n.DueMs
+		ended = n.Ended
 	}
 	if ended {
 		return sm.end(t, e, Fired, false, life{})
 	}
 	var out Result
 	sm.reportInFlight(t, false, &out)
-	x.Paused, x.PausedMs, x.Frozen, x.LeftMs, x.OutRevision = false, 0, false, 0, 0
+	x.Paused = false
+	x.PausedMs = 0
+	x.Frozen = false
+	x.LeftMs = 0
+	x.OutRevision = 0
 	sm.recordResume(t, e)
 	first := e.body.due
 	s.accept(e, due)

@@ -134,7 +134,11 @@ func (sm *machine) redriveOne(letter *target, namespace string) Result {
 	}
 	s.dropReceipt(&t)
 	b := e.body
-	b.id, b.due, b.created, b.lastError, b.extra = id, s.now(), s.now(), "", encodeExtra(x)
+	b.id = id
+	b.due = s.now()
+	b.created = s.now()
+	b.lastError = ""
+	b.extra = encodeExtra(x)
 	r := sm.addLike(&t, e, &b, x, s.now())
 	sm.s.remove(letter)
 	s.rememberGone(redrivenNamespace(namespace), id, e)
@@ -207,7 +211,9 @@ func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason 
 	if child {
 		s.markRunOf(x, t, e)
 	} else {
-		x.Health, x.RunOf, x.FirstCreatedMs = e.extra.Health, e.extra.RunOf, e.extra.FirstCreatedMs
+		x.Health = e.extra.Health
+		x.RunOf = e.extra.RunOf
+		x.FirstCreatedMs = e.extra.FirstCreatedMs
 	}
 	b := e.body
 	b.id, b.extra = key, encodeExtra(x)

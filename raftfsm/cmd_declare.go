@@ -38,7 +38,9 @@ func (sm *machine) declare(t *target, c *command, m *logv1.Schedule) Result {
 		return Result{Revision: sm.create(t, c, m), Due: m.DueMs, Answer: AnswerMade, Warning: firstRunWarning(m)}
 	}
 	e := s.edit(t)
-	queue, priority, key := e.profile.queue, e.extra.Priority, e.extra.Key
+	queue := e.profile.queue
+	priority := e.extra.Priority
+	key := e.extra.Key
 	r := s.redeclare(e, m, s.now(), m.Apply.NextMs)
 	switch repeat := e.extra.Repeat; {
 	case r.Answer == AnswerEnded:
@@ -150,13 +152,17 @@ func (s *state) dropsStart(old *logv1.Repeat, m *logv1.Schedule, now int64) bool
 }
 
 func keepStart(r, old *logv1.Repeat) {
-	r.StartMs, r.SkippedStartMs, r.StartBy = old.StartMs, old.SkippedStartMs, old.StartBy
+	r.StartMs = old.StartMs
+	r.SkippedStartMs = old.SkippedStartMs
+	r.StartBy = old.StartBy
 }
 
 // keepProgress gives a declared rule all that has become of the timer.
 func keepProgress(r, old *logv1.Repeat) {
 	r.TickMs, r.BacklogMs = old.TickMs, old.BacklogMs
-	r.Fired, r.DeadRuns, r.Skipped = old.Fired, old.DeadRuns, old.Skipped
+	r.Fired = old.Fired
+	r.DeadRuns = old.DeadRuns
+	r.Skipped = old.Skipped
 	r.SinceMs, r.DisplacedMs = old.SinceMs, old.DisplacedMs
 	r.Armed, r.RewoundMs = old.Armed, old.RewoundMs
 	r.ImportedBackoff, r.FireAfterwards = old.ImportedBackoff, old.FireAfterwards
@@ -229,12 +235,24 @@ func sameTarget(a, b *logv1.NoticeTarget) bool {
 
 // adopt gives a timer the settings of a schedule.
 func (s *state) adopt(e *edit, m *logv1.Schedule) {
-	e.profile.queue, e.profile.contentType, e.profile.retry, e.body.payload = m.Queue, m.ContentType, policyOf(m.Retry), m.Payload
+	e.profile.queue = m.Queue
+	e.profile.contentType = m.ContentType
+	e.profile.retry = policyOf(m.Retry)
+	e.body.payload = m.Payload
 	e.body.headers, e.body.labels = s.encodePairs(m)
 	x, was := cmp.Or(decodeExtra(encodeExtra(m.Extra)), &logv1.Extra{}), e.extra
-	x.Paused, x.PausedMs, x.Frozen, x.LeftMs = was.Paused, was.PausedMs, was.Frozen, was.LeftMs
-	x.OutRevision, x.Failures, x.Event, x.Touched = was.OutRevision, was.Failures, was.Event, was.Touched
-	x.Health, x.RunOf, x.Sent, x.FirstCreatedMs = was.Health, was.RunOf, was.Sent, was.FirstCreatedMs
+	x.Paused = was.Paused
+	x.PausedMs = was.PausedMs
+	x.Frozen = was.Frozen
+	x.LeftMs = was.LeftMs
+	x.OutRevision = was.OutRevision
+	x.Failures = was.Failures
+	x.Event = was.Event
+	x.Touched = was.Touched
+	x.Health = was.Health
+	x.RunOf = was.RunOf
+	x.Sent = was.Sent
+	x.FirstCreatedMs = was.FirstCreatedMs
 	e.extra = x
 	e.fitHealth()
 }
@@ -336,7 +354,9 @@ func (e *edit) followRule(c timeChange, from int64) bool {
 	if !e.extra.Frozen { // a frozen timer misses nothing
 		r.DisplacedMs = min(cmp.Or(r.DisplacedMs, c.old.TickMs), c.old.TickMs)
 	}
-	r.SinceMs, r.TickMs, r.BacklogMs = since, next, 0
+	r.SinceMs = since
+	r.TickMs = next
+	r.BacklogMs = 0
 	r.Armed = armedAt(next, from)
 	return true
 }
@@ -360,7 +380,10 @@ func (e *edit) retimeBeforeLevel4(c timeChange, now int64) bool {
 			r.StartMs = next
 		}
 		r.DisplacedMs = min(cmp.Or(r.DisplacedMs, c.old.TickMs), c.old.TickMs)
-		r.TickMs, r.BacklogMs, e.record.nextDue, e.body.due = next, 0, next, next
+		r.TickMs = next
+		r.BacklogMs = 0
+		e.record.nextDue = next
+		e.body.due = next
 	}
 	return true
 }

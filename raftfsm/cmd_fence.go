@@ -78,7 +78,9 @@ func (sm *machine) applyFence(m *logv1.Gate) Result {
 		return supersededFill(m.Copy)
 	case m.Copy > o.copy || m.Step == FenceDiscard:
 		sm.discardImported()
-		o.Closed, o.copy, o.sequence = m.Step == FenceClose, m.Copy, 0
+		o.Closed = m.Step == FenceClose
+		o.copy = m.Copy
+		o.sequence = 0
 	}
 	sm.s.ownership = o
 	return Result{Revision: o.copy}
@@ -91,8 +93,14 @@ func (sm *machine) discardImported() {
 		return
 	}
 	s := newState(old.stateConfig)
-	s.index, s.epoch, s.clock, s.epochClock, s.level = old.index, old.epoch, old.clock, old.epochClock, old.level
-	s.revision, s.seed, s.epochs = old.revision, old.seed, old.epochs
+	s.index = old.index
+	s.epoch = old.epoch
+	s.clock = old.clock
+	s.epochClock = old.epochClock
+	s.level = old.level
+	s.revision = old.revision
+	s.seed = old.seed
+	s.epochs = old.epochs
 	for i := range s.epochs {
 		s.sum += s.epochSum(&s.epochs[i])
 	}
@@ -114,7 +122,9 @@ func (sm *machine) openFence(m *logv1.Gate) Result {
 	default:
 		sm.restartDeadlines()
 	}
-	o.Closed, o.Adopting, o.sequence = false, false, 0
+	o.Closed = false
+	o.Adopting = false
+	o.sequence = 0
 	s.revision = max(s.revision, m.Revision)
 	sm.openEpoch(s.epoch, s.clock)
 	items := make([]dueItem, 0, s.table.count())

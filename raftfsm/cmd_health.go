@@ -91,7 +91,9 @@ func (sm *machine) recordSuccess(t *target, e *edit, ack *logv1.Complete) {
 		run := e.attemptedRun(runSucceeded, ack.HandedMs, now, ack.Note)
 		run.Attempts++
 		if ack.Ahead {
-			run.Outcome, run.StartedMs, run.DurationMs = runSent, now, 0
+			run.Outcome = runSent
+			run.StartedMs = now
+			run.DurationMs = 0
 		}
 		sm.missIfLate(m)
 		m.addRun(run)
@@ -180,7 +182,9 @@ func (e *edit) fitHealth() {
 	}
 	e.trimRuns()
 	if !e.hasDeadline() {
-		health.AwaitedMs, health.ResumedMs, health.Missed = 0, 0, nil
+		health.AwaitedMs = 0
+		health.ResumedMs = 0
+		health.Missed = nil
 	}
 }
 

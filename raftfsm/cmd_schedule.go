@@ -46,7 +46,9 @@ func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 		if m.Imported != nil {
 			s.setImportedState(m)
 		}
-		result.Revision, result.Due, result.Warning = sm.create(&t, c, m), m.DueMs, firstRunWarning(m)
+		result.Revision = sm.create(&t, c, m)
+		result.Due = m.DueMs
+		result.Warning = firstRunWarning(m)
 	}
 }
 
@@ -88,8 +90,15 @@ func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	s := sm.s
 	s.accepted++
-	r.nextDue, r.accepted, r.revision, r.profile = m.DueMs, s.accepted, s.revise(), s.profileOf(c.namespace, m)
-	b.id, b.due, b.created, b.payload, b.extra = c.id, m.DueMs, s.now(), m.Payload, encodeExtra(m.Extra)
+	r.nextDue = m.DueMs
+	r.accepted = s.accepted
+	r.revision = s.revise()
+	r.profile = s.profileOf(c.namespace, m)
+	b.id = c.id
+	b.due = m.DueMs
+	b.created = s.now()
+	b.payload = m.Payload
+	b.extra = encodeExtra(m.Extra)
 	b.headers, b.labels = s.encodePairs(m)
 }
 
@@ -223,7 +232,10 @@ func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	if e.extra.Paused {
 		written.SlackMs = 0
 	}
-	e.extra.Touched, e.extra.Local, e.extra.Event, e.extra.OutRevision = written, nil, nil, 0
+	e.extra.Touched = written
+	e.extra.Local = nil
+	e.extra.Event = nil
+	e.extra.OutRevision = 0
 	sm.s.accept(e, due+written.SlackMs)
 	sm.s.updateTimeLeft(e)
 	return Result{Revision: sm.put(t, e).Revision, Due: due, Answer: answer}

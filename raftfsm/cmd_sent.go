@@ -135,7 +135,9 @@ func (sm *machine) recordAnswer(t *target, a answer, refusal Result) Result {
 func (sm *machine) countAnswer(m monitored, sent *logv1.Sent, a answer) {
 	now := sm.s.now()
 	run := cmp.Or(sentRun(m.health, a.revision), &logv1.Run{DueMs: sent.DueMs, StartedMs: now, Attempts: 1})
-	run.Outcome, run.Note, run.SentRevision = a.outcome, cutError(a.text, MaxNoteBytes), 0
+	run.Outcome = a.outcome
+	run.Note = cutError(a.text, MaxNoteBytes)
+	run.SentRevision = 0
 	run.DurationMs = max(0, now-run.StartedMs)
 	if a.revision <= sent.Answered {
 		return
@@ -167,7 +169,9 @@ func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 	}
 	l := it.decodeLife()
 	l.health = standIn.extra.Health
-	it.namespace, it.id, it.queue = t.namespace, t.id, strings.Clone(it.queue)
+	it.namespace = t.namespace
+	it.id = t.id
+	it.queue = strings.Clone(it.queue)
 	if a.revision == standIn.extra.Sent.Revision {
 		l.unanswered = false
 		if a.outcome == runFailed {

@@ -74,7 +74,10 @@ func (s *state) setNextRun(e *edit, n *logv1.Next) {
 	r := e.extra.Repeat
 	e.dropEvent(n.TickMs)
 	s.markArmed(r, n.TickMs)
-	r.TickMs, r.BacklogMs, r.SinceMs, r.DisplacedMs = n.TickMs, n.BacklogMs, 0, 0
+	r.TickMs = n.TickMs
+	r.BacklogMs = n.BacklogMs
+	r.SinceMs = 0
+	r.DisplacedMs = 0
 	s.accept(e, n.DueMs)
 	e.resetAttempts()
 	e.extra.OutRevision = 0

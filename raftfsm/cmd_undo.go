@@ -16,7 +16,9 @@ import (
 const UndoMillis = 2 * 3600 * 1000
 
 func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
-	s, before, copies := sm.s, &logv1.Before{}, JobNamespace(c.namespace, c.job)
+	s := sm.s
+	before := &logv1.Before{}
+	copies := JobNamespace(c.namespace, c.job)
 	c.job, c.ofJob = "", true
 	t, id := s.find(c.namespace, c.id), c.id
 	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
@@ -43,7 +45,9 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	}
 	_, before.Cancelled = c.message.(*logv1.Cancel)
 	_, before.Resumed = c.message.(*logv1.Resume)
-	before.Revision, before.NextDueMs, e.record.nextDue = e.record.revision, e.record.nextDue, s.clock+UndoMillis
+	before.Revision = e.record.revision
+	before.NextDueMs = e.record.nextDue
+	e.record.nextDue = s.clock + UndoMillis
 	e.extra.Before = before
 	if !before.Cancelled {
 		e.body.payload = nil // the timer has it
@@ -64,7 +68,9 @@ func (s *state) invalidateUndoCopies(t *target, revision uint64) {
 	slices.SortFunc(copies, func(a, b target) int { return cmp.Compare(a.namespace, b.namespace) })
 	for i := range copies {
 		e := s.edit(&copies[i])
-		e.extra.Before.Cancelled, e.body.payload, s.revision = false, nil, revision
+		e.extra.Before.Cancelled = false
+		e.body.payload = nil
+		s.revision = revision
 		s.refile(&copies[i], e, revision)
 		s.replace(&copies[i], &e.record, &e.body)
 	}
@@ -118,7 +124,11 @@ func (s *state) refreshPauseCopy(was *target) {
 	}
 	e := s.edit(&t)
 	x := e.extra
-	x.Paused, x.PausedMs, x.Frozen, x.LeftMs, x.OutRevision = false, 0, false, 0, 0
+	x.Paused = false
+	x.PausedMs = 0
+	x.Frozen = false
+	x.LeftMs = 0
+	x.OutRevision = 0
 	x.Before = &logv1.Before{NextDueMs: e.record.nextDue} // without a revision: the copy of an earlier job is out of date
 	e.record.nextDue, e.body.payload = kept.record.nextDue, nil
 	s.refile(&kept, e, t.record.revision)
@@ -174,7 +184,9 @@ func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
 	}
 	e := s.edit(&kept)
 	before := e.extra.Before
-	e.extra.Before, e.extra.OutRevision, e.record.nextDue = nil, 0, before.GetNextDueMs()
+	e.extra.Before = nil
+	e.extra.OutRevision = 0
+	e.record.nextDue = before.GetNextDueMs()
 	if m.Rearm != nil {
 		_ = s.setRearmedTimes(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
 	}

@@ -31,7 +31,9 @@ func (f *FSM) Load(until int64, progress Progress) (loaded int, more bool, err e
 		f.mu.Unlock()
 		return 0, false, nil
 	}
-	store, generation, from := c.store.View(), c.generation, c.next
+	store := c.store.View()
+	generation := c.generation
+	from := c.next
 	f.mu.Unlock()
 	timers, next, err := readForLoad(store, from, until)
 	store.Close()

@@ -73,7 +73,9 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 		return 0, nil
 	}
 	p := &spill{f: f, s: s, progress: progress, view: s.table.share()}
-	beyond, part, estimate := f.leader.nowIn(DefaultNamespace)+s.horizon, f.s.part(), s.far.spillableBytes
+	beyond := f.leader.nowIn(DefaultNamespace) + s.horizon
+	part := f.s.part()
+	estimate := s.far.spillableBytes
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 
@@ -172,7 +174,9 @@ func (p *spill) isWorthwhile(correction, least int64) bool {
 	worthwhile := p.s.farStats().Reclaimable() >= least && len(p.timers)+len(c.tombstones) > 0
 	if c.timers == 0 && c.pins == 0 && (!worthwhile || len(p.timers) == 0) {
 		c.closeStore()
-		c.tombstones, c.hidden, c.strays = nil, map[string]int32{}, false
+		c.tombstones = nil
+		c.hidden = map[string]int32{}
+		c.strays = false
 		return false
 	}
 	return worthwhile

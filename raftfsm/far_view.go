@@ -35,7 +35,11 @@ func (f *FSM) describeFar() *farView {
 	if c.timers == 0 {
 		return v
 	}
-	v.tombstones, v.timers, v.sum, v.next, v.strays = c.tombstones, c.timers, c.sum, c.next, c.strays
+	v.tombstones = c.tombstones
+	v.timers = c.timers
+	v.sum = c.sum
+	v.next = c.next
+	v.strays = c.strays
 	v.queues = make(map[queueKey]farCounts, len(c.queues))
 	for key, counts := range c.queues {
 		v.queues[key] = *counts
@@ -137,7 +141,9 @@ func (v *view) add(c *farRecord) record {
 	}
 	if n := len(v.profiles); n == 0 || v.profiles[n-1] != c.profile {
 		p := c.profile
-		p.namespace, p.queue, p.contentType = strings.Clone(p.namespace), strings.Clone(p.queue), strings.Clone(p.contentType)
+		p.namespace = strings.Clone(p.namespace)
+		p.queue = strings.Clone(p.queue)
+		p.contentType = strings.Clone(p.contentType)
 		v.profiles = append(v.profiles, p)
 	}
 	r := c.record

@@ -38,7 +38,9 @@ func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Resu
 
 // hasEnded says that a timer created by an apply would have no run before its end or its expiry.
 func (l *leader) hasEnded(m *logv1.Schedule, now int64) bool {
-	r, first, ok := m.Extra.Repeat, m.DueMs, true
+	r := m.Extra.Repeat
+	first := m.DueMs
+	ok := true
 	switch {
 	case m.Apply.Ended: // an earlier leader has prepared it
 		return true

@@ -202,7 +202,9 @@ func (l *leader) prepareDue(due, delay *int64, isDelay *bool) *Result {
 	}
 	at, r := l.dueAfter("delay", *delay)
 	if r == nil {
-		*due, *delay, *isDelay = at, 0, false
+		*due = at
+		*delay = 0
+		*isDelay = false
 	}
 	return r
 }

@@ -191,7 +191,9 @@ func (l *leader) rewindRuns(e *edit, now int64, place placer) bool {
 	if resumed {
 		r.Armed = resumedAt(tick, now)
 	}
-	r.BacklogMs, r.SinceMs, r.DisplacedMs = 0, 0, 0
+	r.BacklogMs = 0
+	r.SinceMs = 0
+	r.DisplacedMs = 0
 	if r.Skipped != nil {
 		r.Skipped.LastMs = min(r.Skipped.LastMs, now)
 	}

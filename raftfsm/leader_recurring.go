@@ -97,7 +97,9 @@ func (l *leader) nextAfterDelivery(t *target) *logv1.Next {
 	// It came while the delivery was in flight.
 	if r.Overlap == overlapOne {
 		newest := l.s.edit(t).extra.Repeat // a copy
-		newest.TickMs, newest.Misfire, newest.MaxLateMs = due, misfireOne, 0
+		newest.TickMs = due
+		newest.Misfire = misfireOne
+		newest.MaxLateMs = 0
 		if turn := l.o.Rules.Turn(newest, clock); len(turn.Fire) > 0 {
 			last := turn.Fire[len(turn.Fire)-1]
 			return &logv1.Next{TickMs: last, DueMs: last, BacklogMs: last, Skipped: l.countOverlapped(r, due, last)}
@@ -216,7 +218,9 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 		return l.prepareRearm(epoch, &t, c)
 	}
 	admitted := int(c.Admitted)
-	c.Next, c.SpawnMs, c.Admitted = nil, nil, 0
+	c.Next = nil
+	c.SpawnMs = nil
+	c.Admitted = 0
 	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
 		e := l.s.edit(&t)
 		switch r := e.extra.Repeat; {

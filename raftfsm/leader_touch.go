@@ -122,7 +122,9 @@ func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 // prepareTouch keeps the timer from firing until the touch is applied.
 func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	m.Touch.AtMs, m.OutRevision, m.Hold = l.now, l.outRevision(&t), l.lockDelivery(epoch, &t)
+	m.Touch.AtMs = l.now
+	m.OutRevision = l.outRevision(&t)
+	m.Hold = l.lockDelivery(epoch, &t)
 	if l.o.TestClock != nil {
 		m.Touch.SlackMs = 0
 	}

@@ -55,7 +55,9 @@ func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status 
 	}
 	if it.state == Dead {
 		if letter := rd.s.letterOf(namespace, id, it.revision); letter != nil {
-			record.LastError, record.Extra, record.Retry = letter.LastError, letter.Extra, letter.Retry
+			record.LastError = letter.LastError
+			record.Extra = letter.Extra
+			record.Retry = letter.Retry
 		}
 	}
 	return Status{
@@ -135,7 +137,10 @@ func (rd *reader) deadStatus(namespace, id string) (Status, bool) {
 		return Status{}, false
 	}
 	r.Namespace, r.ID = strings.Clone(namespace), strings.Clone(id)
-	r.Payload, r.ContentType, r.Headers, r.Labels = nil, "", nil, nil
+	r.Payload = nil
+	r.ContentType = ""
+	r.Headers = nil
+	r.Labels = nil
 	status := Status{Record: r, State: Dead, FinishedAt: r.Extra.Dead.AtMs, Epochs: rd.s.epochs}
 	if failures := r.Extra.Failures; len(failures) > 0 {
 		last := failures[len(failures)-1]

@@ -118,7 +118,9 @@ func (c *forecast) shifting(profiles []uint32) (timers int64) {
 
 // countProfile adds the timers of a profile from the index. Called with mu held.
 func (c *forecast) countProfile(n uint32) {
-	s, q, p := c.f.s, &c.query, &c.table.profiles[n]
+	s := c.f.s
+	q := &c.query
+	p := &c.table.profiles[n]
 	row := c.rowOf[p.queueKey()]
 	if p.parked {
 		row.Paused += int64(s.table.index.refs[n])

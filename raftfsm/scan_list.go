@@ -82,7 +82,10 @@ func (f *FSM) listByID(q ListQuery) (page ListPage) {
 		q.ScanLimit = min(q.ScanLimit, maxErrorScan)
 	}
 	w.rangeAfter = 1 + q.ScanLimit/2 // a page that fills sooner has no need of it
-	start, last, size, looked := w.prefix, "", 0, 0
+	start := w.prefix
+	last := ""
+	size := 0
+	looked := 0
 	if q.After >= start && q.After != "" {
 		start = q.After + "\x00" // the first ID behind After; no ID holds a zero byte
 	}

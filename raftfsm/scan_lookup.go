@@ -106,7 +106,9 @@ func (s *survey) lookUp(l *lookup) {
 	if s.tryLookUp(l) {
 		return
 	}
-	s.page, s.candidates, s.until = ListPage{}, nil, s.query.ByTime.GetUntil()
+	s.page = ListPage{}
+	s.candidates = nil
+	s.until = s.query.ByTime.GetUntil()
 	if l.way == countLabelled {
 		*l = lookup{way: lookAtLabelled, labelled: l.labelled}
 	} else {

@@ -175,7 +175,9 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	visitFarUpTo := func(id string) {
 		for ; len(rest) > 0 && !stopped && rest[0].name[len(w.namespace)+1:] <= id; rest = rest[1:] {
 			if t := &rest[0]; f.s.far.hidden[t.name] == 0 {
-				onDisk.record, onDisk.id, onDisk.far = t.record, t.name[len(w.namespace)+1:], t
+				onDisk.record = t.record
+				onDisk.id = t.name[len(w.namespace)+1:]
+				onDisk.far = t
 				stopped = !visit(&onDisk)
 			}
 		}
@@ -284,7 +286,9 @@ func (w *walk) readDueRange(start string) *stretch {
 	if !filter.GetHasFrom() && !filter.GetHasBefore() {
 		return nil
 	}
-	first, end, lead := firstPosition, lastPosition, f.s.far.leadOf(w.namespace)
+	first := firstPosition
+	end := lastPosition
+	lead := f.s.far.leadOf(w.namespace)
 	if filter.HasFrom {
 		first.wake = earliestWake(filter.FromMs, lead)
 	}

@@ -102,9 +102,17 @@ func (f *FSM) snapshot(viewOfFar func() *farView) (*Snapshot, error) {
 	snap.far.counters = s.far.counters.share()
 	h := &snap.header
 	h.Cold = snap.far.summary()
-	h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted = s.index, s.epoch, s.clock, s.epochClock, s.accepted
-	h.Records, h.Finished, h.Requests = uint64(s.table.count()), uint64(s.finished.Len()), uint64(s.requests.Len())
-	h.FinishedSequence, h.RequestSequence, h.Level = s.finished.Last(), s.requests.Last(), s.level
+	h.Index = s.index
+	h.Epoch = s.epoch
+	h.ClockMs = s.clock
+	h.EpochClockMs = s.epochClock
+	h.Accepted = s.accepted
+	h.Records = uint64(s.table.count())
+	h.Finished = uint64(s.finished.Len())
+	h.Requests = uint64(s.requests.Len())
+	h.FinishedSequence = s.finished.Last()
+	h.RequestSequence = s.requests.Last()
+	h.Level = s.level
 	if s.level > 0 {
 		h.Revision, h.Ownership = s.revision, s.ownership.message()
 	}
@@ -129,7 +137,9 @@ func (s *Snapshot) Release() {
 		s.far.close()
 		s.stopNoting()
 		s.released = true
-		s.view, s.finished, s.requests = view{}, recent.List{}, recent.List{}
+		s.view = view{}
+		s.finished = recent.List{}
+		s.requests = recent.List{}
 	}
 }
 

@@ -55,7 +55,9 @@ func (s *Snapshot) export(fill func(*exporter) error) iter.Seq[*logv1.Import] {
 
 func (e *exporter) flush() {
 	e.stopped = e.stopped || !e.yield(e.Import)
-	e.Import, e.bytes, e.reads = &logv1.Import{Revision: e.Revision}, 0, 0
+	e.Import = &logv1.Import{Revision: e.Revision}
+	e.bytes = 0
+	e.reads = 0
 }
 
 func put[M framing.Message](e *exporter, list *[]M, m M) {

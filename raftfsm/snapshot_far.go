@@ -188,7 +188,9 @@ func (d *snapshotLoader) closeFar() error {
 			c.timers, len(c.tombstones), ErrCorrupt)
 	}
 	if m != nil {
-		c.sum, c.strays, c.next = m.Sum, m.Strays, position{wake: m.NextWakeMs, accepted: m.NextAccepted}
+		c.sum = m.Sum
+		c.strays = m.Strays
+		c.next = position{wake: m.NextWakeMs, accepted: m.NextAccepted}
 		d.s.sum += m.Sum
 	}
 	return nil

@@ -143,7 +143,11 @@ func (d *snapshotLoader) open(h *logv1.SnapshotHeader) error {
 	if h.Requests > h.RequestSequence || h.Finished > h.FinishedSequence {
 		return fmt.Errorf("the header counts more than its sequences: %w", ErrCorrupt)
 	}
-	s.index, s.epoch, s.clock, s.epochClock, s.accepted = h.Index, h.Epoch, h.ClockMs, h.EpochClockMs, h.Accepted
+	s.index = h.Index
+	s.epoch = h.Epoch
+	s.clock = h.ClockMs
+	s.epochClock = h.EpochClockMs
+	s.accepted = h.Accepted
 	s.level, s.revision = h.Level, h.Revision
 	if s.level == 0 {
 		s.revision = s.index

@@ -174,7 +174,9 @@ func (t *table) alloc() uint32 {
 	n := t.open[len(t.open)-1]
 	info := &t.infos[n]
 	if t.pages[n] == nil {
-		t.pages[n], t.spare, info.generation = t.spare, nil, t.generation
+		t.pages[n] = t.spare
+		t.spare = nil
+		info.generation = t.generation
 		if t.pages[n] == nil {
 			t.pages[n] = new(page)
 		}
@@ -395,7 +397,9 @@ func (t *table) chooseVictim() bool {
 	most := float64(0)
 	for n, gone := range s.gone {
 		if part := float64(gone) / float64(len(t.slabs[n])); part > most && uint32(n) != s.head {
-			most, s.victim, s.cursor = part, uint32(n), 0
+			most = part
+			s.victim = uint32(n)
+			s.cursor = 0
 		}
 	}
 	return most > 0

@@ -80,7 +80,9 @@ func (g dueGroup) end() dueKey   { return g.at(math.MaxInt64) }
 func (v *view) dueKeyOf(r *record) dueKey {
 	p := &v.profiles[r.profile]
 	key := dueKey{id: wire.AsText(v.id(r))}
-	key.due, key.group, key.slot = r.nextDue, dueGroup(r.profile)<<groupMarkBits, v.slotOf(r)
+	key.due = r.nextDue
+	key.group = dueGroup(r.profile) << groupMarkBits
+	key.slot = v.slotOf(r)
 	h := v.reportingOf(r)
 	if h.recurs {
 		key.group |= groupRecurs

@@ -48,13 +48,18 @@ func finishedTexts(b []byte) (namespace, id, queue, rest []byte) {
 func finishedOf(b []byte) finishedItem {
 	it := finishedItem{state: State(b[3] &^ finishedFiring), firing: b[3]&finishedFiring != 0}
 	namespace, id, queue, b := finishedTexts(b)
-	it.namespace, it.id, it.queue = wire.AsText(namespace), wire.AsText(id), wire.AsText(queue)
+	it.namespace = wire.AsText(namespace)
+	it.id = wire.AsText(id)
+	it.queue = wire.AsText(queue)
 	it.at, b = wire.CutVarint(b)
 	it.revision, b = wire.CutUvarint(b)
 	due, b := wire.CutVarint(b)
 	created, b := wire.CutVarint(b)
 	attempt, b := wire.CutUvarint(b)
-	it.due, it.created, it.attempt, it.life = it.at-due, it.at-created, uint32(attempt), b
+	it.due = it.at - due
+	it.created = it.at - created
+	it.attempt = uint32(attempt)
+	it.life = b
 	return it
 }
 

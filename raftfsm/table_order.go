@@ -174,7 +174,9 @@ func (o *order) find(k []byte) int {
 		i, _ := slices.BinarySearch(o.keys, wire.AsText(k)) // it is in none of them
 		return i - 1
 	}
-	head, low, high := orderHead(rest), 1, len(o.keys)
+	head := orderHead(rest)
+	low := 1
+	high := len(o.keys)
 	for low < high {
 		if mid := (low + high) / 2; o.heads[mid] < head || o.heads[mid] == head && o.keys[mid] <= string(k) {
 			low = mid + 1
@@ -258,7 +260,9 @@ func (o *order) insert(i int, key string) uint32 {
 		o.leaves = append(o.leaves, nil)
 	}
 	o.leaves[leaf] = &orderLeaf{}
-	o.keys, o.order, o.heads = slices.Insert(o.keys, i, key), slices.Insert(o.order, i, leaf), slices.Insert(o.heads, i, 0)
+	o.keys = slices.Insert(o.keys, i, key)
+	o.order = slices.Insert(o.order, i, leaf)
+	o.heads = slices.Insert(o.heads, i, 0)
 	if len(o.keys) == 2 {
 		o.prefix = key
 	}

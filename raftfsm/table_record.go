@@ -280,15 +280,27 @@ type recordMessage struct {
 func (m *recordMessage) of(v *view, r *record) *logv1.Record {
 	c, p := v.body(r), &v.profiles[r.profile]
 	t := &m.timer
-	t.Namespace, t.Id, t.DueMs, t.Queue, t.Payload, t.ContentType = p.namespace, c.id, c.due, p.queue, c.payload, p.contentType
+	t.Namespace = p.namespace
+	t.Id = c.id
+	t.DueMs = c.due
+	t.Queue = p.queue
+	t.Payload = c.payload
+	t.ContentType = p.contentType
 	t.Headers, t.Labels = wire.ReadPairs(c.headers, t.Headers[:0]), wire.ReadPairs(c.labels, t.Labels[:0])
 	policy := p.retry
-	m.retry.LeaseMs, m.retry.InitialBackoffMs, m.retry.MaxBackoffMs = policy.Lease, policy.InitialBackoff, policy.MaxBackoff
+	m.retry.LeaseMs = policy.Lease
+	m.retry.InitialBackoffMs = policy.InitialBackoff
+	m.retry.MaxBackoffMs = policy.MaxBackoff
 	m.retry.Multiplier, m.retry.MaxAttempts = policy.Multiplier, policy.MaxAttempts
 	t.Retry, t.Extra = &m.retry, c.decodedExtra()
 	out := &m.record
-	out.Timer, out.Accepted, out.Revision, out.Attempt = t, r.accepted, r.revision, r.attempt
-	out.NextDueMs, out.CreatedMs, out.LastError = r.nextDue, c.created, c.lastError
+	out.Timer = t
+	out.Accepted = r.accepted
+	out.Revision = r.revision
+	out.Attempt = r.attempt
+	out.NextDueMs = r.nextDue
+	out.CreatedMs = c.created
+	out.LastError = c.lastError
 	return out
 }
 
@@ -343,7 +355,9 @@ func (t *table) intern(seed maphash.Seed, want *profile) uint32 {
 
 func (t *table) addProfile(p profile) uint32 {
 	x := &t.index
-	p.namespace, p.queue, p.contentType = strings.Clone(p.namespace), strings.Clone(p.queue), strings.Clone(p.contentType)
+	p.namespace = strings.Clone(p.namespace)
+	p.queue = strings.Clone(p.queue)
+	p.contentType = strings.Clone(p.contentType)
 	if t.alive == 0 {
 		x.free, x.retired = append(x.free, x.retired...), x.retired[:0]
 	}

@@ -91,7 +91,9 @@ func (l *List) Push(item []byte) uint64 {
 // Skip marks the sequences up to and without seq as gaps (while a snapshot is read).
 func (l *List) Skip(seq uint64) {
 	if l.live == 0 {
-		l.chunks, l.first, l.last = nil, seq, seq-1
+		l.chunks = nil
+		l.first = seq
+		l.last = seq - 1
 	}
 	for l.last+1 < seq {
 		l.Drop(l.Push(nil))

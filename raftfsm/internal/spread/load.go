@@ -140,7 +140,9 @@ func (l *Load) choose(tick, last int64, salt uint64) (low, high int64) {
 	for _, second := range [2]int64{from, to} {
 		a, b := part(second)
 		if int64(l.seconds[second]+1)*(high-low+1) < int64(l.seconds[best]+1)*(b-a+1) {
-			best, low, high = second, a, b
+			best = second
+			low = a
+			high = b
 		}
 	}
 	return low, high
