@@ -30,7 +30,7 @@ type ConnectedWorker struct {
 type WorkerList struct {
 	// Workers are sorted by queue and name.
 	Workers []ConnectedWorker
-	// More says that only the first 1,000 are listed.
+	// More is true if only the first 1,000 are listed.
 	More bool
 	// Silent lists the nodes that did not respond. Their workers may be missing.
 	Silent []string

@@ -28,7 +28,7 @@ const (
 // stepLine is in the line with which a node logs a step.
 func stepLine(step string) string { return " step=" + step }
 
-// isFarDrill says that the scenario aims at far timers.
+// isFarDrill reports whether the scenario aims at far timers.
 func (r *run) isFarDrill() bool { return strings.HasPrefix(r.Scenario, "far-") }
 
 // farTimers returns the settings of the nodes. They differ, so that the nodes' own comparison of their replicas shows a

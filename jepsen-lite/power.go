@@ -36,7 +36,7 @@ const (
 // setBack is what a node logs if its log is shorter than the others remember, or if it takes its directory for a copy.
 var setBack = regexp.MustCompile(`replica is possibly stale.*(its log ends at entry|is a copy)`)
 
-// isPowerDrill says that the scenario cuts the power.
+// isPowerDrill reports whether the scenario cuts the power.
 func (r *run) isPowerDrill() bool { return strings.HasPrefix(r.Scenario, "power") }
 
 // blackout is a round of a power drill.

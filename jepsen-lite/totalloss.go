@@ -87,7 +87,7 @@ func (o *operator) cancelPaused() {
 	})
 }
 
-// excused says whether a violation is the known price of a total loss.
+// excused reports whether a violation is the known price of a total loss.
 //
 // A timer that was scheduled after the loss has no excuse. One that was accepted after the backup and before the loss is
 // gone. One that is in the backup goes back in time, so that a later change or cancel is undone and runs are repeated. But it
@@ -111,8 +111,9 @@ func (l loss) excused(v judge.Violation) bool {
 	return !isMissing(v) && !early && !strings.HasPrefix(v.Promise, "P6") && !strings.HasPrefix(v.Promise, "P10")
 }
 
-// undidRun says that a violation is about a run that was due after the backup, and that only the lost cluster has delivered.
-// The restored timer does not come to that due time again if its runs follow its acks, or if it skips what it has missed.
+// undidRun reports whether a violation is about a run that was due after the backup, and that only the lost cluster has
+// delivered. The restored timer does not come to that due time again if its runs follow its acks, or if it skips what
+// it has missed.
 func (l loss) undidRun(sort judge.Sort, v judge.Violation) bool {
 	if sort != judge.Delayed && sort != judge.Counted {
 		return false

@@ -28,7 +28,7 @@ type PartialBackup struct {
 	// LeftOut are the shards that had no leader, and Shards is how many the cluster had.
 	LeftOut []int
 	Shards  int
-	// StaleSettings says that the metadata group had no leader, so the settings are those that one node knew.
+	// StaleSettings is true if the metadata group had no leader, so the settings are those that one node knew.
 	StaleSettings bool
 }
 

@@ -221,7 +221,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// HasMemoryLimit says whether a node with this configuration may use less memory than the machine has: by
+// HasMemoryLimit reports whether a node with this configuration may use less memory than the machine has: by
 // Config.MemoryLimit, its cgroup or GOMEMLIMIT.
 func HasMemoryLimit(c Config) bool {
 	limit := memory.FindLimit(c.MemoryLimit, os.DirFS("/"))

@@ -54,7 +54,7 @@ type file struct {
 
 func (f file) test() bool { return strings.HasSuffix(f.path, "_test.go") }
 
-// generator says that the file is a program of its own, which go build leaves out of its package.
+// generator reports whether the file is a program of its own, which go build leaves out of its package.
 func (f file) generator() bool {
 	return len(f.ast.Comments) > 0 && f.ast.Comments[0].List[0].Text == "//go:build ignore"
 }

@@ -45,7 +45,7 @@ var plantedSecret = regexp.MustCompile(`PLANTED[A-Za-z]*0?`)
 // walkRoles are the roles of the callers, the weakest first.
 var walkRoles = []string{"read", "work", "schedule", "read,schedule", "admin"}
 
-// maySee says whether the response of a method may show a secret to a caller.
+// maySee reports whether the response of a method may show a secret to a caller.
 func maySee(roles string, method protoreflect.MethodDescriptor, secret string) bool {
 	aboutCluster := method.Parent().Name() == "Cluster" && method.Name() != "Backup" // a support bundle is made of these
 	switch {

@@ -46,9 +46,9 @@ type observer interface {
 	// Only two methods answer, and differently on each replica. The first answer may reach the wheel, and the second
 	// the caller that waits (Result.inFlight). Neither may reach the state.
 
-	// unlockDelivery ends the delivery lock of a command, and says whether the timer is pending and has no lock left.
+	// unlockDelivery ends the delivery lock of a command, and reports whether the timer is pending and has no lock left.
 	unlockDelivery(epoch, lock uint64, t target) bool
-	// wasDispatched says that this replica has dispatched the timer's present revision under the present epoch.
+	// wasDispatched reports whether this replica has dispatched the timer's present revision under the present epoch.
 	wasDispatched(slot uint32) bool
 }
 
@@ -203,8 +203,8 @@ func (s *state) replayResult(c *command, r *Result) bool {
 	return ok
 }
 
-// rememberResult remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found no timer
-// must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
+// rememberResult remembers the answer to a write with a request ID. A refusal is remembered, too: a cancel that found
+// no timer must not take a later one when it is repeated. StaleEpoch is no answer, since it asks for the repetition.
 func (s *state) rememberResult(c *command, r *Result) {
 	if len(c.requestID) == 0 || r.Code == StaleEpoch {
 		return
@@ -219,7 +219,7 @@ func (s *state) rememberResult(c *command, r *Result) {
 	s.rememberRequest(&it)
 }
 
-// remembers says that a write has been applied before.
+// remembers reports whether a write has been applied before.
 func (s *state) remembers(c *command) (ok bool) {
 	if len(c.requestID) > 0 {
 		_, ok = s.findRequest(c.requestKey())

@@ -218,13 +218,15 @@ func (s *state) moveEvent(e *edit, run *logv1.Event, begun bool) {
 	}
 }
 
-// hasMovedRun says that the present run of a recurring timer has come, and that a client has moved it to a later time.
+// hasMovedRun reports whether the present run of a recurring timer has come, and that a client has moved it to a later
+// time.
 func (e *edit) hasMovedRun(now int64) bool {
 	kept := keptEvent(e.body.due, e.extra)
 	return kept != nil && kept.DueMs <= now
 }
 
-// dropEvent is called before a recurring timer moves on to a tick. The event of a moved run outlasts an extra run before it.
+// dropEvent is called before a recurring timer moves on to a tick. The event of a moved run outlasts an extra run
+// before it.
 func (e *edit) dropEvent(next int64) {
 	tick := e.extra.Repeat.TickMs
 	if kept := e.extra.Event; kept != nil && (next != tick || EventTime(kept) != tick) {

@@ -62,7 +62,7 @@ type command struct {
 	testClock int64
 	knownDue  *logv1.KnownDue
 	excepted  *logv1.Excepted
-	// ofJob says that it is a job's, also once job has been dealt with.
+	// ofJob is true if it is a job's, also once job has been dealt with.
 	ofJob bool
 	// parts are the commands of an Atomic.
 	parts []command

@@ -147,15 +147,15 @@ func (sm *machine) correctDue(t *target, e *edit, n *logv1.Next) Result {
 	return sm.put(t, e)
 }
 
-// needsNoCatchUp says that the due time of a recurring timer, as it stands, is nothing to catch up with: it is to come, or has
-// been decided about.
+// needsNoCatchUp reports whether the due time of a recurring timer, as it stands, is nothing to catch up with: it is to
+// come, or has been decided about.
 func (e *edit) needsNoCatchUp(now int64) bool {
 	r := e.extra.Repeat
 	return e.body.due < r.TickMs || e.body.due > now || inBacklog(r, r.TickMs)
 }
 
-// inBacklog says that a due time was missed and is to be fired all the same. A backlog of 0 is none: it does not reach
-// back before 1970.
+// inBacklog reports whether a due time was missed and is to be fired all the same. A backlog of 0 is none: it does not
+// reach back before 1970.
 func inBacklog(r *logv1.Repeat, due int64) bool { return r.BacklogMs != 0 && due <= r.BacklogMs }
 
 // onTimeMillis is how late a due time may be under misfire none, unless it has a bound of its own. It is that of

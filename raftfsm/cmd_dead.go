@@ -279,7 +279,7 @@ func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
 	sm.observer.letterDropped()
 }
 
-// hasParent says whether there is a recurring timer whose runs have IDs that begin so (childID).
+// hasParent reports whether there is a recurring timer whose runs have IDs that begin so (childID).
 func (s *state) hasParent(namespace, prefix string) bool {
 	for _, id := range []string{prefix, strings.TrimSuffix(strings.TrimPrefix(prefix, "{"), "}")} {
 		parent := s.find(namespace, id)

@@ -66,7 +66,7 @@ func (sm *machine) declare(t *target, c *command, m *logv1.Schedule) Result {
 	return r
 }
 
-// countReached says that a recurring timer has had all its runs.
+// countReached reports whether a recurring timer has had all its runs.
 func countReached(r *logv1.Repeat) bool { return r.MaxCount > 0 && r.Fired >= r.MaxCount }
 
 // endState is how a recurring timer ends to which an apply has left no run.
@@ -138,14 +138,14 @@ func (s *state) redeclare(e *edit, m *logv1.Schedule, now, next int64) Result {
 	return result
 }
 
-// keepsGrid says that the period of an apply, which names no start, goes on from the start that the timer has.
+// keepsGrid reports whether the period of an apply, which names no start, goes on from the start that the timer has.
 func (s *state) keepsGrid(old *logv1.Repeat, m *logv1.Schedule, now int64) bool {
 	r := m.Extra.Repeat
 	samePeriod := old != nil && r.Cron == "" && old.Cron == "" && old.EveryMs == r.EveryMs
 	return m.Apply.Floating && samePeriod && !s.dropsStart(old, m, now)
 }
 
-// dropsStart says that an apply takes away a start which the client gave and which still keeps the timer waiting. A
+// dropsStart reports whether an apply takes away a start which the client gave and which still keeps the timer waiting. A
 // start that has passed is only the anchor of the grid, and stays.
 func (s *state) dropsStart(old *logv1.Repeat, m *logv1.Schedule, now int64) bool {
 	return s.level >= recurringLevel && m.Apply.Floating && old.StartBy == startByClient && old.StartMs > now
@@ -279,17 +279,18 @@ func (e *edit) ruleTime(now int64) int64 {
 	return now
 }
 
-// firedByHand says that the timer is busy with an extra run that a client asked for. Its tick is the run after that.
+// firedByHand reports whether the timer is busy with an extra run that a client asked for. Its tick is the run after that.
 func (e *edit) firedByHand() bool { return e.body.due < e.extra.Repeat.TickMs }
 
-// hasFailed says that an attempt of the present run has failed, here or before an import. The timer is then due at the
-// end of a back-off, which no rule, window or calendar may bring forward.
+// hasFailed reports whether an attempt of the present run has failed, here or before an import. The timer is then due
+// at the end of a back-off, which no rule, window or calendar may bring forward.
 func (e *edit) hasFailed() bool { return e.record.attempt > 0 || e.extra.Repeat.ImportedBackoff }
 
-// isBusy says that the present run stays, whatever becomes of the rule: it has failed, or a client has asked for it.
+// isBusy reports whether the present run stays, whatever becomes of the rule: it has failed, or a client has asked for it.
 func (e *edit) isBusy() bool { return e.hasFailed() || e.firedByHand() }
 
-// runHasCome says that the run at the tick has come, and only waits for its place in the window, a consumer or a retry.
+// runHasCome reports whether the run at the tick has come, and only waits for its place in the window, a consumer or a
+// retry.
 func (e *edit) runHasCome(now int64) bool {
 	return e.extra.Repeat.TickMs <= e.ruleTime(now) || e.hasFailed() && !e.firedByHand()
 }

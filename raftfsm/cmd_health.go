@@ -371,7 +371,7 @@ func (sm *machine) miss(t *target, m *logv1.Miss) Result {
 	return Result{Revision: e.record.revision}
 }
 
-// hasPassed says that a record has the deadline which a Miss is about, and that it has passed.
+// hasPassed reports whether a record has the deadline which a Miss is about, and that it has passed.
 func (s *state) hasPassed(t *target, m *logv1.Miss) bool {
 	d, open := s.table.deadlineOf(&t.record)
 	return open && d.since == m.SinceMs && s.now() >= d.at

@@ -42,7 +42,7 @@ func (k NoticeKind) labels() []*Pair { return []*Pair{{Key: NoticeLabel, Value: 
 // MaxNotifyingIDBytes bounds the ID of a timer with notices, since theirs begin with it.
 const MaxNotifyingIDBytes = MaxIDBytes - len("{}/recovered@") - len("99999999999999")
 
-// CanNotify says that the notices of a schedule's timer, and of its runs, can have IDs on its shard.
+// CanNotify reports whether the notices of a schedule's timer, and of its runs, can have IDs on its shard.
 func CanNotify(m *logv1.Schedule) bool {
 	id := m.Id
 	if m.Extra.GetRepeat().GetOverlap() == overlapAllow {
@@ -204,7 +204,7 @@ func reviveNotices(health *logv1.Health) {
 	health.Notices = append(health.Notices, &logv1.Notice{Kind: uint32(NoticeFailing), Open: true})
 }
 
-// mayRaiseNotice says whether a failed attempt of a timer may create a notice.
+// mayRaiseNotice reports whether a failed attempt of a timer may create a notice.
 func (e *edit) mayRaiseNotice() bool {
 	return e.notifies() && !lastNotice(e.extra.Health, NoticeFailing).GetOpen()
 }

@@ -108,7 +108,7 @@ func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 // outlivedLevel is the feature level from which it does.
 const outlivedLevel = 4
 
-// outlived says that a prepared schedule has no due time before its expiry or its end.
+// outlived reports whether a prepared schedule has no due time before its expiry or its end.
 func outlived(m *logv1.Schedule) bool {
 	expiry, r := m.Extra.GetExpiryMs(), m.Extra.GetRepeat()
 	return m.First || expiry != 0 && expiry <= m.DueMs || r.GetHasEnd() && r.EndMs < r.TickMs

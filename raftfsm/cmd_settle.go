@@ -47,7 +47,7 @@ func (s *state) checkNext(t *target, n *logv1.Next) *Result {
 
 const unknownRule = "the leader did not know that the timer repeats: nothing was changed"
 
-// NeedsPrepareAgain says that a command was prepared for a rule which its timer no longer has, and is to be proposed
+// NeedsPrepareAgain reports whether a command was prepared for a rule which its timer no longer has, and is to be proposed
 // again.
 func (r *Result) NeedsPrepareAgain() bool { return r.Code == StaleEpoch && r.Detail == unknownRule }
 
@@ -60,7 +60,7 @@ func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Resu
 	return sm.put(t, e)
 }
 
-// continues says that a recurring timer goes on.
+// continues reports whether a recurring timer goes on.
 func (e *edit) continues(n *logv1.Next) bool {
 	r := e.extra.Repeat
 	if n.Ended || r.MaxCount > 0 && r.Fired >= r.MaxCount {
@@ -171,7 +171,7 @@ func (s *state) checkDelivery(t *target, m interface {
 	return nil
 }
 
-// tokenMatches says that a token of the revision and attempt is good for the target.
+// tokenMatches reports whether a token of the revision and attempt is good for the target.
 func (s *state) tokenMatches(t *target, revision uint64, attempt uint32) bool {
 	if !t.pending || t.record.attempt != attempt {
 		return false

@@ -56,8 +56,8 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s.insert(&kept, &e.record, &e.body)
 }
 
-// invalidateUndoCopies keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too, or a later one
-// with its ID has ended.
+// invalidateUndoCopies keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too,
+// or a later one with its ID has ended.
 func (s *state) invalidateUndoCopies(t *target, revision uint64) {
 	var copies []target
 	for job := range s.sideRecords.jobs[t.namespace] {
@@ -94,7 +94,7 @@ func (s *state) copyAt(t *target, revision uint64) (found target) {
 // refreshLevel is the feature level from which refreshPauseCopy has an effect.
 const refreshLevel = 4
 
-// keepsJobPause says that the command is no client's change of a timer: an ack, a nack, the end of a lease, or a
+// keepsJobPause reports whether the command is no client's change of a timer: an ack, a nack, the end of a lease, or a
 // re-arming.
 func (c *command) keepsJobPause() bool {
 	switch m := c.message.(type) {
@@ -139,8 +139,8 @@ func (s *state) refreshPauseCopy(was *target) {
 // undo. Below it, that holds only for the health of a timer that a job has moved or paused.
 const ownChangesLevel = 5
 
-// firesNothing says that the command is the cluster's own, and starts no run: it re-arms a timer, corrects its due time,
-// or skips runs.
+// firesNothing reports whether the command is the cluster's own, and starts no run: it re-arms a timer, corrects its
+// due time, or skips runs.
 func (c *command) firesNothing() bool {
 	m, ok := c.message.(*logv1.Advance)
 	return ok && len(m.SpawnMs) == 0

@@ -45,8 +45,8 @@ type Ref struct {
 // DueInfo describes a slot to the executor.
 type DueInfo struct {
 	Ref
-	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed. It is false, too, while the timer
-	// waits for far timers that come before it: an Arm follows.
+	// OK is false if the slot is free, or its timer is parked: its Disarm has been pushed. It is false, too, while the
+	// timer waits for far timers that come before it: an Arm follows.
 	OK               bool
 	Namespace, Queue string
 	NextDue          int64
@@ -55,7 +55,7 @@ type DueInfo struct {
 	// Dispatched is true if the revision has been dispatched under the present epoch; Locked if a command that would
 	// settle it is in flight.
 	Dispatched, Locked bool
-	// Corrects says that it is not dispatched at NextDue: an Advance is to correct its due time then.
+	// Corrects is true if it is not dispatched at NextDue: an Advance is to correct its due time then.
 	Corrects bool
 	Header
 }
@@ -67,18 +67,18 @@ type Header struct {
 	Expiry     int64
 	AtMostOnce bool
 	Priority   uint8
-	// Retained says that it has a Retention.
+	// Retained is true if it has a Retention.
 	Retained bool
 	// Recurs says that the timer recurs, Spawns that its overlap is allow: it is never dispatched, Advance makes
 	// timers of its due times. Fired says that due times of it were settled.
 	Recurs, Spawns, Fired bool
-	// local says that it has a Local; slack is that of Touched, tokenRevision that of the Extra.
+	// local is true if it has a Local; slack is that of Touched, tokenRevision that of the Extra.
 	local         bool
 	slack         int64
 	tokenRevision uint64
 	// lateLimit is that of the Extra.
 	lateLimit int64
-	// follows says that it is a notice which may have to wait for earlier ones.
+	// follows is true if it is a notice which may have to wait for earlier ones.
 	follows bool
 }
 
@@ -128,8 +128,8 @@ type Decision struct {
 // Webhook is what decides whether a due timer may be posted ahead of others that wait for the same host.
 type Webhook struct {
 	URL string
-	// Tag stands for the hash tag in the timer's ID, and Key for its key; each is 0 if the timer has none. Timers that share
-	// either keep their order.
+	// Tag stands for the hash tag in the timer's ID, and Key for its key; each is 0 if the timer has none. Timers that
+	// share either keep their order.
 	Tag, Key Key
 }
 

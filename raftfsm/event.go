@@ -94,7 +94,7 @@ func keptEvent(due int64, x *logv1.Extra) *logv1.Event {
 	return kept
 }
 
-// sameRun says that two events have the same deduplication key.
+// sameRun reports whether two events have the same deduplication key.
 func sameRun(a, b *logv1.Event) bool {
 	return a.Id == b.Id && a.CreatedMs == b.CreatedMs && a.DueMs == b.DueMs && a.Early == b.Early
 }

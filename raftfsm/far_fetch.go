@@ -28,7 +28,7 @@ const (
 	maxFetchBytes = 1 << 20
 )
 
-// faultIn looks for a timer in the store, under the lock. It says whether the table may have the timer now.
+// faultIn looks for a timer in the store, under the lock. It reports whether the table may have the timer now.
 func (f *FSM) faultIn(namespace, id string) bool {
 	s := f.s
 	if f.poison != nil || !s.far.mayHave(namespace, id) {
@@ -145,7 +145,7 @@ func (f *FSM) giveBack(since loan) {
 	f.push()
 }
 
-// giveBackTimer takes the timer of a tombstone out of the table if the store has it as it is, and says whether it did.
+// giveBackTimer takes the timer of a tombstone out of the table if the store has it as it is, and reports whether it did.
 func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	s := f.s
 	t := s.findInTable(splitFarName(hidden.name))
@@ -237,7 +237,7 @@ func (f *FSM) ReadSizes(cmds []*Command) []int {
 	return sizes
 }
 
-// freesTimer says that the content of a timer which exists is not in memory after a command, whatever its outcome.
+// freesTimer reports whether the content of a timer which exists is not in memory after a command, whatever its outcome.
 func freesTimer(cmd *Command) bool {
 	return cmd.GetJob() == "" && (cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
 }

@@ -164,7 +164,7 @@ func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
 	return p.f.leader.hasUnwrittenTouch(slot, r, &c)
 }
 
-// isWorthwhile corrects the estimate of far timers by what was found, and says whether the spill is to go on. A store
+// isWorthwhile corrects the estimate of far timers by what was found, and reports whether the spill is to go on. A store
 // that has no timers, and gets none, is discarded.
 func (p *spill) isWorthwhile(correction, least int64) bool {
 	p.f.mu.Lock()
@@ -327,7 +327,7 @@ func (p *spill) finish() (moved int) {
 	return moved
 }
 
-// isUnchanged says that the table has a timer as it was written. Called with mu held.
+// isUnchanged reports whether the table has a timer as it was written. Called with mu held.
 func (p *spill) isUnchanged(t *spilled) bool {
 	table := &p.s.table
 	r := table.at(t.slot)
@@ -335,8 +335,8 @@ func (p *spill) isUnchanged(t *spilled) bool {
 		bytes.Equal(table.inner(r.where), p.view.inner(t.record.where))
 }
 
-// mayLeave says that a timer is still far and this shard's, and that the leader remembers nothing about its slot. Called
-// with mu held.
+// mayLeave reports whether a timer is still far and this shard's, and that the leader remembers nothing about its slot.
+// Called with mu held.
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
 	near := t.at.wake <= f.leader.nowIn(t.profile.namespace)+f.s.horizon/2

@@ -24,7 +24,7 @@ type FSM struct {
 	viewReader *reader
 	// poison is the error after which nothing is applied any more.
 	poison error
-	// closed says that Close was called.
+	// closed is true if Close was called.
 	closed bool
 }
 

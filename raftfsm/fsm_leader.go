@@ -57,7 +57,7 @@ func (f *FSM) Answer(epoch uint64, now int64, cmds []*Command) (answers []*Resul
 	return answers, f.poison == nil
 }
 
-// Yields says that commands should wait a moment: a touch locks its timer's delivery, and one after the other would
+// Yields reports whether commands should wait a moment: a touch locks its timer's delivery, and one after the other would
 // keep it from firing at its bound. The same goes for applies.
 func (f *FSM) Yields(now int64, cmds []*Command) bool {
 	f.mu.Lock()
@@ -221,7 +221,7 @@ func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, qu
 	f.push()
 }
 
-// MayWait says whether it makes no difference to anybody if these answers are proposed a little later: they complete
+// MayWait reports whether it makes no difference to anybody if these answers are proposed a little later: they complete
 // deliveries whose leases last for so many milliseconds at least, of timers that end with them. Whatever is asked about
 // a recurring timer meanwhile would find it in flight.
 func (f *FSM) MayWait(lease int64, answers []*Command) bool {

@@ -124,7 +124,7 @@ func (f *FSM) SnapshotBytes() int64 {
 	return s.table.heap.used - s.table.heap.dead + int64(s.finished.Len()*finishedBytes+s.requests.Len()*requestBytes)
 }
 
-// HasExpired says whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
+// HasExpired reports whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
 // entries drop them, so a shard that refuses all writes has to write empty ones.
 func (f *FSM) HasExpired(now int64) bool {
 	f.mu.Lock()

@@ -218,7 +218,7 @@ func (r *replica) describe(id string) DueInfo {
 	return r.f.Describe([]uint32{r.slot(id)}, nil)[0]
 }
 
-// dispatch hands a timer out and says whether it was given.
+// dispatch hands a timer out and reports whether it was given.
 func (r *replica) dispatch(epoch uint64, id string) bool {
 	r.t.Helper()
 	return r.f.Dispatch(epoch, r.f.Stats().Clock, []Ref{r.describe(id).Ref}, nil)[0].Verdict == Deliver

@@ -27,8 +27,8 @@ type leader struct {
 	now, entryClock int64
 	// latestClock is the latest clock by which commands were prepared, since it last went back.
 	latestClock int64
-	// revisionBeforeEpoch is the last revision before the entry that opened the epoch, as far as this process knows: a record of a
-	// later one cannot have been dispatched under an older epoch.
+	// revisionBeforeEpoch is the last revision before the entry that opened the epoch, as far as this process knows: a
+	// record of a later one cannot have been dispatched under an older epoch.
 	revisionBeforeEpoch uint64
 	// lastEntryClock is the clock of the last entry as it was written, reached how far that of the epoch before had come.
 	lastEntryClock, previousEpochClock int64
@@ -57,7 +57,7 @@ type leader struct {
 	slots  []uint32
 }
 
-// leads says that this replica does, under the epoch of the table.
+// leads reports whether this replica does, under the epoch of the table.
 func (l *leader) leads() bool { return l.dispatchEpoch != 0 && l.dispatchEpoch == l.s.epoch }
 
 // nowIn is the present time of a namespace for a reader. Apply never asks for it.

@@ -11,7 +11,7 @@ func (l *leader) calendarsLoaded(r *logv1.Repeat) bool {
 	return r.Except == "" || l.o.Rules == nil || l.o.Rules.Ready(r)
 }
 
-// isExcepted says that an instant is on a day which a rule leaves out.
+// isExcepted reports whether an instant is on a day which a rule leaves out.
 func (l *leader) isExcepted(r *logv1.Repeat, at int64) bool {
 	return r.Except != "" && l.o.Rules.Count(r, at, at) == 0
 }

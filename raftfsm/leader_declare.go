@@ -36,7 +36,7 @@ func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Resu
 	return nil
 }
 
-// hasEnded says that a timer created by an apply would have no run before its end or its expiry.
+// hasEnded reports whether a timer created by an apply would have no run before its end or its expiry.
 func (l *leader) hasEnded(m *logv1.Schedule, now int64) bool {
 	r := m.Extra.Repeat
 	first := m.DueMs
@@ -132,7 +132,7 @@ type recentApply struct {
 
 func (n *recentApplies) of(slot uint32) *recentApply { return &n[slot%uint32(len(n))] }
 
-// applyYields says that an apply should wait a moment. Each locks its timer's delivery, so an unbroken series of them
+// applyYields reports whether an apply should wait a moment. Each locks its timer's delivery, so an unbroken series of them
 // would keep a run that is due from its consumers.
 func (l *leader) applyYields(m *logv1.Schedule, now int64) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)

@@ -108,7 +108,7 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	return Deliver
 }
 
-// waitsForLoader says that a far timer of its queue may come before the timer in a slot, and has the slot armed again
+// waitsForLoader reports whether a far timer of its queue may come before the timer in a slot, and has the slot armed again
 // when that is over.
 func (l *leader) waitsForLoader(slot uint32, r *record) bool {
 	c, p := &l.s.far, &l.s.table.profiles[r.profile]
@@ -144,8 +144,8 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 }
 
 // Each notice has a back-off of its own. After an outage of its receiver, "recovered" could therefore arrive before the
-// "failing" that it ends, and the last word would be wrong. So a notice names the earlier ones that were pending when it was
-// raised, and the leader does not dispatch it ahead of them.
+// "failing" that it ends, and the last word would be wrong. So a notice names the earlier ones that were pending when
+// it was raised, and the leader does not dispatch it ahead of them.
 //
 // A receiver of webhooks gets them strictly one after the other. The consumers of a queue choose their own concurrency,
 // and may take several in one call, so there a notice waits only for one whose attempt has failed.
@@ -163,7 +163,8 @@ func (s *state) awaitedNotice(r *record) target {
 	return target{}
 }
 
-// waitsForNotice says that the timer in a slot is not to be dispatched yet, and has it armed again when that may be over.
+// waitsForNotice reports whether the timer in a slot is not to be dispatched yet, and has it armed again when that may
+// be over.
 func (l *leader) waitsForNotice(slot uint32, r *record) bool {
 	earlier := l.s.awaitedNotice(r)
 	if !earlier.pending {
@@ -178,8 +179,8 @@ func (l *leader) waitsForNotice(slot uint32, r *record) bool {
 	return true
 }
 
-// armWaitingNotices is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks at the
-// followers again after a lease.
+// armWaitingNotices is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks
+// at the followers again after a lease.
 func (l *leader) armWaitingNotices(ended uint32) {
 	for _, slot := range l.waitingNotices[ended] {
 		if r := l.s.table.at(slot); r.where != 0 {

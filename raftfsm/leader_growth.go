@@ -62,7 +62,7 @@ func (l *leader) growthOf(cmd *Command, c *command, wasInTable bool) Growth {
 	return growth
 }
 
-// isSpillable says that a timer could be spilled, so any replica may have it on disk.
+// isSpillable reports whether a timer could be spilled, so any replica may have it on disk.
 func (l *leader) isSpillable(t *target) bool {
 	table := &l.s.table
 	return table.maySpill(&t.record) && l.isBeyondHorizon(t.namespace, table.positionOf(&t.record).wake)
@@ -124,7 +124,7 @@ func (l *leader) askedDue(namespace string, m timed) int64 {
 	return m.GetDueMs()
 }
 
-// staysSpillable says that a timer can be spilled after a schedule has replaced, touched or applied it.
+// staysSpillable reports whether a timer can be spilled after a schedule has replaced, touched or applied it.
 func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 	x, now := m.Extra, l.nowIn(t.namespace)
 	if x.GetWindowMs() > 0 || x.GetReporting().GetSucceedWithinMs() > 0 || x.GetFrozen() || m.Imported != nil {
@@ -151,7 +151,7 @@ func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 	return l.isBeyondHorizon(t.namespace, wake) && (m.Apply == nil || l.isSpillable(t))
 }
 
-// enlarges says whether a schedule makes a timer, or a larger one.
+// enlarges reports whether a schedule makes a timer, or a larger one.
 func (l *leader) enlarges(m *logv1.Schedule) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending {
@@ -161,7 +161,7 @@ func (l *leader) enlarges(m *logv1.Schedule) bool {
 	return contentBytes(m)+int64(m.Extra.SizeVT()) > old.contentBytes()+int64(len(old.extra))+sameSizeSlack
 }
 
-// leavesByproduct says whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
+// leavesByproduct reports whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
 func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	if !t.pending || m.Returned {
@@ -172,7 +172,7 @@ func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 	return e.mayRaiseNotice() || e.extra.Repeat != nil && (m.Dead || most > 0 && e.record.attempt+1 >= most)
 }
 
-// makesRuns says whether an advance is that of a recurring timer whose runs become timers.
+// makesRuns reports whether an advance is that of a recurring timer whose runs become timers.
 func (l *leader) makesRuns(m *logv1.Advance) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	return t.pending && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow

@@ -22,7 +22,7 @@ func (l *leader) lockDelivery(epoch uint64, t *target) uint64 {
 	return l.locks.Begin()
 }
 
-// unlockDelivery ends a lock of an epoch. It says whether the target is pending and has no lock left.
+// unlockDelivery ends a lock of an epoch. It reports whether the target is pending and has no lock left.
 func (l *leader) unlockDelivery(epoch, number uint64, t target) bool {
 	if epoch != l.epoch || !l.locks.End(number) {
 		return false
@@ -100,17 +100,17 @@ func (l *leader) inFlightBefore(epoch uint64, namespace, id string) bool {
 	return t.pending && l.mayBeInFlight(epoch, &t)
 }
 
-// cancelIsLate says that a consumer may be at work on the timer, or may get it although it is cancelled.
+// cancelIsLate reports whether a consumer may be at work on the timer, or may get it although it is cancelled.
 func (l *leader) cancelIsLate(epoch uint64, t *target) bool {
 	return l.mayBeInFlight(epoch, t) || l.oldRevisionMayStart(t) || l.s.hasLapsed(t) || l.wasReturnedUnanswered(t)
 }
 
-// mayBeInFlight says that a consumer may have the timer's present revision, from this leader or an earlier one.
+// mayBeInFlight reports whether a consumer may have the timer's present revision, from this leader or an earlier one.
 func (l *leader) mayBeInFlight(epoch uint64, t *target) bool {
 	return epoch == l.epoch && l.wasDispatched(t.slot) || l.earlierLeaderMayDispatch(epoch, t)
 }
 
-// revisionMayBeInFlight says that a consumer may have the target's present revision. Unlike mayBeInFlight it is not
+// revisionMayBeInFlight reports whether a consumer may have the target's present revision. Unlike mayBeInFlight it is not
 // about earlier ones: a paused timer is never dispatched, and an at-most-once timer gets a new revision before it is.
 func (l *leader) revisionMayBeInFlight(epoch uint64, t *target) bool {
 	if l.s.table.profiles[t.record.profile].parked || l.s.table.header(&t.record).AtMostOnce {
@@ -119,9 +119,9 @@ func (l *leader) revisionMayBeInFlight(epoch uint64, t *target) bool {
 	return l.mayBeInFlight(epoch, t)
 }
 
-// earlierLeaderMayDispatch says that an earlier leader may have dispatched the timer, or still may: the revision is older
-// than the epoch, and was due before the epoch began or within the margin after. For an at-most-once recurring timer the
-// answer is about its previous run.
+// earlierLeaderMayDispatch reports whether an earlier leader may have dispatched the timer, or still may: the revision
+// is older than the epoch, and was due before the epoch began or within the margin after. For an at-most-once recurring
+// timer the answer is about its previous run.
 func (l *leader) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
 	switch g := l.s.table.header(&t.record); {
 	case g.Spawns:
@@ -138,7 +138,7 @@ func (l *leader) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
 	return l.s.table.tokenRevision(&t.record) <= l.revisionBeforeEpoch && t.record.nextDue <= l.previousEpochClock+l.failoverMargin()
 }
 
-// hasLapsed says that an attempt got no answer in time: its consumer may have done the work, or still be at it.
+// hasLapsed reports whether an attempt got no answer in time: its consumer may have done the work, or still be at it.
 func (s *state) hasLapsed(t *target) bool {
 	if t.record.attempt == 0 {
 		return false
@@ -158,7 +158,7 @@ func (s *state) hasLapsed(t *target) bool {
 // its own clock.
 func (l *leader) failoverMargin() int64 { return l.o.ClocksApart + l.o.LeaderLease }
 
-// leadersMayOverlap says that an earlier leader may still dispatch at a time of the log's clock.
+// leadersMayOverlap reports whether an earlier leader may still dispatch at a time of the log's clock.
 func (l *leader) leadersMayOverlap(clock int64) bool {
 	return clock <= l.s.epochClock+l.failoverMargin()
 }
@@ -181,7 +181,7 @@ func (l *leader) noteChangeInOverlap(t *target) {
 	l.changedInOverlap[t.hashOf(0)] = struct{}{}
 }
 
-// oldRevisionMayStart says that an earlier leader may still dispatch the timer as it was before a change.
+// oldRevisionMayStart reports whether an earlier leader may still dispatch the timer as it was before a change.
 func (l *leader) oldRevisionMayStart(t *target) bool {
 	if l.changedInOverlap == nil || !l.leadersMayOverlap(l.entryClock) {
 		return false
@@ -225,8 +225,8 @@ func (l *leader) returnedOf(namespace, id string, created int64) *Returned {
 	return nil
 }
 
-// wasReturnedUnanswered says that the timer's present run was released because its consumer was lost. That consumer may
-// have done the work, or still be at it.
+// wasReturnedUnanswered reports whether the timer's present run was released because its consumer was lost. That
+// consumer may have done the work, or still be at it.
 func (l *leader) wasReturnedUnanswered(t *target) bool {
 	r := l.returned[t.key()]
 	if r.unansweredDue == 0 {

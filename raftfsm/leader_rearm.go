@@ -28,7 +28,7 @@ const (
 type OutdatedPage struct {
 	// Commands re-arm timers.
 	Commands []*Command
-	// Postponed says that a timer is outdated, or may be, but cannot be re-armed now: its delivery is in flight, a
+	// Postponed is true if a timer is outdated, or may be, but cannot be re-armed now: its delivery is in flight, a
 	// command has locked it, or its calendars are not loaded.
 	Postponed bool
 	// Next is the slot at which the next page begins, if there is More. For OutdatedFar it is NextFar.
@@ -57,7 +57,7 @@ func (l *leader) outdated(from uint32, now int64) (page OutdatedPage) {
 	return page
 }
 
-// mayBeOutdated says that a record is a timer which recurs or backs off.
+// mayBeOutdated reports whether a record is a timer which recurs or backs off.
 func (l *leader) mayBeOutdated(r *record) bool {
 	p := &l.s.table.profiles[r.profile]
 	if !p.extra || !p.isTimer() {
@@ -141,7 +141,7 @@ func (l *leader) rearmOf(t *target, e *edit) *logv1.Rearm {
 // placer chooses a due time from first to last.
 type placer func(first, last int64) int64
 
-// rearmEdit corrects the times of an edited timer, and says whether anything was outdated.
+// rearmEdit corrects the times of an edited timer, and reports whether anything was outdated.
 func (l *leader) rearmEdit(e *edit, now int64, place placer) bool {
 	changed := e.rewindBackoff(now)
 	if e.extra.Repeat == nil {
@@ -220,7 +220,7 @@ func (e *edit) rewindBegunRun(now int64) {
 	}
 }
 
-// needsRewind says that the clock has gone back from the instant up to which the runs are settled, and that the timer
+// needsRewind reports whether the clock has gone back from the instant up to which the runs are settled, and that the timer
 // is not to wait for that instant. It waits if it has fired all the runs in between, and they span no more than
 // clockCorrectionMillis.
 func (e *edit) needsRewind(settled, now int64) bool {
@@ -232,7 +232,7 @@ func (e *edit) needsRewind(settled, now int64) bool {
 	return unfired || r.FixedDelay || settled > now+clockCorrectionMillis
 }
 
-// clockReturned says that the clock has jumped forward again over runs that were settled before it went back. That
+// clockReturned reports whether the clock has jumped forward again over runs that were settled before it went back. That
 // happens when the step back was the mistake, as after a boot without a clock. If the step back was a correction, the
 // clock reaches those runs by running, and they fire again. Only lateness tells the two apart, so a run that is less
 // late than any step that re-arms timers always fires.

@@ -67,7 +67,7 @@ func (l *leader) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
 	return l.o.Rules.Next(r, now)
 }
 
-// isRecurringAt says that the target recurs, and is what a token is about.
+// isRecurringAt reports whether the target recurs, and is what a token is about.
 func (l *leader) isRecurringAt(t *target, revision uint64, attempt uint32) bool {
 	return l.o.Rules != nil && l.s.tokenMatches(t, revision, attempt) && l.s.table.header(&t.record).Recurs
 }
@@ -123,8 +123,8 @@ func (l *leader) nextAt(t *target, e *edit, due int64, ok bool) *logv1.Next {
 	return n
 }
 
-// nextAfterMisfire is what follows from due times that have passed by an instant: those to fire, one after the other, or the
-// next one.
+// nextAfterMisfire is what follows from due times that have passed by an instant: those to fire, one after the other,
+// or the next one.
 func (l *leader) nextAfterMisfire(t *target, e *edit, now int64) *logv1.Next {
 	if e.clockReturned(l.now) {
 		return l.afterReturn(t, e, e.extra.Repeat.TickMs)
@@ -176,9 +176,9 @@ func (e *edit) misfireClock(now int64) int64 {
 	return max(r.TickMs, now-(e.body.due-r.TickMs))
 }
 
-// hasMisfired says that a recurring timer which falls due is not to be fired as it stands, but by its misfire policy. Due
-// times of a backlog, and one that was fired ahead of its time, have been decided about; but a calendar counts until
-// the last moment.
+// hasMisfired reports whether a recurring timer which falls due is not to be fired as it stands, but by its misfire
+// policy. Due times of a backlog, and one that was fired ahead of its time, have been decided about; but a calendar
+// counts until the last moment.
 func (l *leader) hasMisfired(c *body, now int64) bool {
 	if l.o.Rules == nil {
 		return false
@@ -201,7 +201,7 @@ func (l *leader) hasMisfired(c *body, now int64) bool {
 	return len(turn.Fire) != 1 || turn.Fire[0] != r.TickMs
 }
 
-// tooLate says that the misfire policy drops the due time of a recurring timer with a fixed delay, which never misses
+// tooLate reports whether the misfire policy drops the due time of a recurring timer with a fixed delay, which never misses
 // more than one.
 func tooLate(r *logv1.Repeat, now int64) bool {
 	limit := lateLimit(r)
@@ -254,7 +254,7 @@ func (l *leader) markImported(r *logv1.Repeat, tick int64) {
 	}
 }
 
-// mayBeRepeated says that Apply may remember a schedule. Until the first entry of the epoch is applied, the table
+// mayBeRepeated reports whether Apply may remember a schedule. Until the first entry of the epoch is applied, the table
 // cannot tell.
 func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
 	c := command{message: m, namespace: namespaceOrDefault(m.Namespace), id: m.Id, requestID: m.RequestId}
@@ -308,7 +308,7 @@ func (l *leader) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
 	})
 }
 
-// awaitsEarlierAnswer says that a run which is past its limit of lateness must not expire yet. The leader before may
+// awaitsEarlierAnswer reports whether a run which is past its limit of lateness must not expire yet. The leader before may
 // have delivered it in time and crashed, and the log does not show that. The run is too late to be delivered again, but
 // its consumer gets one lease from the failover on to ack or nack it. The executor asks again every second.
 func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {

@@ -39,7 +39,7 @@ func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 	return answers
 }
 
-// MayAnswer says that Answer is worth asking for a command.
+// MayAnswer reports whether Answer is worth asking for a command.
 func MayAnswer(c *Command) bool {
 	m := c.GetSchedule()
 	return m != nil && (m.Touch != nil || m.Apply != nil)
@@ -78,7 +78,7 @@ func (l *leader) rememberTouch(slot uint32, flags unwrittenTouch) {
 	l.touches[slot] = flags
 }
 
-// hasUnwrittenTouch says that the leader knows of a touch that the record does not have, or is about to write one.
+// hasUnwrittenTouch reports whether the leader knows of a touch that the record does not have, or is about to write one.
 func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	touch, ok := l.touches[slot]
 	if !ok {
@@ -88,7 +88,7 @@ func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
-// needsSlot says that the leader remembers something by a timer's slot, beside its delivery locks.
+// needsSlot reports whether the leader remembers something by a timer's slot, beside its delivery locks.
 func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
 	return l.flags.At(slot)&^inflight.LockCount != 0 || l.waitingNotices[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
 }

@@ -70,7 +70,7 @@ func (t modelTimer) hasExpired(now int64) bool {
 type modelRepeat struct {
 	tick, fired, backlog, end, count int64
 	hasEnd, allow, merges            bool
-	// afterwards says that an extra run follows the present one.
+	// afterwards is true if an extra run follows the present one.
 	afterwards bool
 }
 

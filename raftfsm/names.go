@@ -30,7 +30,7 @@ func hashTag(id string) string {
 // Part is the timers whose hash leaves Shard when it is divided by Modulus; all if that is 0.
 type Part struct{ Shard, Modulus uint32 }
 
-// Has says whether a timer is one of them. The hash is carillonv1.KeyHash, which this package may not import.
+// Has reports whether a timer is one of them. The hash is carillonv1.KeyHash, which this package may not import.
 func (p Part) Has(namespace, id string) bool {
 	if p.Modulus == 0 {
 		return true
@@ -76,5 +76,5 @@ func KeyOf(id, key string) Key {
 	return Key(xxhash.Sum64String(key)&^1 | 2)
 }
 
-// IsTag says that the key is the timer's hash tag, so that no other shard has it.
+// IsTag reports whether the key is the timer's hash tag, so that no other shard has it.
 func (k Key) IsTag() bool { return k&1 == 1 }

@@ -23,7 +23,7 @@ type Options struct {
 	Feed Feed
 	// Rules computes due times while this replica leads; without it Prepare refuses recurring timers.
 	Rules Rules
-	// AdmitRuns says whether runs of a recurring timer may become timers now (leader_prepare_runs.go). It is called
+	// AdmitRuns reports whether runs of a recurring timer may become timers now (leader_prepare_runs.go). It is called
 	// under the table's lock. May be nil: all may.
 	AdmitRuns func(RunRequest) bool
 	// ClocksApart is how far the clock of the leader before may have been ahead of this one's, in milliseconds; default
@@ -107,7 +107,7 @@ type Rules interface {
 	Count(r *logv1.Repeat, due, to int64) int64
 	// Instant is when the clocks of a zone show a local time.
 	Instant(l *logv1.Local) int64
-	// Ready says that the calendars which a rule names are loaded. Until then none of its runs is fired or re-armed.
+	// Ready reports whether the calendars which a rule names are loaded. Until then none of its runs is fired or re-armed.
 	Ready(r *logv1.Repeat) bool
 	// Anchor is a start, no later than an instant, from which a period has the same due times as from its own.
 	Anchor(r *logv1.Repeat, notAfter int64) int64

@@ -167,7 +167,7 @@ type ForecastQuery struct {
 // end is the instant behind the last step.
 func (q *ForecastQuery) end() int64 { return q.From + q.Step*int64(q.Steps) }
 
-// hasWhole says that each step consists of whole units of time.
+// hasWhole reports whether each step consists of whole units of time.
 func (q *ForecastQuery) hasWhole(unitMillis int64) bool {
 	return q.From%unitMillis == 0 && q.Step%unitMillis == 0
 }

@@ -19,7 +19,7 @@ type PassedDeadline struct {
 	// due is the due time that waits for a success, and health that of the timer.
 	due    int64
 	health *logv1.Health
-	// sent says that an at-most-once run has had no answer.
+	// sent is true if an at-most-once run has had no answer.
 	sent bool
 	// ledSince is when the present leader's epoch began.
 	ledSince int64

@@ -55,8 +55,8 @@ func (rd *reader) filter(q *logv1.Filter) func(slot uint32, r *record) bool {
 	}
 }
 
-// hasHealth says that a timer is failing, missed and recurring, as far as a filter asks for that. A filter for both failing
-// and missed timers asks for all that is wrong, so either is enough.
+// hasHealth reports whether a timer is failing, missed and recurring, as far as a filter asks for that. A filter for
+// both failing and missed timers asks for all that is wrong, so either is enough.
 func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
 	h, active := v.reportingOf(r), !v.profiles[r.profile].parked
 	switch {
@@ -68,7 +68,7 @@ func (v *view) hasHealth(q *logv1.Filter, r *record) bool {
 	return active && (q.Failing && h.failing(r) || q.Missed && h.missed)
 }
 
-// inDueRange says that a due time is within the bounds of a filter.
+// inDueRange reports whether a due time is within the bounds of a filter.
 func inDueRange(q *logv1.Filter, due int64) bool {
 	return (!q.HasFrom || due >= q.FromMs) && (!q.HasBefore || due < q.BeforeMs)
 }

@@ -83,7 +83,7 @@ type Result struct {
 	Code Code
 	// State says how the timer finished, with NotPending.
 	State State
-	// inFlight says that a delivery of the timer as it was is in flight; only the caller that waits is told.
+	// inFlight is true if a delivery of the timer as it was is in flight; only the caller that waits is told.
 	inFlight bool
 	Warning  Warning
 	Revision uint64
@@ -151,8 +151,8 @@ func invalid(field, format string, args ...any) *Result {
 }
 
 // A result is stored with its request ID and sent between nodes. Both formats are released, and have only two numbers
-// for the eight fields Due, Count, ShardTimers, Shards, RetryAfterMillis, Answer, State and FailedItem. The code and the kind of
-// command decide which field a number stands for. This file is the only place that knows how.
+// for the eight fields Due, Count, ShardTimers, Shards, RetryAfterMillis, Answer, State and FailedItem. The code and
+// the kind of command decide which field a number stands for. This file is the only place that knows how.
 
 // resultKind is what a reader must know of a command to unpack its result.
 type resultKind uint8

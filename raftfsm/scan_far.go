@@ -44,7 +44,7 @@ func (c farCounts) fitting(filter *logv1.Filter) (most int64, exact bool) {
 	return most, exact || most == 0
 }
 
-// mayFit says that a far timer of a namespace may fit a filter.
+// mayFit reports whether a far timer of a namespace may fit a filter.
 func (c *farTimers) mayFit(namespace string, filter *logv1.Filter) bool {
 	fits := func(counts *farCounts) bool {
 		most, _ := counts.fitting(filter)

@@ -38,14 +38,15 @@ type Pace interface {
 	Rest() bool
 }
 
-// stepCounter counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a read.
+// stepCounter counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a
+// read.
 type stepCounter struct {
 	pace    Pace
 	timers  int
 	stopped bool
 }
 
-// next counts a timer, and says whether the read goes on.
+// next counts a timer, and reports whether the read goes on.
 func (p *stepCounter) next() bool {
 	p.timers++
 	if p.timers%scanStep == 0 {
@@ -54,7 +55,7 @@ func (p *stepCounter) next() bool {
 	return !p.stopped
 }
 
-// rest ends a step, and says whether the read goes on.
+// rest ends a step, and reports whether the read goes on.
 func (p *stepCounter) rest() bool {
 	if p.pace != nil && !p.stopped {
 		p.stopped = !p.pace.Rest()
@@ -68,7 +69,7 @@ func (f *FSM) needOrder() {
 	}
 }
 
-// orderStep says whether more timers wait.
+// orderStep reports whether more timers wait.
 func (f *FSM) orderStep() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,15 +149,16 @@ func (q ListQuery) indexRange() (namespace, prefix string) {
 	return namespaceOrDefault(q.Namespace), q.Prefix
 }
 
-// isOfTimers says that the query is not for dead letters, receipts or the copies of a job.
+// isOfTimers reports whether the query is not for dead letters, receipts or the copies of a job.
 func (q ListQuery) isOfTimers() bool {
 	namespace, _ := q.indexRange()
 	return kindOf(namespace) == timerRecord
 }
 
-// A survey answers most lists by time from indexes (read_survey.go). Dead letters, receipts, a prefix and a text to search for
-// have no index by time. Such a list walks the IDs, and keeps the positions of the timers that come first. The router merges
-// the results of all calls to all shards. The cost: each page looks at all records of its namespace and prefix.
+// A survey answers most lists by time from indexes (read_survey.go). Dead letters, receipts, a prefix and a text to
+// search for have no index by time. Such a list walks the IDs, and keeps the positions of the timers that come first.
+// The router merges the results of all calls to all shards. The cost: each page looks at all records of its namespace
+// and prefix.
 
 // scanStep is how many records a list by time looks at before it lets go of the lock.
 const scanStep = 256

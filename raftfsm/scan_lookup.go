@@ -95,7 +95,7 @@ func (s *survey) planLookup() (l lookup) {
 	return l
 }
 
-// needsDueIndex says that a lookup goes through the index by due time.
+// needsDueIndex reports whether a lookup goes through the index by due time.
 func (s *survey) needsDueIndex(l *lookup) bool {
 	counts := l.way == countProfiles || l.way == countLabelled
 	return len(l.profiles) > 0 && (l.way == countGroups || counts && s.wantsTimers())
@@ -184,7 +184,7 @@ func (s *survey) dueRange() (from, before int64) {
 	return from, before
 }
 
-// canCount says that the index knows which timers of a group are in the range of the filter.
+// canCount reports whether the index knows which timers of a group are in the range of the filter.
 func (s *survey) canCount(g dueGroup) bool {
 	return !hasRange(s.query.Filter) || !g.is(groupShifting|groupFrozen)
 }

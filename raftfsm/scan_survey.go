@@ -7,7 +7,8 @@ import (
 
 // A survey answers a count or a list by time in one call, and looks at as few timers as it can. For the table it asks the
 // indexes (read_lookup.go). For the store it has counters, and reads a range of records or of tags (read_far.go). Timers
-// move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one of them.
+// move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one
+// of them.
 
 // survey is one under way. It gathers what it finds as a list by time does.
 type survey struct {
@@ -97,7 +98,7 @@ func (s *survey) end() {
 	s.f.viewReader = nil // it may refer to the view of the table
 }
 
-// hasDueRange says that the query may leave far timers out for their due time.
+// hasDueRange reports whether the query may leave far timers out for their due time.
 func (s *survey) hasDueRange(onDisk *farView) bool {
 	filter := s.query.Filter
 	return filter.GetHasBefore() || filter.GetHasFrom() && filter.FromMs > onDisk.next.wake
@@ -255,7 +256,7 @@ func (f *FSM) needDueIndex(pace *stepCounter) {
 	}
 }
 
-// dueIndexStep brings some more slots into the index, and says whether more wait.
+// dueIndexStep brings some more slots into the index, and reports whether more wait.
 func (f *FSM) dueIndexStep() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

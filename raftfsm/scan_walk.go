@@ -21,7 +21,7 @@ const farStretch = 512
 type stretch struct {
 	view   view
 	timers []stretchTimer
-	// more says that the store has further keys in the range.
+	// more is true if the store has further keys in the range.
 	more bool
 	// store is what they were read from; nil if nothing was read.
 	store farstore.View
@@ -74,7 +74,7 @@ type walk struct {
 	f                 *FSM
 	query             ListQuery
 	namespace, prefix string
-	// byLabel says that the walk may leave out timers without a label of the filter.
+	// byLabel is true if the walk may leave out timers without a label of the filter.
 	byLabel bool
 	// stretch has the far timers that are being visited.
 	stretch *stretch
@@ -101,7 +101,7 @@ func (f *FSM) newWalk(q ListQuery) *walk {
 	return w
 }
 
-// fits says that the query chooses the timer, and that it is this shard's.
+// fits reports whether the query chooses the timer, and that it is this shard's.
 func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.s.owns(&t.record) }
 
 // size is about what the timer takes in an answer.

@@ -61,7 +61,7 @@ func (w words) command() *Command {
 	return w.rareCommand(id, ns)
 }
 
-// flag says that a word stands among the names.
+// flag reports whether a word stands among the names.
 func (w words) flag(name string) bool { return slices.Contains(w.names[1:], name) }
 
 // extra is what few timers have; nil if none of it is named.

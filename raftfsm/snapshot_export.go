@@ -26,7 +26,7 @@ func (s *Snapshot) Timers() uint64 {
 	return s.header.Records + s.header.Cold.GetTimers() - s.sideRecords
 }
 
-// ReadsStore says that the snapshot keeps a view of the far-timer store open until Release.
+// ReadsStore reports whether the snapshot keeps a view of the far-timer store open until Release.
 func (s *Snapshot) ReadsStore() bool { return s.header.Cold != nil }
 
 // Err says why Records, Changes or Leftovers has ended before it gave everything: far timers could not be read. Whoever
@@ -252,7 +252,7 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	return nil
 }
 
-// needs says that the shard which takes a part over needs a record: one of the part, or the last use of any key.
+// needs reports whether the shard which takes a part over needs a record: one of the part, or the last use of any key.
 func (p Part) needs(v *view, r *record) bool {
 	return v.profiles[r.profile].kind() == keyUseRecord || p.contains(v, r)
 }

@@ -103,7 +103,8 @@ func (v *view) prefetchAll(p place) uint64 {
 	return uint64(b[0]) + uint64(b[min(64, last)]) + uint64(b[min(128, last)]) + uint64(b[min(192, last)])
 }
 
-// prefetchSlots brings the timers of some slots into the caches, as touch does: many misses together cost little more than one.
+// prefetchSlots brings the timers of some slots into the caches, as touch does: many misses together cost little more
+// than one.
 func (v *view) prefetchSlots(slots []uint32, touch func(*view, place) uint64) (sum uint64) {
 	for _, slot := range slots {
 		sum += uint64(v.where(slot))
@@ -248,8 +249,9 @@ func (t *table) count() int { return t.used }
 // noSlot is no number of a slot.
 const noSlot = ^uint32(0)
 
-// hasSameRecord says that a slot has a record of an earlier view, at the same revision. The revision alone does not tell: the
-// timers that an entry below level 1 has made share one, and any of them may come back from the store into the slot.
+// hasSameRecord reports whether a slot has a record of an earlier view, at the same revision. The revision alone does
+// not tell: the timers that an entry below level 1 has made share one, and any of them may come back from the store
+// into the slot.
 func (v *view) hasSameRecord(slot uint32, earlier *view, was *record) bool {
 	r := v.at(slot)
 	return r.where != 0 && r.revision == was.revision &&
@@ -388,7 +390,7 @@ func (t *table) compact() {
 	}
 }
 
-// chooseVictim says that there is one: that enough is dead to be worth it.
+// chooseVictim reports whether there is one: that enough is dead to be worth it.
 func (t *table) chooseVictim() bool {
 	s := &t.heap
 	if s.dead*4 < s.used || s.dead < maxSlab {

@@ -262,5 +262,5 @@ func (s *state) indexDue(r *record, n int) {
 	}
 }
 
-// hasDueIndex says that the index is complete.
+// hasDueIndex reports whether the index is complete.
 func (s *state) hasDueIndex() bool { return s.due != nil && s.due.covered == noSlot }

@@ -248,7 +248,7 @@ func (h *reportingHeader) readHealth(field, value uint64, _ []byte) {
 	}
 }
 
-// failing says that the timer, unless it is parked, has failed and not succeeded since.
+// failing reports whether the timer, unless it is parked, has failed and not succeeded since.
 func (h *reportingHeader) failing(r *record) bool { return r.attempt > 0 || h.failures > 0 }
 
 // death is the ID of a dead letter's timer, which lies in the body, and when that died.

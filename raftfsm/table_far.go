@@ -40,7 +40,7 @@ type farTimers struct {
 	namespaces     map[string]*int
 	queues         map[queueKey]*farCounts
 	counters       farCounters
-	// strays says that some of them may belong to another shard since a split.
+	// strays is true if some of them may belong to another shard since a split.
 	strays bool
 	// next is at or before the first of them.
 	next position
@@ -116,7 +116,7 @@ type tombstone struct {
 	at     position
 	tags   tagList
 	recurs bool
-	// planned says that the keys are those which the spill under way is about to write.
+	// planned is true if the keys are those which the spill under way is about to write.
 	planned bool
 	// revision and sum are those of the hidden timer, if it was brought in. They tell whether it has changed since.
 	revision, sum uint64
@@ -213,10 +213,10 @@ func (c *farTimers) add(key queueKey, more farCounts) {
 // records counts those of table and store.
 func (s *state) records() int { return s.table.count() + s.far.timers }
 
-// maySpill says that nothing needs a record in memory but its own due time. The others are counted in an index that has
-// no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for each other,
-// and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time moves with
-// the clock, so it has no place in the order of the store.
+// maySpill reports whether nothing needs a record in memory but its own due time. The others are counted in an index
+// that has no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for
+// each other, and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time
+// moves with the clock, so it has no place in the order of the store.
 func (v *view) maySpill(r *record) bool {
 	p := &v.profiles[r.profile]
 	if r.attempt > 0 || !p.isTimer() {
@@ -290,7 +290,7 @@ func (r *recentNames) add(name string) {
 	r.young[name] = struct{}{}
 }
 
-// mayHave says that only the store can tell whether a timer that is not in the table exists.
+// mayHave reports whether only the store can tell whether a timer that is not in the table exists.
 func (c *farTimers) mayHave(namespace, id string) bool {
 	if c.namespaces[namespace] == nil || c.store == nil {
 		return false
@@ -306,7 +306,7 @@ type loan int
 
 // lender brings far timers into the table for a look, and takes them back. The FSM does that (far_fetch.go).
 type lender interface {
-	// faultIn looks for a timer in the store. It says whether the table may have the timer now.
+	// faultIn looks for a timer in the store. It reports whether the table may have the timer now.
 	faultIn(namespace, id string) bool
 	// giveBack ends a loan.
 	giveBack(since loan)

@@ -77,7 +77,7 @@ func (q *queueCounters) size() int {
 
 func (q *queueCounters) isGivenUp() bool { return q.hours == nil }
 
-// hasFixedDue says that the counters by time have the timer.
+// hasFixedDue reports whether the counters by time have the timer.
 func (c *farRecord) hasFixedDue() bool { return !c.profile.parked && !c.shifts() }
 
 // count counts a timer in or, with a sign of -1, out.
@@ -167,7 +167,7 @@ func (q *queueCounters) countLabel(l label, paused bool, sign int64) {
 	}
 }
 
-// admit says whether a label that has no counter gets one. It does only if no timer can have had it uncounted.
+// admit reports whether a label that has no counter gets one. It does only if no timer can have had it uncounted.
 func (q *queueCounters) admit(l label) bool {
 	if !q.wouldCount(l) {
 		return false
@@ -182,7 +182,7 @@ func (q *queueCounters) admit(l label) bool {
 	return true
 }
 
-// wouldCount says that a label has a counter if a timer has it.
+// wouldCount reports whether a label has a counter if a timer has it.
 func (q *queueCounters) wouldCount(l label) bool {
 	if q.isGivenUp() || len(l) > maxCountedLabelBytes {
 		return false

@@ -301,7 +301,7 @@ func tagRange(tag uint64, namespace string) string {
 	return prefix + farName(namespace, "")
 }
 
-// shifts says that the timer is armed, and that only the leader knows its true due time (read_due.go).
+// shifts reports whether the timer is armed, and that only the leader knows its true due time (read_due.go).
 func (c *farRecord) shifts() bool {
 	return c.at.wake != c.record.nextDue && !c.profile.parked && decodeHeader(c.body.extra).leeway() > 0
 }
@@ -365,7 +365,7 @@ func (c *farRecord) readTagged(store farstore.View, key []byte) error {
 	return c.read(summaryKey, value)
 }
 
-// tagsAllLabels says that no far timer of a namespace has too many labels.
+// tagsAllLabels reports whether no far timer of a namespace has too many labels.
 func (c *farTimers) tagsAllLabels(namespace string) bool {
 	for key, counts := range c.queues {
 		if key.namespace == namespace && counts.unindexed > 0 {

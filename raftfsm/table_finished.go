@@ -77,7 +77,7 @@ type life struct {
 	health *logv1.Health
 	// firstCreated is that of a timer which was redriven.
 	firstCreated int64
-	// unanswered says that the last run was sent at most once, and that its outcome is unknown.
+	// unanswered is true if the last run was sent at most once, and that its outcome is unknown.
 	unanswered bool
 	// testEnd is when it ended by a test clock, which is what readers see; 0 in real time.
 	testEnd int64
@@ -111,7 +111,7 @@ func (it *finishedItem) decodeLife() life {
 	return l
 }
 
-// needsExtra says that the life has what only few have.
+// needsExtra reports whether the life has what only few have.
 func (l life) needsExtra() bool {
 	return len(l.failures) > 0 || l.deadRuns > 0 || l.health != nil || l.firstCreated != 0 || l.unanswered || l.testEnd != 0
 }

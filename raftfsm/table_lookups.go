@@ -40,9 +40,9 @@ func (c *body) eachLabel() iter.Seq[label] {
 	}
 }
 
-// state.labels finds and counts the timers in the table that have a label. It follows from the table, so no snapshot has it,
-// and a timer without labels costs it nothing. The hash includes the timer's profile, so a count tells queues and paused
-// timers apart.
+// state.labels finds and counts the timers in the table that have a label. It follows from the table, so no snapshot
+// has it, and a timer without labels costs it nothing. The hash includes the timer's profile, so a count tells queues
+// and paused timers apart.
 
 // labelHash is the place of a label in the index. A set relies on all 64 bits to tell labels apart; clients cannot know the
 // seed.
@@ -163,7 +163,7 @@ func (s *state) newestLetter(namespace, id string) *Record {
 	return s.table.build(&newest)
 }
 
-// hasLetter says whether one of the dead letters of a timer matches.
+// hasLetter reports whether one of the dead letters of a timer matches.
 func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) bool) bool {
 	if s.dead == 0 {
 		return false

@@ -104,7 +104,7 @@ func (o *order) await(end uint32) {
 	}
 }
 
-// step lets those enter that came lately, and some of a snapshot. It says whether more wait.
+// step lets those enter that came lately, and some of a snapshot. It reports whether more wait.
 func (o *order) step() bool {
 	for end := o.late - min(o.late, maxYoung); o.late > end; {
 		o.late--

@@ -320,7 +320,7 @@ func (p *profile) mark(x *logv1.Extra) {
 
 func (p *profile) queueKey() queueKey { return queueKey{namespace: p.namespace, queue: p.queue} }
 
-// fits says that it is one of timers of the namespace and the queue, where they are not empty.
+// fits reports whether it is one of timers of the namespace and the queue, where they are not empty.
 func (p *profile) fits(namespace, queue string) bool {
 	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && p.isTimer()
 }

@@ -105,7 +105,7 @@ type liveState struct {
 	s *state
 	// ops collects what one call pushes.
 	ops []Op
-	// onTestClock says that namespaces have clocks of their own, so the wheel cannot know when a timer is due.
+	// onTestClock is true if namespaces have clocks of their own, so the wheel cannot know when a timer is due.
 	onTestClock bool
 	// prefetched keeps what is read ahead from being optimized away.
 	prefetched uint64
@@ -159,7 +159,7 @@ type target struct {
 	namespace, id string
 	hash          uint64
 	slot          uint32
-	// pending says that there is such a timer; record is a copy of its record, as it was when it was looked for.
+	// pending is true if there is such a timer; record is a copy of its record, as it was when it was looked for.
 	pending bool
 	record  record
 }
@@ -215,12 +215,12 @@ func (s *state) lookUpInTable(t *target) {
 	}
 }
 
-// unchanged says that the target is pending as it was when it was looked for.
+// unchanged reports whether the target is pending as it was when it was looked for.
 func (s *state) unchanged(t *target) bool {
 	return t.pending && s.table.where(t.slot) == t.record.where
 }
 
-// isOverRetention says that what happened at the time is over its retention by the last clock.
+// isOverRetention reports whether what happened at the time is over its retention by the last clock.
 func (s *state) isOverRetention(at int64) bool { return s.clock-at > s.retention }
 
 // insert puts the target, which is not there, into a slot.
@@ -328,10 +328,10 @@ const (
 // part is the timers that the shard owns.
 func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.Modulus} }
 
-// owns says that a record has not gone to another shard.
+// owns reports whether a record has not gone to another shard.
 func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
 
-// ownsAll says that neither table nor store has strays.
+// ownsAll reports whether neither table nor store has strays.
 func (s *state) ownsAll() bool { return s.ownership.Modulus == s.cleanModulus }
 
 func (p Part) contains(v *view, r *record) bool {

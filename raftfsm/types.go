@@ -201,7 +201,7 @@ func (o Ownership) message() *logv1.Ownership {
 	}
 }
 
-// KeepsHealth says that the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
+// KeepsHealth reports whether the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
 func (r *Record) KeepsHealth() bool {
 	x := r.Extra
 	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil

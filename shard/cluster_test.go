@@ -37,7 +37,7 @@ type cluster struct {
 	serve func(n *node, ctx context.Context) (wait func())
 	sink  *sink
 	log   *slog.Logger
-	// ended says that the story is over.
+	// ended is true if the story is over.
 	ended atomic.Bool
 }
 
@@ -351,7 +351,7 @@ func (s *sink) answer(ack func(executor.Delivery)) {
 	s.ack = ack
 }
 
-// lose says that this ack gets lost.
+// lose reports whether this ack gets lost.
 func (s *sink) lose() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,7 +30,7 @@ type exports struct {
 	waiting map[string]*openExport
 	// open counts those that are being read, too. Guarded by mu.
 	open int
-	// closed says that the replica has stopped. Guarded by mu.
+	// closed is true if the replica has stopped. Guarded by mu.
 	closed bool
 }
 

@@ -19,7 +19,7 @@ type Resources interface {
 	CheckCapacity(raftfsm.Growth) error
 	// Refused is told how many commands were refused for that.
 	Refused(commands int)
-	// HasMemoryForCopy says whether this node has memory for a second copy of the state.
+	// HasMemoryForCopy reports whether this node has memory for a second copy of the state.
 	HasMemoryForCopy() bool
 }
 
@@ -97,7 +97,7 @@ func (s *Shard) isFarTouch(cmd *raftfsm.Command) bool {
 	return m.GetTouch() != nil && s.d.Mover != nil && m.DelayMs > s.d.Mover.Horizon().Milliseconds()
 }
 
-// wantsEmptyEntry says whether an entry without commands would free what is short.
+// wantsEmptyEntry reports whether an entry without commands would free what is short.
 func (s *Shard) wantsEmptyEntry() bool {
 	return s.d.Resources.CheckCapacity(raftfsm.NewTimers) != nil && s.fsm.HasExpired(s.d.Now().UnixMilli())
 }

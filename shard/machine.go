@@ -57,7 +57,7 @@ func (m machine) Measure(cmds []*raftfsm.Command, sizes []int) (adds int, only b
 	return adds, only, nil
 }
 
-// hasTimerOf says whether a command is a schedule or a merge of a timer that is pending or paused.
+// hasTimerOf reports whether a command is a schedule or a merge of a timer that is pending or paused.
 func (s *Shard) hasTimerOf(cmd *raftfsm.Command) bool {
 	m := cmp.Or(cmd.GetSchedule(), cmd.GetMerge().GetRecord().GetTimer())
 	return m != nil && s.fsm.UsageOf(cmp.Or(m.Namespace, raftfsm.DefaultNamespace), m.Id).Timers > 0

@@ -12,10 +12,10 @@ type Outstanding struct {
 	// Epoch is the one that ends.
 	Epoch uint64
 	executor.InFlight
-	// FromParent says that it is of the half that a split gives to this shard. It counts when the shard opens, however
+	// FromParent is true if it is of the half that a split gives to this shard. It counts when the shard opens, however
 	// late.
 	FromParent bool
-	// Final says that the leader ended with it: no lease was moved since, so it does not grow old.
+	// Final is true if the leader ended with it: no lease was moved since, so it does not grow old.
 	Final bool
 	// at is when it was told, on the monotonic clock.
 	at time.Time

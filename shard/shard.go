@@ -30,7 +30,7 @@ type Deps struct {
 	// Calendar gives the days of one. TestClock is that of raftfsm.Options. Both may be nil.
 	Calendar  func(namespace, name string) recur.Days
 	TestClock func(namespace string) int64
-	// CalendarsLoaded says that Calendar knows the cluster's calendars; until then, timers that name one wait.
+	// CalendarsLoaded reports whether Calendar knows the cluster's calendars; until then, timers that name one wait.
 	// AdmitRuns is that of raftfsm.Options. Neither may wait; both may be nil.
 	CalendarsLoaded func() bool
 	AdmitRuns       func(raftfsm.RunRequest) bool

@@ -41,7 +41,7 @@ func (s *Shard) ReleaseHalf(half raftfsm.Part) {
 	}
 }
 
-// awaitsSplit says that this replica has not opened as the new shard of a split. One that lags has not even begun to
+// awaitsSplit reports whether this replica has not opened as the new shard of a split. One that lags has not even begun to
 // adopt.
 func (s *Shard) awaitsSplit() bool {
 	owns := s.fsm.Ownership()

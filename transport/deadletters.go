@@ -284,7 +284,7 @@ type letterBatch struct {
 	command func(*logv1.Purge) *raftfsm.Command
 	// commandsSent counts the commands to the current shard.
 	commandsSent int
-	// remembered says that a shard has answered a command with keys from its memory of request IDs.
+	// remembered is true if a shard has answered a command with keys from its memory of request IDs.
 	remembered bool
 
 	done   int64

@@ -12,9 +12,9 @@ import (
 type boundedListener struct {
 	net.Listener
 	server *Server
-	// tunnel says that its connections come from other nodes.
+	// tunnel is true if its connections come from other nodes.
 	tunnel bool
-	// full says that the last connection was refused.
+	// full is true if the last connection was refused.
 	full bool
 }
 
@@ -60,7 +60,7 @@ func (c *countedConn) Close() error {
 // server keeps per connection.
 type callerAddr struct {
 	net.Addr
-	// tunnel says that the caller is another node.
+	// tunnel is true if the caller is another node.
 	tunnel bool
 	// schedules and cancels are apart so that refused schedules do not delay cancels, which free capacity.
 	schedules, cancels retryGate

@@ -74,7 +74,7 @@ type messageReader struct {
 	// partial tracks the large messages of all calls of this kind.
 	partial *transfer.Tracker
 	public  bool
-	// many says that the client may send any number of messages, and not exactly one.
+	// many is true if the client may send any number of messages, and not exactly one.
 	many   bool
 	header [messageHeaderBytes]byte
 }

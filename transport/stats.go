@@ -56,7 +56,7 @@ const codeCount = int(codes.Unauthenticated) + 1
 type MethodStats struct {
 	// Method is the full name: "/carillon.v1.Timers/Schedule".
 	Method string
-	// Stream says that it is a streaming method. Those are not timed.
+	// Stream is true if it is a streaming method. Those are not timed.
 	Stream bool
 	// Running counts the calls that have not ended.
 	Running int64

@@ -61,7 +61,7 @@ type work struct {
 	server *Server
 	stream workStream
 	secret string
-	// canKeepLeases says that the worker goes on with its deliveries after the stream has ended.
+	// canKeepLeases is true if the worker goes on with its deliveries after the stream has ended.
 	canKeepLeases bool
 	// ctx ends with the stream. finish ends it at once; the first cause counts.
 	ctx    context.Context

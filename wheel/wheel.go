@@ -73,7 +73,7 @@ func (w *Wheel) Now() Tick { return w.now }
 // Len is the number of timers.
 func (w *Wheel) Len() int { return w.armed }
 
-// Armed says whether the wheel holds a timer.
+// Armed reports whether the wheel holds a timer.
 func (w *Wheel) Armed(id uint32) bool { return int(id) < len(w.stamps) && w.stamps[id]&1 == 1 }
 
 // All gives all timers, by ID.
@@ -180,7 +180,7 @@ func (w *Wheel) next() (Tick, int) {
 	return math.MaxInt64, 0
 }
 
-// moveDown moves what is in the slot of the block that has begun to the levels below. It says whether it is done.
+// moveDown moves what is in the slot of the block that has begun to the levels below. It reports whether it is done.
 func (w *Wheel) moveDown(work *int) bool {
 	l := w.moving
 	pos := digit(w.now, l)
@@ -205,7 +205,7 @@ func (w *Wheel) moveDown(work *int) bool {
 	return true
 }
 
-// take gives out what is due now. It says whether that was all.
+// take gives out what is due now. It reports whether that was all.
 func (w *Wheel) take(due []Due, n, work *int) bool {
 	pos := digit(w.now, 0)
 	for s := &w.slots[0][pos]; !s.empty(); {

@@ -80,7 +80,7 @@ type Event struct {
 	Every int64 `json:"every,omitempty"`
 	Last  int64 `json:"last,omitempty"`
 	Count int   `json:"count,omitempty"`
-	// SameClock says that the leader had the clock of the caller.
+	// SameClock is true if the leader had the clock of the caller.
 	SameClock bool `json:"sameClock,omitempty"`
 
 	// Of a delivery: the leader's clock at the dispatch in Unix milliseconds, the fence, who got it and what it answered.
@@ -92,7 +92,7 @@ type Event struct {
 	Nacked    bool   `json:"nacked,omitempty"`
 	// Silent: the worker let the lease end without an answer.
 	Silent bool `json:"silent,omitempty"`
-	// Untimed says that the delivery did not tell when it was dispatched. HandedOut is then its due time.
+	// Untimed is true if the delivery did not tell when it was dispatched. HandedOut is then its due time.
 	Untimed bool `json:"untimed,omitempty"`
 
 	// Of a lead, by Worker under Epoch: the shard, whether it was transferred (then it starts when the one before led no more), and how

@@ -55,7 +55,7 @@ func (n *Node) Start() error {
 // knowsFarTimers has the answers of KnowsFarTimers, by binary.
 var knowsFarTimers sync.Map
 
-// KnowsFarTimers says whether a binary has the flags for far timers.
+// KnowsFarTimers reports whether a binary has the flags for far timers.
 func KnowsFarTimers(binary string) bool {
 	knows, asked := knowsFarTimers.Load(binary)
 	if !asked {

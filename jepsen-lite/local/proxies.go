@@ -82,7 +82,7 @@ func (ps *Proxies) Cut(a, b string) {
 	}
 }
 
-// blocks says that a link may not be; mu is held.
+// blocks reports whether a link may not be; mu is held.
 func (ps *Proxies) blocks(p *link) bool {
 	return ps.isolated == p.from || ps.isolated == p.to || ps.pair == [2]string{p.from, p.to} || ps.pair == [2]string{p.to, p.from}
 }

@@ -12,7 +12,7 @@ type step struct {
 	id   string // a target, with a letter if the target has several steps: T4a
 	also string // another target that the step measures
 	run  stepFunc
-	// needs says whether a system can take the step; nil means that each can.
+	// needs reports whether a system can take the step; nil means that each can.
 	needs func(System) bool
 }
 
@@ -32,7 +32,7 @@ type stepFunc func(*driver, context.Context) ([]Row, error)
 type stage struct {
 	setup setup
 	steps []step
-	// piled says that the other steps need the timers that the first one leaves.
+	// piled is true if the other steps need the timers that the first one leaves.
 	piled bool
 	// onRequest leaves the stage out unless -only names one of its steps.
 	onRequest bool
@@ -119,7 +119,7 @@ func (s stage) with(wanted func(step) bool) stage {
 	return s
 }
 
-// names says whether -only names a step.
+// names reports whether -only names a step.
 func (o *Options) names(s step) bool {
 	return o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), s.is)
 }

@@ -28,7 +28,7 @@ type series struct {
 type result struct {
 	Setup setup  `json:"setup"`
 	Step  string `json:"step"`
-	// Valid says that the last attempt went well. Otherwise the rows, if there are any, only help to find out why.
+	// Valid is true if the last attempt went well. Otherwise the rows, if there are any, only help to find out why.
 	Valid bool     `json:"valid"`
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`

@@ -87,7 +87,7 @@ func attempt[Client, Request, Response any](
 	return m(clientOf[Client](c.conns[node]), ctx, request)
 }
 
-// unanswered says that a call has to be repeated to learn its outcome.
+// unanswered reports whether a call has to be repeated to learn its outcome.
 func unanswered(err error) bool {
 	code := status.Code(err)
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || reasonOf(err) == carillonv1.ReasonUnknown

@@ -59,7 +59,8 @@ type period struct {
 	// mayMiss is when the timer may have become missed unseen, and missedAt when the cluster says that it has.
 	mayMiss  interval
 	missedAt millis
-	// reconfigured says that the deadline or the target of notices has changed. A miss may then go untold, or be forgotten.
+	// reconfigured is true if the deadline or the target of notices has changed. A miss may then go untold, or be
+	// forgotten.
 	reconfigured bool
 
 	noticeState
@@ -85,7 +86,7 @@ func (t *tenant) beginPeriod(tm *timer, lastSuccess, at interval) {
 	t.periods = append(t.periods, next)
 }
 
-// monitored says that the health of the timer is kept. Of any other only the attempts are.
+// monitored reports whether the health of the timer is kept. Of any other only the attempts are.
 func (t *timer) monitored() bool {
 	return t.rule.recurs() || t.keepRuns != 0 || t.succeedWithin != 0 || t.notifies()
 }
@@ -193,7 +194,7 @@ func (t *timer) await(due interval, surely bool) {
 	}
 }
 
-// awaitsSince says that a deadline counts from a due time: the timer was not away then.
+// awaitsSince reports whether a deadline counts from a due time: the timer was not away then.
 func (t *timer) awaitsSince(due millis) bool { return t.succeedWithin != 0 && t.notBefore.to < due }
 
 // restartDeadline is what a resume does: nothing that was due during the pause is missed.

@@ -22,7 +22,7 @@ type dedupKey struct {
 	runID int64
 }
 
-// hasKey says that the present run has been delivered.
+// hasKey reports whether the present run has been delivered.
 func (t *timer) hasKey() bool {
 	return t.runID != 0 && (!t.rule.recurs() || t.attempts > 0 || t.keyedRun.contains(t.run))
 }

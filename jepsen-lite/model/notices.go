@@ -44,7 +44,7 @@ type noticeState struct {
 	owed, seen [len(noticeKinds)]int
 	// succeeded says that a success has ended the period, and recovers that the timer had notices then.
 	succeeded, recovers bool
-	// overtaken says that a notice of the period was replaced before the run could see it.
+	// overtaken is true if a notice of the period was replaced before the run could see it.
 	overtaken bool
 }
 
@@ -53,7 +53,7 @@ type notice struct {
 	kind noticeKind
 	// life is that of the timer which it is about.
 	life *period
-	// waits says that it has been neither acked nor replaced.
+	// waits is true if it has been neither acked nor replaced.
 	waits bool
 }
 
@@ -81,7 +81,7 @@ func (t *timer) expectMissedNotice() {
 	}
 }
 
-// accountsFor says that a notice which has not been seen before may be one of the period.
+// accountsFor reports whether a notice which has not been seen before may be one of the period.
 func (p *period) accountsFor(kind noticeKind, payload noticePayload) bool {
 	samePeriod := p.lastSuccess.contains(payload.LastSuccess.UnixMilli()) || p.lastSuccess.empty() && payload.LastSuccess.IsZero()
 	switch {

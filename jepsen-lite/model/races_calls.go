@@ -21,10 +21,10 @@ type contest struct {
 	id      string
 	cluster *cluster
 	latency time.Duration
-	// disturbed says that a fault has struck.
+	// disturbed is true if a fault has struck.
 	disturbed atomic.Bool
 	names     atomic.Int64
-	// newLeader says that the shard has changed its leader, by a fault or by plan. Set when all calls have ended.
+	// newLeader is true if the shard has changed its leader, by a fault or by plan. Set when all calls have ended.
 	newLeader bool
 
 	mu sync.Mutex

@@ -11,9 +11,9 @@ import (
 type operation struct {
 	text       string
 	start, end time.Time
-	// optional says that it may not have happened at all.
+	// optional is true if it may not have happened at all.
 	optional bool
-	// disturbed says that a fault had struck by its end.
+	// disturbed is true if a fault had struck by its end.
 	disturbed bool
 	rule      callRule
 }
@@ -23,8 +23,8 @@ func (o *operation) at() interval {
 	return interval{from: o.start.UnixMilli(), to: o.end.UnixMilli() + 1}
 }
 
-// precedes says that an operation had ended when another began. The two instants may be the same, since computing takes
-// no time in a bubble; but each message does.
+// precedes reports whether an operation had ended when another began. The two instants may be the same, since computing
+// takes no time in a bubble; but each message does.
 func (o *operation) precedes(other *operation) bool { return !o.end.After(other.start) }
 
 // search looks for a serial order of operations, depth first.
@@ -50,7 +50,7 @@ func (c *contest) findOrder() error {
 	return fmt.Errorf("no order of the calls explains their answers; the longest is %v, after which the timer is %v", numbers, &s.after)
 }
 
-// extend says whether the operations that are left can follow an order, which has led to a state.
+// extend reports whether the operations that are left can follow an order, which has led to a state.
 func (s *search) extend(order, left []*operation, m contested) bool {
 	if !slices.ContainsFunc(left, func(o *operation) bool { return !o.optional }) {
 		return true

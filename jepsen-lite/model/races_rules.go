@@ -27,9 +27,9 @@ type contested struct {
 	timer
 	// revision is known exactly once an answer has shown it.
 	revision interval
-	// mayHaveBegun says that a delivery has begun, or that a new leader cannot rule that out.
+	// mayHaveBegun is true if a delivery has begun, or that a new leader cannot rule that out.
 	mayHaveBegun bool
-	// hadJob says that a job has changed the timer.
+	// hadJob is true if a job has changed the timer.
 	hadJob bool
 	// cancelSaid is the outcome of the cancel that has ended the timer; unspecified if a job has.
 	cancelSaid carillonv1.CancelOutcome

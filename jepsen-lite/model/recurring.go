@@ -20,11 +20,12 @@ type recurrence struct {
 	chosen []interval
 	// judged is the earliest instant at which the misfire policy may have been applied to the run; 0 if it has not been.
 	judged millis
-	// importedBackoff says that the run had failed before an import, and is due when its retry was.
+	// importedBackoff is true if the run had failed before an import, and is due when its retry was.
 	importedBackoff bool
 }
 
-// awaitsImportedRetry says that such a run is not due yet at an instant. Until then it stays as it is, as any retry does.
+// awaitsImportedRetry reports whether such a run is not due yet at an instant. Until then it stays as it is, as any
+// retry does.
 func (t *timer) awaitsImportedRetry(at millis) bool {
 	return t.importedBackoff && (t.frozen || t.nextDue().from > at)
 }
@@ -137,7 +138,7 @@ func (t *timer) adopt(run, due millis) {
 // judgedByRule is judged in the rule's time: a window, or the retry that an import has kept, makes no run late.
 func (t *timer) judgedByRule() millis { return t.judged - max(t.window, t.offset) }
 
-// tooLate says that the misfire policy should have dropped the run that is being delivered.
+// tooLate reports whether the misfire policy should have dropped the run that is being delivered.
 func (t *timer) tooLate(h holidays) bool {
 	return t.judged != 0 && t.rule.firstToFire(t.run, t.judgedByRule(), h) > t.run
 }

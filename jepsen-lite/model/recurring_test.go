@@ -91,7 +91,7 @@ func TestAnImportedRetryMayBeCaughtUpOffTheGrid(t *testing.T) {
 	}
 }
 
-// mayBeDue says that one of the possibilities of a recurring timer allows a due time.
+// mayBeDue reports whether one of the possibilities of a recurring timer allows a due time.
 func (t *timer) mayBeDue(due millis, h holidays, at millis) bool {
 	return t != nil && (t.copy().locate(due, h, at) || t.otherwise.mayBeDue(due, h, at))
 }

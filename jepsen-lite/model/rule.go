@@ -21,7 +21,7 @@ func (h holidays) has(at millis) bool {
 	return found
 }
 
-// forbids says that a run is on a day that was a holiday already when the run fell due.
+// forbids reports whether a run is on a day that was a holiday already when the run fell due.
 func (h holidays) forbids(run millis) bool { return h.has(run) && h[dayOf(run)] < run }
 
 // rule says when a recurring timer runs: at start, start + every, and so on. The zero rule is that of a timer that fires once.
@@ -40,7 +40,7 @@ type rule struct {
 
 func (r rule) recurs() bool { return r.every != 0 }
 
-// sameRuns says that two rules differ at most in their policies.
+// sameRuns reports whether two rules differ at most in their policies.
 func (r rule) sameRuns(other rule) bool {
 	return r.start == other.start && r.every == other.every && r.skipYear == other.skipYear
 }

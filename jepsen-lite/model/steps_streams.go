@@ -156,7 +156,7 @@ func (r *run) answerOn(ctx context.Context, s *stream, t *tenant, d *delivery) e
 	return err
 }
 
-// answer sends one answer, again while its outcome is unknown, and says whether it has counted.
+// answer sends one answer, again while its outcome is unknown, and reports whether it has counted.
 func (s *stream) answer(request *carillonv1.WorkRequest) (done bool, at interval, err error) {
 	start := now()
 	for repeated := false; ; repeated = true {

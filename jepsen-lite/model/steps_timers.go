@@ -26,7 +26,7 @@ func expectReason(err error, reason string) error {
 	return nil
 }
 
-// refusedByQuota says that a call which would add a timer was refused, and checks the answer against the quota.
+// refusedByQuota reports whether a call which would add a timer was refused, and checks the answer against the quota.
 func (t *tenant) refusedByQuota(id string, err error) (bool, error) {
 	if t.maxTimers == 0 || t.timer(id).live() {
 		return false, nil

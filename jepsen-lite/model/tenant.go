@@ -134,7 +134,7 @@ func (t *tenant) usage() (least, most int64) {
 	return least, most
 }
 
-// counts says that the answer to a delivery still settles its timer.
+// counts reports whether the answer to a delivery still settles its timer.
 func (t *tenant) counts(d *delivery) bool { return t.timer(d.id).delivery == d }
 
 // mayHoldPermits counts the deliveries of a queue, and of one of its keys, that the cluster may count against the limits.
@@ -173,7 +173,7 @@ func (t *tenant) countInFlight(queue string) {
 	}
 }
 
-// mustDeliver says that a consumer who asks at an instant has to get the timer, sooner or later.
+// mustDeliver reports whether a consumer who asks at an instant has to get the timer, sooner or later.
 func (t *tenant) mustDeliver(tm *timer, at millis) bool {
 	if tm.state != pending || tm.delivery != nil || tm.otherwise != nil || tm.nextDue().to > at {
 		return false

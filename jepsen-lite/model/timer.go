@@ -48,7 +48,7 @@ type timer struct {
 	// frozenAt is the instant at which the time of a frozen timer stands: left counts from there.
 	frozenAt interval
 	attempts int32
-	// lapsed says that a lease has ended without an answer, so its consumer may still be at work.
+	// lapsed is true if a lease has ended without an answer, so its consumer may still be at work.
 	lapsed bool
 	// delivery is the one in flight whose answer still counts.
 	delivery *delivery
@@ -57,7 +57,7 @@ type timer struct {
 	version int
 	// pausedBy is the job that has paused the timer; nil if a client has.
 	pausedBy *job
-	// mayHaveChanged says that an undo may take the timer for changed, although the list shows no difference.
+	// mayHaveChanged is true if an undo may take the timer for changed, although the list shows no difference.
 	mayHaveChanged bool
 
 	// slack is how late a touched timer may be after a change of leader. No touch moves it beyond bound.
@@ -81,7 +81,7 @@ type delivery struct {
 	due, dispatched millis
 	// limits is the latest version of the queue's limits that must count it.
 	limits int
-	// inDoubt says that the cluster may have forgotten it, and may deliver the timer again.
+	// inDoubt is true if the cluster may have forgotten it, and may deliver the timer again.
 	inDoubt bool
 	// stream is the Work stream on which it came and is answered; nil for a delivery of Receive.
 	stream *stream
@@ -255,7 +255,7 @@ func (t *timer) ack(h holidays, at interval) {
 	t.finish(fired, at)
 }
 
-// nack settles the delivery as failed, and says whether that has made a dead letter.
+// nack settles the delivery as failed, and reports whether that has made a dead letter.
 func (t *timer) nack(delay interval, refuse bool, h holidays, at interval) (died bool) {
 	t.delivery = nil
 	t.attempts++
@@ -271,7 +271,8 @@ func (t *timer) nack(delay interval, refuse bool, h holidays, at interval) (died
 	return died
 }
 
-// mayHaveExpired says that the timer may be gone by itself: its expiry has passed, or its next attempt would come after that.
+// mayHaveExpired reports whether the timer may be gone by itself: its expiry has passed, or its next attempt would come
+// after that.
 func (t *timer) mayHaveExpired(at millis) bool {
 	return t.expiry != 0 && (t.expiry <= at || t.expiry <= t.due.to)
 }

@@ -36,7 +36,7 @@ const (
 type hook struct {
 	path string
 	due  millis
-	// failsOnce says that the receiver fails its first attempt.
+	// failsOnce is true if the receiver fails its first attempt.
 	failsOnce bool
 	// cancelled says that a cancel has answered CANCELLED, and mayBeGone that one was sent.
 	cancelled, mayBeGone bool

@@ -19,7 +19,7 @@ type fault struct {
 	weight float64
 	// alone says that it suits a cluster of one node, and calm that it suits a calm run.
 	alone, calm bool
-	// damages says that a disk loses what was flushed. Such faults all hit the same node, so a majority stays whole.
+	// damages is true if a disk loses what was flushed. Such faults all hit the same node, so a majority stays whole.
 	damages bool
 }
 

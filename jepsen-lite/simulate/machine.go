@@ -26,7 +26,7 @@ type machine struct {
 	dice dice
 	// started is when the node was started last, and flushEnds when no flush of the log is under way any more.
 	started, flushEnds time.Time
-	// forgetsFlushes says that checkFlushes has nothing new to tell.
+	// forgetsFlushes is true if checkFlushes has nothing new to tell.
 	forgetsFlushes bool
 }
 
@@ -42,9 +42,9 @@ type state struct {
 	// traps see each file operation, until they return true. The operation then fails with the error, if there is one.
 	traps []func(simdisk.Op) (sprung bool, err error)
 
-	// damaged says that the disk has lost or changed what was flushed.
+	// damaged is true if the disk has lost or changed what was flushed.
 	damaged bool
-	// mayExit says that the disk has given errors, for which the node may end by itself.
+	// mayExit is true if the disk has given errors, for which the node may end by itself.
 	mayExit bool
 	// leaving says that the operator has removed the node. It must end by itself, and is then gone.
 	leaving, gone bool
@@ -94,7 +94,7 @@ func (m *machine) startIfDue() {
 	}
 }
 
-// noteExit deals with a node that has ended by itself, and says whether to start it again. Called with mu held.
+// noteExit deals with a node that has ended by itself, and reports whether to start it again. Called with mu held.
 func (m *machine) noteExit(exit error) (restart bool) {
 	m.downUntil = time.Now().Add(time.Second)
 	switch {

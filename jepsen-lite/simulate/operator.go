@@ -14,7 +14,7 @@ import (
 type command struct {
 	name string
 	do   func(*operator) error
-	// alone says that it suits a cluster of one node.
+	// alone is true if it suits a cluster of one node.
 	alone bool
 	// steps are parts of the log lines in the middle of it, at which a node may crash.
 	steps []string

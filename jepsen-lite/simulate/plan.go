@@ -210,7 +210,7 @@ func (p *plan) drawLoads(d dice) {
 	}
 }
 
-// has says whether the plan has a fault, a command or a load.
+// has reports whether the plan has a fault, a command or a load.
 func (p *plan) has(name string) bool {
 	return slices.Contains(p.loads, name) ||
 		slices.ContainsFunc(p.strikes, func(s strike) bool { return s.fault.name == name }) ||

@@ -247,7 +247,7 @@ func (r *run) awaitHealth(ctx context.Context) error {
 // poller repeats a check until its context ends.
 var poller = poll.Every(250 * time.Millisecond)
 
-// sleep waits, and says whether the context still lasts.
+// sleep waits, and reports whether the context still lasts.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

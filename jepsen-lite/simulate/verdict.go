@@ -37,7 +37,7 @@ func (r *run) fail(promise, format string, args ...any) {
 	r.report(judge.Violation{Promise: promise, ID: judge.Clock(time.Now().UnixMilli()), Text: text})
 }
 
-// check fails the run for an error, and says whether there was none.
+// check fails the run for an error, and reports whether there was none.
 func (r *run) check(promise string, err error) bool {
 	if err != nil {
 		r.fail(promise, "%v", err)

@@ -91,7 +91,7 @@ func (s *Special) schedule(sort judge.Sort, id string, due time.Time) {
 	s.History.Add(e)
 }
 
-// doomed says that a delivery is to be nacked: of a doomed timer, until it was redriven.
+// doomed reports whether a delivery is to be nacked: of a doomed timer, until it was redriven.
 func (s *Special) doomed(id string) bool {
 	return s != nil && strings.HasPrefix(id, s.Prefix+string(judge.Doomed)) && !s.redriven.Load()
 }

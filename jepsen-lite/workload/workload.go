@@ -35,7 +35,7 @@ type Workload struct {
 	Webhook  string
 	// Delays has every other timer scheduled by a delay.
 	Delays bool
-	// SameClock says that the nodes have the clock of the caller, so a delay must not be short by a nanosecond.
+	// SameClock is true if the nodes have the clock of the caller, so a delay must not be short by a nanosecond.
 	SameClock bool
 	// Over is closed when nothing is judged any more; until then handlers that do not answer wait for it.
 	Over chan struct{}

@@ -58,14 +58,14 @@ func (a *Archive) String() string { return a.storage.locationOf("") }
 type Backup struct {
 	ClusterID string
 	Taken     time.Time
-	// Partial says that the backup leaves something out.
+	// Partial is true if the backup leaves something out.
 	Partial   bool
 	Encrypted bool
 	Location  string
 	Bytes     int64
 
 	name string
-	// unfinished says that the file is still being written, or that its writer has died.
+	// unfinished is true if the file is still being written, or that its writer has died.
 	unfinished bool
 }
 

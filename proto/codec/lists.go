@@ -42,7 +42,7 @@ type layout struct{ fields []fieldLayout }
 type fieldLayout struct {
 	// list is nil unless the field is a list or a map.
 	list protoreflect.FieldDescriptor
-	// packable says that one occurrence may hold many items.
+	// packable is true if one occurrence may hold many items.
 	packable bool
 	// inner is nil unless the field is a message with lists.
 	inner *layout

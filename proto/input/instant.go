@@ -121,7 +121,7 @@ func (c Clock) unix(text string) (time.Time, error) {
 type Written struct {
 	// Wall is the date and the time of day, as if they were UTC.
 	Wall time.Time
-	// DateOnly says that no time of day was written: it is midnight.
+	// DateOnly is true if no time of day was written: it is midnight.
 	DateOnly bool
 	// Offset is "Z", "+01:00" or the like, and Zone the name of a time zone. Either or both may be empty.
 	Offset, Zone string
@@ -204,7 +204,8 @@ func (c Clock) date(text string) (t time.Time, local bool, err error) {
 	return t, false, ErrInstant
 }
 
-// showsAt says whether the clocks of a zone show a local time at an instant. One that occurs twice has two such instants.
+// showsAt reports whether the clocks of a zone show a local time at an instant. One that occurs twice has two such
+// instants.
 func showsAt(zone *time.Location, at, wall time.Time) bool {
 	return at.In(zone).Format(time.DateTime) == wall.Format(time.DateTime)
 }

@@ -62,7 +62,7 @@ func (l *Loop) releaseBaton(wait time.Duration, calls int) {
 	}
 }
 
-// reacquireBaton says whether the worker that released the baton has it again.
+// reacquireBaton reports whether the worker that released the baton has it again.
 func (l *Loop) reacquireBaton() bool {
 	if !l.baton.free.CompareAndSwap(1, 0) {
 		return false

@@ -65,7 +65,7 @@ func (c *clock) read() reading {
 }
 
 // turn is read for the baton holder, which alone can tell a clock that ran back from two goroutines that read it in
-// another order than they looked at service. It says whether the clock ran back since the last turn, and how far, and
+// another order than they looked at service. It reports whether the clock ran back since the last turn, and how far, and
 // whether service time has followed it.
 func (c *clock) turn() (r reading, ranBack time.Duration, followed bool) {
 	r = c.read()

@@ -20,7 +20,7 @@ type Exec struct {
 	wheelState wheelState
 	stats      execCounters
 
-	// dirty says that the baton holder has something to look at: ops, a change of role, slots to re-arm.
+	// dirty is true if the baton holder has something to look at: ops, a change of role, slots to re-arm.
 	dirty atomic.Bool
 	// waiting counts the ops that were pushed since the baton holder last took them; leads is what leading, below, is
 	// or is about to be.
@@ -43,7 +43,7 @@ type Exec struct {
 	epoch   uint64
 	leading bool
 	term    uint64
-	// frozen says that nothing is dispatched because what is in flight was listed. inherited are slots that a leader
+	// frozen is true if nothing is dispatched because what is in flight was listed. inherited are slots that a leader
 	// before has dispatched.
 	frozen    bool
 	inherited map[uint32]inheritedSlot
@@ -116,8 +116,8 @@ func (ws *wheelState) newWheel(now int64) {
 	ws.began = ws.wheel.Now()
 }
 
-// caughtUp says that the wheel has all timers that the table had at drainedAt. Until then it must not advance: a timer
-// that comes out of it could overtake one whose op is not applied yet.
+// caughtUp reports whether the wheel has all timers that the table had at drainedAt. Until then it must not advance: a
+// timer that comes out of it could overtake one whose op is not applied yet.
 func (ws *wheelState) caughtUp() bool { return ws.drained && ws.opsAt == len(ws.ops) }
 
 type execCounters struct {
@@ -221,7 +221,7 @@ func (e *Exec) beginTerm() {
 	e.retryAt.Store(0)
 }
 
-// Waiting says whether the queue's ready list holds anything. If not, the Deliverer is told when it does.
+// Waiting reports whether the queue's ready list holds anything. If not, the Deliverer is told when it does.
 func (e *Exec) Waiting(q Queue) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -344,7 +344,7 @@ func (e *Exec) list(q Queue) *readyList {
 	return l
 }
 
-// live says whether an entry is still what its slot waits with. The caller holds mu.
+// live reports whether an entry is still what its slot waits with. The caller holds mu.
 func (e *Exec) live(entry readyEntry) bool {
 	s := e.slots.get(entry.slot)
 	return s != nil && s.state == stateReady && s.ref(entry.slot) == entry.ref()

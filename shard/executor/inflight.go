@@ -35,7 +35,7 @@ type HeldPermit struct {
 	Left int64
 }
 
-// Empty says that there is nothing to hand over.
+// Empty reports whether there is nothing to hand over.
 func (f InFlight) Empty() bool { return len(f.Deliveries) == 0 && len(f.Permits) == 0 }
 
 // Age shortens all leases by the milliseconds that have passed since they were listed.
@@ -88,7 +88,7 @@ func (e *Exec) AwaitProposals(ctx context.Context) {
 	}
 }
 
-// stopped says that nothing is dispatched and no lease is moved. The caller holds mu.
+// stopped reports whether nothing is dispatched and no lease is moved. The caller holds mu.
 func (e *Exec) stopped() bool { return e.frozen || e.suspended > 0 }
 
 // Freeze lists what is in flight. Until Thaw, or a change of role, nothing is dispatched and no lease is moved, so the

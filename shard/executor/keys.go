@@ -37,7 +37,7 @@ type execList struct {
 
 type keyWaiter struct {
 	execList
-	// woken says that it was told to come for its turn. awaitedSince is when another list was first refused for its
+	// woken is true if it was told to come for its turn. awaitedSince is when another list was first refused for its
 	// sake.
 	woken        bool
 	awaitedSince time.Time
@@ -77,7 +77,7 @@ func (k *keyUse) choose(now time.Time) choice {
 	})
 }
 
-// takeTurn says whether it is the request's turn at a key that is below its limits. If not, the list whose turn it is
+// takeTurn reports whether it is the request's turn at a key that is below its limits. If not, the list whose turn it is
 // gets woken.
 func (k *keyUse) takeTurn(a permitRequest, now time.Time) bool {
 	if len(k.waiters) == 0 {

@@ -19,7 +19,7 @@ type Loop struct {
 	clock *clock
 	baton baton
 	slow  slowPart
-	// running says that the baton's alarms are there.
+	// running is true if the baton's alarms are there.
 	running atomic.Bool
 	stats   loopCounters
 	// soonest is the tick before which the holder must look at what was pushed since its last turn began; looksAt is

@@ -138,7 +138,8 @@ func (m *model) step() string {
 	return "restore"
 }
 
-// asked says whether the executor waits for a command that it has proposed for the slot, and the queue's capacity it takes.
+// asked reports whether the executor waits for a command that it has proposed for the slot, and the queue's capacity it
+// takes.
 func (m *model) asked(slot uint32) bool {
 	s := m.exec.slots.get(slot)
 	return s != nil && s.proposed && s.at > m.millis()

@@ -89,7 +89,7 @@ type Options struct {
 	Shard uint32
 	// Deliverer learns what is ready. It should return at once; see Loop.
 	Deliverer Deliverer
-	// LeaseHeld says whether the leader may fire: it heard of a quorum within its lease. It must be quick, and Take
+	// LeaseHeld reports whether the leader may fire: it heard of a quorum within its lease. It must be quick, and Take
 	// calls it under the executor's lock. Default: always.
 	LeaseHeld func() bool
 	// Limiter bounds what is dispatched; may be nil.
@@ -99,7 +99,7 @@ type Options struct {
 	// Meter counts it by queue; may be nil.
 	Meter *Meter
 	// Settle takes commands to be proposed: the Retry of leases that lapsed, what follows from verdicts of the table
-	// (Advance, Expire, Complete ahead), and KeyUse. It never blocks, and says whether it took them. If it did, it
+	// (Advance, Expire, Complete ahead), and KeyUse. It never blocks, and reports whether it took them. If it did, it
 	// calls done once, under no lock, unless that is nil. Default: it takes none.
 	Settle func(cmds []*raftfsm.Command, done func(Outcome)) bool
 }
@@ -108,7 +108,7 @@ type Options struct {
 type Outcome struct {
 	// Results has one for each command if all were applied, else none.
 	Results []raftfsm.Result
-	// Unknown says that they may have been applied, though there are no results.
+	// Unknown is true if they may have been applied, though there are no results.
 	Unknown bool
 }
 

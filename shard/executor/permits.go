@@ -19,7 +19,7 @@ type permit struct {
 	// answer is empty until the timer is dispatched.
 	answer  Answer
 	awaited bool
-	// answered says that its answer is on its way into the log.
+	// answered is true if its answer is on its way into the log.
 	answered bool
 	// lease is set once the timer has changed without an answer. It ends the permit at leaseEnd, Unix milliseconds.
 	lease    *time.Timer
@@ -33,10 +33,10 @@ type Answer struct {
 	Revision      uint64
 }
 
-// Awaited says that an answer may free a permit that a delivery waits for, so it must not be deferred.
+// Awaited reports whether an answer may free a permit that a delivery waits for, so it must not be deferred.
 func (e *Exec) Awaited() bool { return e.awaited.Load() > 0 }
 
-// Throttled says that deliveries with a permit are in flight.
+// Throttled reports whether deliveries with a permit are in flight.
 func (e *Exec) Throttled() bool { return e.permitted.Load() > 0 }
 
 // Answered is told of each answer to a delivery, also of one that is stale, after it is prepared and before it is

@@ -16,7 +16,7 @@ type Taken struct {
 	Deliveries []Delivery
 	// Completion stands for at-most-once timers that can be sent after a commit; nil if there are none.
 	Completion *Completion
-	// Limited says that more is ready, but the queue is paused or at a limit that holds all its timers alike. The
+	// Limited is true if more is ready, but the queue is paused or at a limit that holds all its timers alike. The
 	// Source reports the list as ready again when that may be over, even if the list is empty by then.
 	Limited bool
 	// Refused are the routes for which timers wait because a Gate has refused them. The Source does not know when they

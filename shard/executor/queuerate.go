@@ -132,7 +132,7 @@ func (t *Throttle) reservedUntil(now time.Time) time.Time {
 	return latest(until, now)
 }
 
-// SlowRate says that the queue has a rate whose deliveries are recorded in the log.
+// SlowRate reports whether the queue has a rate whose deliveries are recorded in the log.
 func (t *Throttle) SlowRate() bool { return t.gaps().queue >= loggedGap }
 
 // Recall counts a delivery that the log has recorded so long ago, perhaps on a node that has died since.
@@ -154,7 +154,7 @@ func (t *Throttle) AnswerRate(claim, answer *logv1.Claim) {
 }
 
 // ClaimedRate ends a claim of the node self with the answers of the others, by node. It reserves a window if it is the
-// node's turn, and says whether another claim is needed soon.
+// node's turn, and reports whether another claim is needed soon.
 func (t *Throttle) ClaimedRate(self string, claim *logv1.Claim, answers map[string]*logv1.Claim) (again bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

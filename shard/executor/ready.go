@@ -86,7 +86,7 @@ func (l *entries) push(e readyEntry) {
 	l.heap.Push(e)
 }
 
-// heapNext says that the next entry is the heap's.
+// heapNext reports whether the next entry is the heap's.
 func (l *entries) heapNext() bool {
 	return l.heap.Len() > 0 && (len(l.inOrder) == 0 || l.heap.Min().Less(l.inOrder[0]))
 }

@@ -27,7 +27,8 @@ type Gate interface {
 	// Enter reserves a place for one delivery, unless the route has all that it may have. Leave gives the place back.
 	Enter(Route) bool
 	Leave(Route)
-	// Open says whether Enter would succeed. Turns calls it with the consumer's mutex held; the others are called without.
+	// Open reports whether Enter would succeed. Turns calls it with the consumer's mutex held; the others are called
+	// without.
 	Open(Route) bool
 }
 
@@ -42,7 +43,7 @@ type GatedSource interface {
 type routeQueue struct {
 	entries
 	route Route
-	// closed says that the gate has refused its head during the present Take.
+	// closed is true if the gate has refused its head during the present Take.
 	closed bool
 }
 
@@ -93,8 +94,8 @@ func (l *readyList) popFrom(from *routeQueue) {
 	l.blocked--
 }
 
-// enter asks the gate for the entry that next returned, and says whether it has a place on its route. If not, it has been
-// moved into another route queue, or its own has been closed.
+// enter asks the gate for the entry that next returned, and reports whether it has a place on its route. If not, it has
+// been moved into another route queue, or its own has been closed.
 func (e *Exec) enter(l *readyList, entry readyEntry, from *routeQueue, gate Gate) (route Route, entered bool) {
 	webhook := e.o.Table.Webhook(entry.slot)
 	route = gate.Route(webhook.URL)
@@ -150,7 +151,7 @@ func (l *readyList) routeQueueOf(route Route) *routeQueue {
 	return nil
 }
 
-// hasBefore says whether an earlier entry waits in the queue, which may be nil.
+// hasBefore reports whether an earlier entry waits in the queue, which may be nil.
 func (q *routeQueue) hasBefore(entry readyEntry) bool {
 	if q == nil {
 		return false

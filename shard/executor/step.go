@@ -65,7 +65,7 @@ func (e *Exec) drainSignals(w *work) (term uint64, leading bool, earlier []uint3
 	return e.term, e.leading, earlier
 }
 
-// applyOps applies a slice of what was pushed to the wheel. It says whether there may be more.
+// applyOps applies a slice of what was pushed to the wheel. It reports whether there may be more.
 func (e *Exec) applyOps(now reading, w *work) bool {
 	ws := &e.wheelState
 	if ws.opsAt == len(ws.ops) {
@@ -207,7 +207,7 @@ func (e *Exec) advance(now reading, term uint64, w *work) {
 }
 
 // raiseLimit lets Take dispatch what is due before limit. The wheel brings out nothing earlier any more, but what is
-// accepted late. It says whether that is everything, for the first time.
+// accepted late. It reports whether that is everything, for the first time.
 func (e *Exec) raiseLimit(limit int64, term uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -330,7 +330,7 @@ func (e *Exec) adopt(slot uint32, info *raftfsm.DueInfo, now int64) int64 {
 	return at
 }
 
-// isOf says that a record, which may be nil, is the one that a Ref names.
+// isOf reports whether a record, which may be nil, is the one that a Ref names.
 func isOf(r *raftfsm.Record, ref raftfsm.Ref) bool {
 	return r != nil && r.Revision == ref.Revision && r.Accepted == ref.Accepted
 }

@@ -53,7 +53,7 @@ type Throttle struct {
 	// claim that asks the next leader before it has them must not miss them.
 	leaving     int
 	leavingEnds time.Time
-	// used says that one was given since the last claim; starved are those who found none.
+	// used is true if one was given since the last claim; starved are those who found none.
 	used    bool
 	starved map[*Exec]bool
 	keys    map[raftfsm.Key]*keyUse
@@ -105,7 +105,7 @@ const (
 type permitRequest struct {
 	list execList
 	key  raftfsm.Key
-	// hasMore says that more timers of the key wait in the list's key queue.
+	// hasMore is true if more timers of the key wait in the list's key queue.
 	hasMore bool
 	// earlierStart is when an earlier leader may have begun a delivery of the key; zero if that does not matter.
 	earlierStart time.Time
@@ -200,7 +200,7 @@ func (t *Throttle) gaps() rateGaps {
 	return rateGaps{key: t.limits.PerKeyGap, queue: t.limits.Gap}
 }
 
-// Paused says whether the queue is. The Throttle may be nil.
+// Paused reports whether the queue is. The Throttle may be nil.
 func (t *Throttle) Paused() bool {
 	if t == nil {
 		return false
@@ -226,7 +226,7 @@ func (t *Throttle) nextStart(k *keyUse) time.Time {
 	return k.last.Add(t.limits.PerKeyGap * time.Duration(1+len(k.others)))
 }
 
-// nearLimit says that the key, or the queue, is near a limit of concurrency.
+// nearLimit reports whether the key, or the queue, is near a limit of concurrency.
 func (t *Throttle) nearLimit(key raftfsm.Key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -386,7 +386,7 @@ func (t *Throttle) Yield(from string, c *logv1.Claim, nodes int) (holds int64) {
 	return int64(max(t.inFlight, t.share, t.claiming) + t.stillLeaving())
 }
 
-// Claimed ends a claim that began at an instant with what the others hold together. It says whether another is needed
+// Claimed ends a claim that began at an instant with what the others hold together. It reports whether another is needed
 // soon.
 func (t *Throttle) Claimed(began time.Time, others int64) (starved bool) {
 	t.mu.Lock()

@@ -46,7 +46,7 @@ type turn struct {
 	refused []Route
 }
 
-// isEligible says whether it is worth asking the list through a gate, which may be nil.
+// isEligible reports whether it is worth asking the list through a gate, which may be nil.
 func (l *turn) isEligible(gate Gate) bool {
 	return gate == nil || len(l.refused) == 0 || slices.ContainsFunc(l.refused, gate.Open)
 }
@@ -61,7 +61,7 @@ func (l *turn) fetch(gate Gate, most int) Taken {
 	return l.source.Take(l.queue, most)
 }
 
-// Ready notes that a list has something, and that its queue may be within its limits again. It says whether a consumer
+// Ready notes that a list has something, and that its queue may be within its limits again. It reports whether a consumer
 // should be woken: not for a list that is being asked, because its taker looks again.
 func (t *Turns) Ready(src Source, q Queue) bool {
 	t.events++
@@ -89,8 +89,8 @@ func (t *Turns) Ready(src Source, q Queue) bool {
 
 func (t *Turns) isLimited(q Queue) bool { return len(t.limited) > 0 && t.limited[q.Stream()] }
 
-// Waiting says that a list is there to be asked. While a list of a higher priority is being asked, which may have more,
-// the others are not: its taker comes back for them, or wakes another.
+// Waiting reports whether a list is there to be asked. While a list of a higher priority is being asked, which may have
+// more, the others are not: its taker comes back for them, or wakes another.
 func (t *Turns) Waiting() bool { return t.WaitingAt(nil) }
 
 // WaitingAt is Waiting for the lists that may have something that a gate lets enter.
@@ -104,7 +104,7 @@ func (t *Turns) WaitingAt(gate Gate) bool {
 	})
 }
 
-// Idle says that no list has something, nor is being asked.
+// Idle reports whether no list has something, nor is being asked.
 func (t *Turns) Idle() bool { return len(t.lists) == 0 }
 
 // Take asks the list whose turn it is for at most so many timers. Waiting must be true. The mutex is held, but not

@@ -30,7 +30,7 @@ type UnsentOptions struct {
 	// Now is the wall clock. TimeOf is the time by which the timers of a namespace expire, in Unix milliseconds.
 	Now    func() time.Time
 	TimeOf func(namespace string) int64
-	// Paused says that a queue is paused; Deleted that a namespace is being deleted, or is gone.
+	// Paused reports whether a queue is paused; Deleted that a namespace is being deleted, or is gone.
 	Paused  func(stream Queue) bool
 	Deleted func(namespace string) bool
 	Logger  *slog.Logger
@@ -125,7 +125,7 @@ func (u *Unsent) pop(q Queue, most int) []Delivery {
 	return slices.Clone(list[:most])
 }
 
-// Waiting says whether the queue has any.
+// Waiting reports whether the queue has any.
 func (u *Unsent) Waiting(q Queue) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

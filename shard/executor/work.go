@@ -27,7 +27,7 @@ type task struct {
 
 func (w *work) begin(turn uint64) { w.turn, w.fired, w.ops = turn, 0, 0 }
 
-// spent says that the turn has used its budget.
+// spent reports whether the turn has used its budget.
 func (w *work) spent() bool {
 	return w.fired >= fireBudget || w.ops >= opsBudget || len(w.ready) >= readyBudget
 }
@@ -102,7 +102,7 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 	delete(e.calls, q)
 }
 
-// needsNotice says whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The
+// needsNotice reports whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The
 // caller holds mu.
 func (e *Exec) needsNotice(q Queue) bool { return e.lists[q] != nil || e.limited[q] }
 

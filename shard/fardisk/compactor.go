@@ -40,7 +40,7 @@ type compactor struct {
 	pacer *pace.Pacer
 
 	mu sync.Mutex
-	// behind says that the store counts in Cache.storesBehind. Guarded by mu.
+	// behind is true if the store counts in Cache.storesBehind. Guarded by mu.
 	behind bool
 }
 

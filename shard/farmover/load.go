@@ -50,7 +50,7 @@ func (mv *Mover) loadOnce(ctx context.Context, pacer *pace.Pacer) (hasMore bool)
 	return hasMore
 }
 
-// loaderIsBehind says that the loader has used up half of its lead, which is half the horizon, on any replica. That
+// loaderIsBehind reports whether the loader has used up half of its lead, which is half the horizon, on any replica. That
 // replica gets one step in each round, so the rests for the others would hold it up too.
 func (mv *Mover) loaderIsBehind() bool {
 	soon := mv.d.Now().Add(mv.c.Horizon / 4).UnixMilli()
@@ -86,7 +86,7 @@ func (mv *Mover) noteReturn() {
 // noLimit is the tableLimit of a replica while there is memory.
 const noLimit = -1
 
-// isFull says that a replica has far timers, and more in memory than when the shortage began.
+// isFull reports whether a replica has far timers, and more in memory than when the shortage began.
 func (m *Member) isFull(stats raftfsm.FarStats) bool {
 	if m.tableLimit == noLimit {
 		m.tableLimit = stats.TableBytes

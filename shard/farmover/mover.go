@@ -71,7 +71,7 @@ type Stats struct {
 	Spilled, Loaded, Scrubs uint64
 	// Failures counts the spills that failed, Damaged the stores that were found damaged.
 	Failures, Damaged uint64
-	// LoadStalled says that timers are overdue on disk, and there is no memory for them.
+	// LoadStalled is true if timers are overdue on disk, and there is no memory for them.
 	LoadStalled bool
 }
 
@@ -164,11 +164,11 @@ type Member struct {
 	leave   context.CancelFunc
 	inUse   sync.WaitGroup
 
-	// restored says that the replica has a store from a snapshot, which no scrub has read.
+	// restored is true if the replica has a store from a snapshot, which no scrub has read.
 	restored atomic.Bool
-	// onDisk says that it had timers on disk when it was last asked, or has a state that was not asked yet.
+	// onDisk is true if it had timers on disk when it was last asked, or has a state that was not asked yet.
 	onDisk atomic.Bool
-	// damaged says that damage has been counted.
+	// damaged is true if damage has been counted.
 	damaged atomic.Bool
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
 	spills  spillSchedule

@@ -40,7 +40,7 @@ type spillSchedule struct {
 	// calmSince is when the reclaimable memory was calmBytes.
 	calmSince time.Time
 	calmBytes int64
-	// snapshotOwed says that the last snapshot has timers that have been spilled since, or the files of a store
+	// snapshotOwed is true if the last snapshot has timers that have been spilled since, or the files of a store
 	// that has been discarded.
 	snapshotOwed bool
 	snapshotAt   time.Time
@@ -130,17 +130,17 @@ func (mv *Mover) statsOf(m *Member) raftfsm.FarStats {
 	return stats
 }
 
-// IsBehind says that the node has timers on disk, and that far timers come faster than spills take them away. With the
-// Budget Off nothing takes them away.
+// IsBehind reports whether the node has timers on disk, and that far timers come faster than spills take them away.
+// With the Budget Off nothing takes them away.
 func (mv *Mover) IsBehind() bool {
 	onDisk := slices.ContainsFunc(mv.all(), (*Member).HasTimersOnDisk)
 	return onDisk && (mv.c.Budget == Off || mv.isOverBudget())
 }
 
-// spillsAreBehind says that spills must not rest.
+// spillsAreBehind reports whether spills must not rest.
 func (mv *Mover) spillsAreBehind() bool { return !mv.d.MayLoad() || mv.isOverBudget() }
 
-// isOverBudget says that the node has much more than its budget.
+// isOverBudget reports whether the node has much more than its budget.
 func (mv *Mover) isOverBudget() bool {
 	var total int64
 	for _, m := range mv.all() {

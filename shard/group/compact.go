@@ -28,7 +28,7 @@ const (
 
 // Shortage says that a disk on which the group has a replica is short of space.
 type Shortage struct {
-	// Local says that it is this replica's disk.
+	// Local is true if it is this replica's disk.
 	Local bool
 	// FreeBytes are left on this replica's disk. StateBytes is about the size of a snapshot that is taken now.
 	FreeBytes, StateBytes int64
@@ -97,7 +97,7 @@ func (r *replica) pad(ctx context.Context) error {
 	return nil
 }
 
-// snapshotPays says whether a snapshot fits on the disk, and frees at least half of what it takes to write: by the
+// snapshotPays reports whether a snapshot fits on the disk, and frees at least half of what it takes to write: by the
 // entries that can be cut then, by being smaller than the last one, and by the files that only the last one still has.
 func (r *replica) snapshotPays(s Shortage) (bool, error) {
 	if s.StateBytes > s.FreeBytes/4*3 {

@@ -53,7 +53,7 @@ type guardedLog struct {
 	quit      chan struct{} // closed when Raft has been told to shut down
 	dead      chan struct{} // closed when broken is set
 	broken    atomic.Pointer[DiskError]
-	// running says that Raft is started.
+	// running is true if Raft is started.
 	running atomic.Bool
 	// checkVote refuses the vote for a candidate; nil refuses none. Set before Raft is started.
 	checkVote func(candidate string) error
@@ -203,14 +203,14 @@ func (d *guardedLog) closeGap(next uint64) error {
 	return d.LogStore.DeleteRange(first, last)
 }
 
-// mayBeEarly says that these entries are a leader's own: a follower's must be flushed before it answers, and what Raft
-// itself puts into the log (configurations, the first entry of a term) acts as soon as it is committed. Raft's loop
-// alone writes entries and changes the state, so the state cannot change meanwhile.
+// mayBeEarly reports whether these entries are a leader's own: a follower's must be flushed before it answers, and what
+// Raft itself puts into the log (configurations, the first entry of a term) acts as soon as it is committed. Raft's
+// loop alone writes entries and changes the state, so the state cannot change meanwhile.
 func (d *guardedLog) mayBeEarly(entries []*raft.Log) bool {
 	return d.log != nil && d.leads != nil && d.leads() && onlyCommands(entries)
 }
 
-// onlyCommands says that none of the entries is Raft's own.
+// onlyCommands reports whether none of the entries is Raft's own.
 func onlyCommands(entries []*raft.Log) bool {
 	return !slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
 }

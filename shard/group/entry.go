@@ -9,9 +9,9 @@ import (
 type Entry[C, R any] struct {
 	// Proposer and Sequence tell it from all others. Epoch is that under which this replica leads.
 	Proposer, Sequence, Epoch uint64
-	// First says that it is the one that opens the epoch. It has no commands.
+	// First is true if it is the one that opens the epoch. It has no commands.
 	First bool
-	// Behind says that State.Behind has asked for it.
+	// Behind is true if State.Behind has asked for it.
 	Behind bool
 	// Commands take about Bytes in it.
 	Commands []C

@@ -56,7 +56,7 @@ type State interface {
 	// so no more.
 	Lead(epoch uint64)
 	Follow()
-	// Behind says that the leader's state lacks something that Form puts into an entry even if no command waits.
+	// Behind reports whether the leader's state lacks something that Form puts into an entry even if no command waits.
 	Behind() bool
 	// Pause comes before the leadership is handed over to a node, or to any if to is empty. What it returns, if it is
 	// not nil, is called next; it tells others. Resume comes if that has failed, and may come without a Pause.
@@ -263,7 +263,7 @@ func (r *replica) raftConfig() *raft.Config {
 	return c
 }
 
-// HasState says whether the replica has a log, a term or a snapshot.
+// HasState reports whether the replica has a log, a term or a snapshot.
 func (r *replica) HasState() (bool, error) {
 	has, err := raft.HasExistingState(r.disk, r.disk, r.stores.Snapshots)
 	if err != nil {

@@ -22,7 +22,7 @@ type HeartbeatConfig struct {
 	Monotonic func() time.Time
 	// Send brings a heartbeat to the Answer of another node, ahead of other traffic, and returns what that says.
 	Send func(ctx context.Context, node string, heartbeat []byte) ([]byte, error)
-	// MayLead says whether this node wants to lead in place of one that is missed.
+	// MayLead reports whether this node wants to lead in place of one that is missed.
 	MayLead func() bool
 }
 
@@ -128,7 +128,7 @@ func (b *Heartbeats) view(now time.Time) (groups map[uint32]*liveness, awake tim
 	return b.groups, now.Sub(b.awakeSince)
 }
 
-// setSending says whether it has changed anything.
+// setSending reports whether it has changed anything.
 func (b *Heartbeats) setSending(node raft.ServerAddress, is bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

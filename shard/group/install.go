@@ -72,7 +72,7 @@ func (c whileLogContinues) Read(b []byte) (int, error) {
 	return c.Reader.Read(b)
 }
 
-// awaitsTransfer says that entries wait for a majority while a follower is being sent attached files. That follower
+// awaitsTransfer reports whether entries wait for a majority while a follower is being sent attached files. That follower
 // answers joint heartbeats, and takes no entries.
 func (r *replica) awaitsTransfer() bool {
 	running := r.raft.Load()

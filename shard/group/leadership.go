@@ -50,11 +50,11 @@ type leadership struct {
 	// epoch is nil unless this replica leads.
 	epoch atomic.Pointer[epoch]
 
-	// silent says that a write of this leader hangs.
+	// silent is true if a write of this leader hangs.
 	silent atomic.Bool
-	// transferring says that leadership is being handed over, or that this has failed and proposing is not resumed yet.
+	// transferring is true if leadership is being handed over, or that this has failed and proposing is not resumed yet.
 	transferring atomic.Bool
-	// resuming says that a transfer has failed: when another first entry is applied, proposing goes on.
+	// resuming is true if a transfer has failed: when another first entry is applied, proposing goes on.
 	resuming atomic.Bool
 	// transferErr is why the successor could not be asked.
 	transferErr atomic.Pointer[error]
@@ -235,7 +235,7 @@ func (l *leadership) checkProgress(term uint64) {
 	}
 }
 
-// Holds says whether this replica leads, holds its lease and is not handing the leadership over: whether it may act as
+// Holds reports whether this replica leads, holds its lease and is not handing the leadership over: whether it may act as
 // the leader now.
 func (r *replica) Holds() bool {
 	e := r.leadership.epoch.Load()

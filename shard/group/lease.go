@@ -117,7 +117,7 @@ func (l *lease) updateMajority() {
 	}
 }
 
-// held says whether a majority has been in contact, in the term, within the lease, and the lease is not suspended.
+// held reports whether a majority has been in contact, in the term, within the lease, and the lease is not suspended.
 func (l *lease) held(term uint64) bool { return l.heldAt(term, l.now()) }
 
 // heldAt is held at a time that was just read of the lease's clock.

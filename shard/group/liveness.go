@@ -38,7 +38,7 @@ type follower struct {
 	term, commit uint64
 	// round changes with every second joint heartbeat, which is often enough for Raft's own lease.
 	round int64
-	// forced says that a reader waits: the next heartbeat is sent by itself.
+	// forced is true if a reader waits: the next heartbeat is sent by itself.
 	forced bool
 }
 
@@ -186,7 +186,7 @@ func (l *liveness) awaitHeartbeat(to raft.ServerAddress, term uint64) bool {
 	return false
 }
 
-// isRedundant says that an append has no entries, and that the follower has committed all that it speaks of.
+// isRedundant reports whether an append has no entries, and that the follower has committed all that it speaks of.
 func (l *liveness) isRedundant(to raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
@@ -217,7 +217,7 @@ func (l *liveness) silence(now time.Time) time.Duration {
 	return min(now.Sub(l.heardAt), time.Since(l.r.raft.Load().LastContact()))
 }
 
-// recordSuspicion is told that another node misses the leader of a term, and says whether this one does. When a
+// recordSuspicion is told that another node misses the leader of a term, and reports whether this one does. When a
 // majority does, the leader's lease is over.
 func (l *liveness) recordSuspicion(other raft.ServerAddress, term uint64, now time.Time, awake time.Duration) bool {
 	l.mu.Lock()
@@ -254,8 +254,8 @@ func (l *liveness) majoritySuspects(now time.Time) bool {
 	return agree > len(all)/2
 }
 
-// stillSuspects says that a majority does, or that one of it has stood in vain, and that no leader or better candidate
-// has been heard since.
+// stillSuspects reports whether a majority does, or that one of it has stood in vain, and that no leader or better
+// candidate has been heard since.
 func (l *liveness) stillSuspects() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

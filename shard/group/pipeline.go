@@ -104,7 +104,7 @@ func (p *pipeline) AppendEntries(
 	return p.send(args, resp)
 }
 
-// isBehindAndIdle says that the pipeline is idle, and that a message leaves another full one to be sent. The pipeline
+// isBehindAndIdle reports whether the pipeline is idle, and that a message leaves another full one to be sent. The pipeline
 // then has to end: without it Raft goes on until the follower has all (docs/internals/raft-library.md). During a
 // leadership transfer, which Raft would give up with it, it stays.
 func (p *pipeline) isBehindAndIdle(args *raft.AppendEntriesRequest) bool {
@@ -114,7 +114,7 @@ func (p *pipeline) isBehindAndIdle(args *raft.AppendEntriesRequest) bool {
 	return behind && r.lease.now().Sub(p.sent) > idlePipeline && !r.leadership.transferring.Load()
 }
 
-// mayWait says that a message has only commands, and that the other followers will most likely commit them. While an
+// mayWait reports whether a message has only commands, and that the other followers will most likely commit them. While an
 // earlier entry is uncommitted, they may be slow or gone.
 func (p *pipeline) mayWait(args *raft.AppendEntriesRequest) bool {
 	r := p.t.r
@@ -124,7 +124,7 @@ func (p *pipeline) mayWait(args *raft.AppendEntriesRequest) bool {
 	return onlyCommands(args.Entries) && r.ranking.isSpare(p.id, raft.ServerID(r.c.Node), args.Term, r.servers())
 }
 
-// isSmall says that a message has room for more entries.
+// isSmall reports whether a message has room for more entries.
 func (p *pipeline) isSmall(args *raft.AppendEntriesRequest) bool {
 	bytes := 0
 	for _, entry := range args.Entries {

@@ -12,7 +12,7 @@ import (
 // LogPosition is how far a replica has come, as its disk says: its term, and the last entry of its log or snapshot.
 type LogPosition struct{ Term, LastTerm, LastIndex uint64 }
 
-// Reaches says whether a log goes at least as far as the other, in the sense of elections.
+// Reaches reports whether a log goes at least as far as the other, in the sense of elections.
 func (s LogPosition) Reaches(other LogPosition) bool {
 	return s.LastTerm > other.LastTerm || s.LastTerm == other.LastTerm && s.LastIndex >= other.LastIndex
 }

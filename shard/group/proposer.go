@@ -39,11 +39,11 @@ type submission[C, R any] struct {
 	// next is the first command that waits. pending counts those that are in an entry and have no result, sent those
 	// that are or may be in the log.
 	next, pending, sent int
-	// stale says that a command came too late to change anything.
+	// stale is true if a command came too late to change anything.
 	stale bool
 	// own says that the state itself has proposed it, deferrable that it may wait to be batched with other calls.
 	own, deferrable bool
-	// finished says that it has ended, with err. done is called then, under no lock, with the results or with err; it
+	// finished is true if it has ended, with err. done is called then, under no lock, with the results or with err; it
 	// may be nil.
 	finished bool
 	err      error
@@ -101,7 +101,7 @@ type proposer[C, R any] struct {
 	term uint64
 	// firstEntryWanted asks the sender for the first entry of the term.
 	firstEntryWanted bool
-	// entryWanted says that an entry is to be made even if no command waits, see State.Behind.
+	// entryWanted is true if an entry is to be made even if no command waits, see State.Behind.
 	entryWanted bool
 	sequence    uint64
 	// inFlight are the entries in flight, by their sequence.

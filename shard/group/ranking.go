@@ -51,7 +51,7 @@ func (k *ranking) forget(id raft.ServerID) {
 	}
 }
 
-// isSpare says whether the leader and the followers that rank before this one are a majority of the voters.
+// isSpare reports whether the leader and the followers that rank before this one are a majority of the voters.
 func (k *ranking) isSpare(id, leader raft.ServerID, term uint64, servers []raft.Server) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -36,7 +36,7 @@ type entrySize struct {
 	bytes int64
 }
 
-// isBounded says whether an entry is committed and not applied, and whether there is a bound at all.
+// isBounded reports whether an entry is committed and not applied, and whether there is a bound at all.
 func (a *readAhead) isBounded(index uint64) bool {
 	if a.r.c.ReadAheadBytes == 0 || index <= a.r.applied.Load() {
 		return false
@@ -59,7 +59,7 @@ func (a *readAhead) wait(index uint64) {
 	}
 }
 
-// fullBefore says whether the unapplied entries before an index have reached the bound.
+// fullBefore reports whether the unapplied entries before an index have reached the bound.
 func (a *readAhead) fullBefore(index uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -36,7 +36,7 @@ type retention struct {
 	// leaderMinimum is the entry from which on a leader has asked to keep the log, at leaderMinimumAt.
 	leaderMinimum   uint64
 	leaderMinimumAt time.Time
-	// retaining says that the log may be longer than it would be without a follower that lags.
+	// retaining is true if the log may be longer than it would be without a follower that lags.
 	retaining bool
 	// measured spares adding up the same entries again and again while a follower is away.
 	measured logSpan
@@ -137,7 +137,7 @@ func (k *retention) limitCut(cut uint64) uint64 {
 	return lowered
 }
 
-// withinBudget says whether the entries from an index to another may be retained.
+// withinBudget reports whether the entries from an index to another may be retained.
 func (k *retention) withinBudget(from, to uint64) bool {
 	attached := k.r.snapshots.attachedBytes()
 	if to-from >= uint64(min(max(attached/attachedPerEntry, minRetained), maxRetained)) {

@@ -38,7 +38,7 @@ func (p *proposer[C, R]) send(quit <-chan struct{}) {
 	}
 }
 
-// ready says whether there is an entry to be made, and room for it in the window. Called with mu held.
+// ready reports whether there is an entry to be made, and room for it in the window. Called with mu held.
 func (p *proposer[C, R]) ready() bool {
 	if p.firstEntryWanted && (p.role == opening || p.role == pausing) {
 		return true
@@ -49,7 +49,7 @@ func (p *proposer[C, R]) ready() bool {
 	return (urgent || deferredEnough) && p.hasCapacity()
 }
 
-// hasCapacity says that entries may be made, and that the window has room. Called with mu held.
+// hasCapacity reports whether entries may be made, and that the window has room. Called with mu held.
 func (p *proposer[C, R]) hasCapacity() bool {
 	return p.role == leading && len(p.inFlight) < p.r.c.InFlight
 }
@@ -67,7 +67,7 @@ func (p *proposer[C, R]) wakeSender() {
 	}
 }
 
-// flushDeferred has the deferred calls go with the next entry. It says whether none is left.
+// flushDeferred has the deferred calls go with the next entry. It reports whether none is left.
 func (p *proposer[C, R]) flushDeferred() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,7 +148,7 @@ func (l *callQueue[C, R]) fill(e *Entry[C, R], cmds, bytes int) {
 	}
 }
 
-// markFormed notes that the bytes of an entry have been made, or are not wanted, and says whether it is to be sent.
+// markFormed notes that the bytes of an entry have been made, or are not wanted, and reports whether it is to be sent.
 func (p *proposer[C, R]) markFormed(e *Entry[C, R], wanted bool) bool {
 	p.mu.Lock()
 	defer p.unlock()
@@ -192,7 +192,7 @@ type Outcome[R any] struct {
 	// Proposer, Sequence, Epoch and First are those of Entry.
 	Proposer, Sequence, Epoch uint64
 	First                     bool
-	// Stale says that the epoch was over: the entry has changed nothing, and may be proposed again.
+	// Stale is true if the epoch was over: the entry has changed nothing, and may be proposed again.
 	Stale   bool
 	Results []R
 }

@@ -43,10 +43,10 @@ type snapshots struct {
 	last     SnapshotInfo
 	size     int64
 	restored uint64
-	// requested says that a snapshot is to be taken, however little the log has grown.
+	// requested is true if a snapshot is to be taken, however little the log has grown.
 	requested bool
 	attached  attachment
-	// receiving says that attached files are coming from the leader. releaseSlot releases the slot of the last snapshot
+	// receiving is true if attached files are coming from the leader. releaseSlot releases the slot of the last snapshot
 	// that was begun, if that has not happened yet.
 	receiving   bool
 	releaseSlot func()
@@ -101,7 +101,7 @@ func (n *snapshots) countApplied(entries uint64, bytes int64) {
 	}
 }
 
-// logFill says whether the log has reached its threshold since the last snapshot, or one is requested, and which part
+// logFill reports whether the log has reached its threshold since the last snapshot, or one is requested, and which part
 // of the threshold the log's bytes have.
 func (n *snapshots) logFill() (isFull bool, part float64) {
 	n.mu.Lock()
@@ -314,8 +314,8 @@ func (r *replica) startError(cause error, refused []error) error {
 	}
 }
 
-// isTransient says that an error is the system's, such as a full disk or too many open files, and tells nothing of what
-// the files hold.
+// isTransient reports whether an error is the system's, such as a full disk or too many open files, and tells nothing
+// of what the files hold.
 func isTransient(err error) bool {
 	var damaged *DamagedError
 	if errors.As(err, &damaged) || errors.Is(err, fs.ErrNotExist) {

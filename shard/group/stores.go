@@ -49,7 +49,7 @@ const (
 type DamagedError struct {
 	Path  string
 	Cause error
-	// Snapshots says that it is they alone.
+	// Snapshots is true if it is they alone.
 	Snapshots bool
 }
 

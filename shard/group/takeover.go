@@ -126,7 +126,7 @@ func (r *replica) Campaign(ctx context.Context) {
 	}
 }
 
-// consumeRefusal says whether a candidate has asked in vain less than a turn ago; each counts once.
+// consumeRefusal reports whether a candidate has asked in vain less than a turn ago; each counts once.
 func (r *replica) consumeRefusal() bool {
 	at := r.refusedAt.Swap(nil)
 	return at != nil && r.d.Monotonic().Sub(*at) < TakeOverTurn

@@ -75,7 +75,7 @@ func (r *replica) reportSuccessor(e *epoch, wanted string) error {
 	}
 }
 
-// mayLead says whether leadership can be handed over to a node, or to any if it is empty.
+// mayLead reports whether leadership can be handed over to a node, or to any if it is empty.
 func (r *replica) mayLead(node string) bool {
 	return slices.ContainsFunc(r.servers(), func(s raft.Server) bool {
 		return s.Suffrage == raft.Voter && string(s.ID) != r.c.Node && (node == "" || string(s.ID) == node)

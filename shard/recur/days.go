@@ -68,7 +68,7 @@ func ParseExcept(text string) (days Days, calendars []string, err error) {
 	return days, calendars, err
 }
 
-// LeftOut says whether an instant is on a day that the series leaves out, and the last millisecond of that range.
+// LeftOut reports whether an instant is on a day that the series leaves out, and the last millisecond of that range.
 func (s Series) LeftOut(at int64) (until int64, out bool) {
 	for _, days := range s.Except {
 		t := floorDiv(at, millisPerSecond)

@@ -20,7 +20,7 @@ func (e Event) contains(text string) bool {
 // foldText also evens out the apostrophe, which feeds write in two ways.
 func foldText(text string) string { return strings.ReplaceAll(strings.ToLower(text), "’", "'") }
 
-// Takes says whether the days of an event count.
+// Takes reports whether the days of an event count.
 func (f EventFilter) Takes(e Event) bool {
 	return (len(f.Only) == 0 || slices.ContainsFunc(f.Only, e.contains)) && !slices.ContainsFunc(f.Skip, e.contains)
 }

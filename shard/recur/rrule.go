@@ -44,7 +44,7 @@ func (b *budget) spend(p property, steps int) error {
 // numberSet is the list of a BY part; nil if the rule has none.
 type numberSet map[int]bool
 
-// allows says whether the nth of so many passes; -1 is the last.
+// allows reports whether the nth of so many passes; -1 is the last.
 func (s numberSet) allows(n, of int) bool { return s == nil || s[n] || s[n-of-1] }
 
 // recurrence is an RRULE.
@@ -201,7 +201,7 @@ func (r *recurrence) namesDays() bool {
 	return r.weekdays != nil || r.monthDays != nil || r.yearDays != nil || r.easter != nil
 }
 
-// countsInMonth says that 1MO is the first Monday of a month, not of a year.
+// countsInMonth reports whether 1MO is the first Monday of a month, not of a year.
 func (r *recurrence) countsInMonth() bool { return r.frequency == "MONTHLY" || r.months != nil }
 
 // fillFrom takes from the start what the rule leaves open, and returns the seconds of a day at which it occurs, in

@@ -106,10 +106,10 @@ func (z *Zones) several(first, rest, zone string, starStep bool) (*Rule, error) 
 	return r, nil
 }
 
-// Extended says that the expression has what the first versions of Carillon do not read.
+// Extended reports whether the expression has what the first versions of Carillon do not read.
 func (r *Rule) Extended() bool { return r.next != nil || r.cron.special.any() }
 
-// BothDays says that the expression has "&", which nodes below feature level 5 do not read.
+// BothDays reports whether the expression has "&", which nodes below feature level 5 do not read.
 func (r *Rule) BothDays() bool {
 	return r != nil && (r.cron.bothDays || r.next.BothDays())
 }

@@ -24,7 +24,7 @@ type spec struct {
 // behind five fields into a sixth.
 const bothMark = "&"
 
-// needsBoth says that a day must match both day fields, and not just one of them.
+// needsBoth reports whether a day must match both day fields, and not just one of them.
 func (c *spec) needsBoth() bool { return c.starDay || c.starWeekday || c.bothDays }
 
 const blanks = " \t"

@@ -9,7 +9,7 @@ package recur
 // that needs level 4 (Rule.StarStep). A rule without the flag is read as it always was (Zones.StoredCron): an upgrade
 // does not turn a weekly timer into a yearly one, and leaders of both versions agree.
 
-// StarStep says that the rule must be stored with the flag.
+// StarStep reports whether the rule must be stored with the flag.
 func (r *Rule) StarStep() bool {
 	for ; r != nil; r = r.next {
 		if r.cron.starStep {
@@ -39,7 +39,7 @@ func (c *spec) keepStars(written, plain []string, zone *Zone) {
 	}
 }
 
-// changesDuring says whether a clock change skips or repeats a part of one of the hours of a set.
+// changesDuring reports whether a clock change skips or repeats a part of one of the hours of a set.
 func (z *Zone) changesDuring(hours uint64) bool {
 	for i := 1; i < len(z.spans); i++ {
 		at, before, after := z.spans[i].start, z.spans[i-1].offset, z.spans[i].offset

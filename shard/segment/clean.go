@@ -114,7 +114,7 @@ func (g *Group) move(moves []move) error {
 	return g.write(r)
 }
 
-// holds says whether the record at a place is still the one that counts.
+// holds reports whether the record at a place is still the one that counts.
 func (g *Group) holds(m move) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -22,7 +22,7 @@ type request struct {
 	entries []*raft.Log
 	records []byte
 	forget  bool
-	// moves says that the records lie in the oldest segment. They come before all that waits, which may change what
+	// moves is true if the records lie in the oldest segment. They come before all that waits, which may change what
 	// they say.
 	moves bool
 	valid func() error // asked before it is written; nil: it is

@@ -101,7 +101,7 @@ type Stats struct {
 	Bytes, Live int64
 	// Batches, Records and Written (bytes) count since the log was opened, Moved the records that were moved.
 	Batches, Records, Moved, Written uint64
-	// Damaged says that some groups are lost.
+	// Damaged is true if some groups are lost.
 	Damaged bool
 }
 

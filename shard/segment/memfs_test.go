@@ -23,7 +23,7 @@ type memFS struct {
 	fault func(op, name string) error
 	// crashed is called after each operation, with mu held.
 	crashed func()
-	// pages says that segments are written in whole pages: the sectors before again, and zeros behind. Set before sharing.
+	// pages is true if segments are written in whole pages: the sectors before again, and zeros behind. Set before sharing.
 	pages bool
 }
 

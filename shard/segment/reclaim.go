@@ -15,7 +15,7 @@ func (g *Group) EntryBytes(i uint64) (int, error) {
 	return int(at.length), err
 }
 
-// wasteful says whether segments of a length are worth cleaning when space is short.
+// wasteful reports whether segments of a length are worth cleaning when space is short.
 func (l *Log) wasteful(length, live int64) bool {
 	return length > live+live/4+int64(l.o.SegmentBytes)
 }

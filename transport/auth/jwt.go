@@ -60,7 +60,7 @@ type Provider struct {
 	rulesText []byte
 	// verified has the JWTs that were checked with these keys and rules.
 	verified map[Hash]*Grant
-	// missed says that a JWT has named a key that is not in the set.
+	// missed is true if a JWT has named a key that is not in the set.
 	missed bool
 }
 
@@ -86,7 +86,7 @@ func (p *Provider) ReloadRules() (changed bool, err error) {
 	return true, nil
 }
 
-// Stale says that the provider may have keys that are not known here.
+// Stale reports whether the provider may have keys that are not known here.
 func (p *Provider) Stale() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -61,7 +61,7 @@ type preview struct {
 	recurrence
 	fromMs int64
 	count  int
-	// reachesMaxCount says that the rule ends after count due times.
+	// reachesMaxCount is true if the rule ends after count due times.
 	reachesMaxCount bool
 }
 

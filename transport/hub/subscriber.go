@@ -15,7 +15,7 @@ type Subscriber struct {
 
 	// credits is how many more timers it may take.
 	credits int
-	// waiting says that it is in queue.waiting.
+	// waiting is true if it is in queue.waiting.
 	waiting      bool
 	unsubscribed bool
 	withdrawn    bool

@@ -20,7 +20,7 @@ var (
 	emptyValue  = regexp.MustCompile(`^(\[\s*\]|\{\s*\})$`)
 )
 
-// enter says whether the next value is an object or an array, as the brackets say. It skips any other value.
+// enter reports whether the next value is an object or an array, as the brackets say. It skips any other value.
 func (n *normalizer) enter(brackets, expected string) bool {
 	if n.peek() == brackets[0] {
 		return true
@@ -75,7 +75,7 @@ func (n *normalizer) walkScalar(field protoreflect.FieldDescriptor) []byte {
 	return value
 }
 
-// accepts says whether protobuf's JSON takes a value for a field, or for an item of a list.
+// accepts reports whether protobuf's JSON takes a value for a field, or for an item of a list.
 func accepts(field protoreflect.FieldDescriptor, value string) bool {
 	message, err := protoregistry.GlobalTypes.FindMessageByName(field.ContainingMessage().FullName())
 	if err != nil {

@@ -135,7 +135,7 @@ func (d *decoder) end() error {
 // codec goes over the fields of Raft's messages in their order, and writes each, or reads it: so the two cannot differ.
 type codec struct {
 	decoder
-	// writes says that fields are written behind out.
+	// writes is true if fields are written behind out.
 	writes bool
 	out    []byte
 }

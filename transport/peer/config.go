@@ -62,7 +62,7 @@ type Config struct {
 	// OnExpected is called when a member of a cluster that this node does not belong to dials it under its own ID: that
 	// cluster takes this node for one of its members. It must not wait. Nil means nobody asks.
 	OnExpected func(caller, cluster string)
-	// MayStand says whether this node's replica of a group may stand for election when it misses a leader; it must not
+	// MayStand reports whether this node's replica of a group may stand for election when it misses a leader; it must not
 	// wait. Nil means always.
 	MayStand func(group uint32) bool
 	// OnTunnel is given each connection that another node has opened by Tunnel, and has to close it. Nil refuses them.

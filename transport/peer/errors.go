@@ -34,7 +34,7 @@ var (
 type CallError struct {
 	// Node is the node's ID or, from CallAddr, the address.
 	Node string
-	// Sent says that some of the request may have reached the node, so that it may have had its effect. If it is false,
+	// Sent is true if some of the request may have reached the node, so that it may have had its effect. If it is false,
 	// the node has seen nothing.
 	Sent bool
 	// Err is the reason: one of this package's errors, a *HandshakeError, or the context's.

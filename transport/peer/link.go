@@ -20,7 +20,7 @@ var redialTimes = [...]time.Duration{0, 2 * time.Millisecond, 10 * time.Millisec
 type link struct {
 	mux  *Mux
 	node string
-	// unreachable says that the last direct dial got no answer.
+	// unreachable is true if the last direct dial got no answer.
 	unreachable atomic.Bool
 
 	mu       sync.Mutex

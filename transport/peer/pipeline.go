@@ -147,7 +147,7 @@ func (p *pipeline) stop(reason error) {
 // connection's reader calls f, so f must not block.
 func (p *pipeline) Observe(f func(raft.AppendFuture)) { p.observe = f }
 
-// Connected says whether the pipeline's connection still takes requests.
+// Connected reports whether the pipeline's connection still takes requests.
 func (p *pipeline) Connected() bool {
 	p.conn.mu.Lock()
 	defer p.conn.mu.Unlock()

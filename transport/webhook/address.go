@@ -73,7 +73,7 @@ func (p *Policy) add(entry string) error {
 	return nil
 }
 
-// allowsHost says whether the configuration allows a host by its name, which is in lower case.
+// allowsHost reports whether the configuration allows a host by its name, which is in lower case.
 func (p *Policy) allowsHost(host string) bool {
 	return p != nil && (slices.Contains(p.hosts, host) ||
 		slices.ContainsFunc(p.suffixes, func(suffix string) bool { return strings.HasSuffix(host, suffix) }))

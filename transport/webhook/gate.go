@@ -46,8 +46,8 @@ func (g *gate) Open(which executor.Route) bool {
 	return s.hasRoom(r) && (g.beyondShares || s.withinShare(r) && g.withinRate(r))
 }
 
-// withinRate says whether a route may go before others for the host's rate. Each slow route has one post in turn, and all
-// others together have one.
+// withinRate reports whether a route may go before others for the host's rate. Each slow route has one post in turn,
+// and all others together have one.
 func (g *gate) withinRate(r *route) bool {
 	h := g.host
 	return g.poster.config.Rate == 0 || !r.slow(h.shares.now) || h.turns-r.lastTurn >= h.shares.slowRoutes

@@ -24,11 +24,11 @@ type host struct {
 	// failures counts the posts without a response since the last with one. timedOut says that the last was a time-out.
 	failures int
 	timedOut bool
-	// waiting says that it is in Poster.waitingHosts.
+	// waiting is true if it is in Poster.waitingHosts.
 	waiting bool
 	// timer is set while it waits for its rate or for pausedUntil.
 	timer *time.Timer
-	// reviewing says that reviewShares has set a timer.
+	// reviewing is true if reviewShares has set a timer.
 	reviewing bool
 	lastUsed  time.Time
 
@@ -168,5 +168,5 @@ func (p *Poster) Why(q executor.Queue) string {
 	return fmt.Sprintf("%d posts to %s are under way from this node (--webhook-concurrency)", h.active, h.name)
 }
 
-// full says whether timers wait for a post of the host to end.
+// full reports whether timers wait for a post of the host to end.
 func (h *host) full() bool { return h.active > 0 && h.timer == nil && !h.waiting && h.ready.Waiting() }

@@ -68,7 +68,7 @@ type Poster struct {
 	logLimiters  [outcomes + 1]logLimiter // the last lines about failures; the last class is what could not be settled
 }
 
-// IsQueue says whether a queue is that of a webhook's host.
+// IsQueue reports whether a queue is that of a webhook's host.
 func IsQueue(q executor.Queue) bool { return raftfsm.IsWebhookQueue(q.Name) }
 
 // hostOf is the host of a queue that IsQueue names.

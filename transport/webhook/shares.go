@@ -140,12 +140,12 @@ func (s *shares) slots() int {
 	return min(s.ceiling, max(s.withSpare(), s.notQuick+s.keptForQuick()))
 }
 
-// mayTrySpare says whether a route that is not quick may have a spare slot for a single post.
+// mayTrySpare reports whether a route that is not quick may have a spare slot for a single post.
 func (s *shares) mayTrySpare(r *route) bool {
 	return r.lastEnd.IsZero() || r.latency(s.now)*farQuicker <= s.slowest
 }
 
-// hasRoom says whether a route may have one of the free slots.
+// hasRoom reports whether a route may have one of the free slots.
 func (s *shares) hasRoom(r *route) bool {
 	switch {
 	case r.quick(s.now):
@@ -159,7 +159,7 @@ func (s *shares) hasRoom(r *route) bool {
 	return s.notQuick < min(s.withSpare(), s.ceiling-s.keptForQuick())
 }
 
-// withinShare says whether a route may go before others that wait. Each slow route has an equal share, and all others
+// withinShare reports whether a route may go before others that wait. Each slow route has an equal share, and all others
 // together have one. A share of less than one slot is a share of the time.
 func (s *shares) withinShare(r *route) bool {
 	if !r.slow(s.now) {

@@ -320,7 +320,7 @@ func (n *simulatedNode) trickle(count int, interval time.Duration, path string) 
 	}
 }
 
-// lapsed says whether a lease has ended.
+// lapsed reports whether a lease has ended.
 func (n *simulatedNode) lapsed() bool {
 	return slices.ContainsFunc(n.execs, func(e *executor.Exec) bool { return e.Stats().Lapsed > 0 })
 }

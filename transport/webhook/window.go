@@ -100,7 +100,7 @@ func (w *window) started(inFlight int) ticket {
 	return t
 }
 
-// ended notes how a post went, and says whether that has cut the limit.
+// ended notes how a post went, and reports whether that has cut the limit.
 func (w *window) ended(t ticket, s sample) (cut bool) {
 	r := &w.round
 	if !t.measured || t.round != r.number {
@@ -168,7 +168,7 @@ func (w *window) grow() {
 }
 
 // overloaded cuts the limit because a post was refused or got no response while so many were in flight. It does nothing
-// if the limit has been cut since that post started, and says whether the limit has fallen.
+// if the limit has been cut since that post started, and reports whether the limit has fallen.
 func (w *window) overloaded(t ticket, inFlight int) (cut bool) {
 	if t.cuts != w.cuts {
 		return false

@@ -29,7 +29,7 @@ func (w *Wheel) work() {
 	}
 }
 
-// runNext says whether there was a task.
+// runNext reports whether there was a task.
 func (w *Wheel) runNext() (ran bool) {
 	w.mu.Lock()
 	all := &w.workers

@@ -39,7 +39,7 @@ type Config struct {
 
 // Status is what a relay knows at one moment.
 type Status struct {
-	// Active says that this relay has the lease.
+	// Active is true if this relay has the lease.
 	Active bool
 	// DatabaseUp and ClusterUp say that the last check succeeded.
 	DatabaseUp, ClusterUp bool

@@ -37,11 +37,11 @@ type row struct {
 	operation
 	// next is the key's second row, or nil.
 	next *operation
-	// committedWithNext says that one transaction has written both rows.
+	// committedWithNext is true if one transaction has written both rows.
 	committedWithNext bool
-	// cancelled says that a later row of the timer is a cancel.
+	// cancelled is true if a later row of the timer is a cancel.
 	cancelled bool
-	// locked says that an open transaction has locked, changed or deleted the row.
+	// locked is true if an open transaction has locked, changed or deleted the row.
 	locked bool
 }
 

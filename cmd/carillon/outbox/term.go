@@ -50,11 +50,11 @@ type term struct {
 	sending     sync.WaitGroup
 	outcomes    chan outcome
 	unsettled   []outcome
-	// chained says that an unsettled row has a next one, which waits for it.
+	// chained is true if an unsettled row has a next one, which waits for it.
 	chained bool
 
 	pollAt time.Time
-	// behind says that the last poll may have left new rows out.
+	// behind is true if the last poll may have left new rows out.
 	behind bool
 	// retries is how many waiting rows may still be read before refillAt.
 	retries  int

@@ -35,7 +35,7 @@ type merge struct {
 // mergeItem is a timer on its way to its shard.
 type mergeItem struct {
 	command *raftfsm.Command
-	// paused says that the merge has paused it, because it is at-most-once.
+	// paused is true if the merge has paused it, because it is at-most-once.
 	paused bool
 }
 

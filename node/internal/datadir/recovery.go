@@ -42,7 +42,7 @@ type Inventory struct {
 type ReplicaInventory struct {
 	group.LogPosition
 	Voters []string
-	// PossiblyStale says that the replica will not vote before it has heard from the other voters.
+	// PossiblyStale is true if the replica will not vote before it has heard from the other voters.
 	PossiblyStale bool `json:"InDoubt"`
 }
 

@@ -21,7 +21,7 @@ type Network interface {
 	// Probe dials a node directly. Unreachable says whether the last direct dial got no answer.
 	Probe(ctx context.Context, node string)
 	Unreachable(node string) bool
-	// Hears says whether a node is connected, on whatever way.
+	// Hears reports whether a node is connected, on whatever way.
 	Hears(node string) bool
 	// SetDetour has connections to a node go through another node, or directly if via is empty.
 	SetDetour(node, via string)

@@ -26,7 +26,7 @@ type Status struct {
 	CacheBytes             int64
 	// LoadLag is for how long the first timer that is still on disk has been due.
 	LoadLag time.Duration
-	// Failing says that Failures has grown lately.
+	// Failing is true if Failures has grown lately.
 	Failing bool
 }
 

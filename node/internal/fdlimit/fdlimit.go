@@ -41,7 +41,7 @@ func Reserve(limit int) int { return min(max(limit/8, minReserve), maxReserve) +
 // also after clients have taken all that they may.
 func ForFarStores(limit int) int { return min(limit/8, maxForFarStores) }
 
-// Above says whether the descriptor of a connection is ceiling or higher. A connection without one is not.
+// Above reports whether the descriptor of a connection is ceiling or higher. A connection without one is not.
 func Above(conn net.Conn, ceiling int) bool {
 	socket, ok := conn.(syscall.Conn)
 	if !ok {

@@ -51,13 +51,13 @@ type pacer struct {
 	nodes int
 	// cached is how many bytes of the heap the caches of all nodes hold.
 	cached int64
-	// disabled says that somebody else has chosen GOGC.
+	// disabled is true if somebody else has chosen GOGC.
 	disabled bool
 	percent  int
 	last     sample
 	lastAt   time.Time
 	share    float64
-	// busy says that the collector has had work since the last quiet period.
+	// busy is true if the collector has had work since the last quiet period.
 	busy bool
 }
 

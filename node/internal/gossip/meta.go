@@ -23,17 +23,17 @@ type Meta struct {
 	// Expect and Shards describe the cluster that an empty node is willing to bootstrap: its nodes and its shards.
 	Expect int `json:"e,omitempty"`
 	Shards int `json:"s,omitempty"`
-	// Leaving says that the process has begun to stop.
+	// Leaving is true if the process has begun to stop.
 	Leaving bool `json:"l,omitempty"`
 	// Name is the cluster's name.
 	Name string `json:"cn,omitempty"`
-	// DiskLow says that the node's disk is nearly full.
+	// DiskLow is true if the node's disk is nearly full.
 	DiskLow bool `json:"dl,omitempty"`
-	// DataGone says that files of the node's data directory were deleted while it runs.
+	// DataGone is true if files of the node's data directory were deleted while it runs.
 	DataGone bool `json:"dg,omitempty"`
 	// Memory says how short of memory the node is.
 	Memory memory.Level `json:"ml,omitempty"`
-	// OnDisk says that the node keeps far timers on disk, NoSplit that it has too little memory for a split.
+	// OnDisk is true if the node keeps far timers on disk, NoSplit that it has too little memory for a split.
 	OnDisk  bool `json:"od,omitempty"`
 	NoSplit bool `json:"ns,omitempty"`
 	// HeldBelow is set by a node that holds the feature level: it knows this level, but offers only Member.Level.

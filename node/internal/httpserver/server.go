@@ -37,7 +37,7 @@ type Config struct {
 	Hosts []string
 	// ClientCertRequired refuses requests without a client certificate.
 	ClientCertRequired bool
-	// TokenRequired says that the API refuses requests without a token.
+	// TokenRequired is true if the API refuses requests without a token.
 	TokenRequired bool
 	PProf         bool
 }

@@ -39,7 +39,7 @@ type progress struct {
 	retries int // of the piece at the cursor
 	// refusal is why the last skipped timer was not changed.
 	refusal string
-	// atQuota says that an undo has met the quota of its namespace, and stops.
+	// atQuota is true if an undo has met the quota of its namespace, and stops.
 	atQuota bool
 	// inFlight, skipped and excepted are the counts of the job's report (report.go), which was last saved at savedAt.
 	inFlight, skipped, excepted int64

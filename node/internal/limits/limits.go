@@ -58,7 +58,7 @@ type Shard interface {
 	Usage(namespace string) *logv1.ShardUsage
 	UsageOf(namespace, id string) raftfsm.Usage
 	QueueUsedAt(namespace, queue string) int64
-	// Holds says that the replica leads and has its lease, so its table has every change that was answered.
+	// Holds reports whether the replica leads and has its lease, so its table has every change that was answered.
 	Holds() bool
 }
 
@@ -100,7 +100,7 @@ type Limiter struct {
 
 	// caughtUp is set once the node has waited for the latest metadata after its start.
 	caughtUp atomic.Bool
-	// lastRoundLate says that the last round of claims ran out of time. Touched by the claim loop alone.
+	// lastRoundLate is true if the last round of claims ran out of time. Touched by the claim loop alone.
 	lastRoundLate bool
 
 	refusedTimers, refusedBytes, refusedRate, held atomic.Int64

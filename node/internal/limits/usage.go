@@ -68,7 +68,7 @@ func (l *Limiter) countForQuota(ctx context.Context, namespace string) quota.Cou
 type existingTimers struct {
 	// byID has the timers that exist, with what each takes of the quotas.
 	byID map[string]raftfsm.Usage
-	// complete says that every shard has answered.
+	// complete is true if every shard has answered.
 	complete bool
 }
 

@@ -57,7 +57,7 @@ func (v *View) askReaches(ctx context.Context, via, node string) (bool, error) {
 	return peerrpc.Reaches.Call(ctx, v.deps.Peers, via, node)
 }
 
-// serveReaches says whether this node can carry the caller's connections to a member.
+// serveReaches reports whether this node can carry the caller's connections to a member.
 func (v *View) serveReaches(_ context.Context, _ peerrpc.Caller, node string) (bool, error) {
 	network := v.deps.Network
 	return slices.Contains(v.StoredPeers(), node) && network.HearsMember(node) && !network.Unreachable(node), nil

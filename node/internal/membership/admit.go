@@ -18,7 +18,7 @@ type applicant struct {
 	metadata.Member
 	// previous is the record that its ID has now, if any.
 	previous metadata.Member
-	// replacesDisk says that the ID is a member's, and the disk is not.
+	// replacesDisk is true if the ID is a member's, and the disk is not.
 	replacesDisk bool
 }
 

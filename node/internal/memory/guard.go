@@ -143,7 +143,7 @@ func (g *Guard) usage() Usage {
 	return usage
 }
 
-// inDoubt says whether the level may have changed, which only a collection can tell. The runtime's own come too seldom:
+// inDoubt reports whether the level may have changed, which only a collection can tell. The runtime's own come too seldom:
 // the heap may double between two of them, and an idle process has one in two minutes.
 func (g *Guard) inDoubt(level Level, limit Limit, usage Usage) bool {
 	if level != Normal && !time.Now().Before(g.collectAt) {

@@ -56,7 +56,7 @@ type Kind[T Record] struct {
 	// name is what error messages call such a record.
 	name string
 	list func(*logv1.Tenancy) *[]T
-	// governs says that the records decide when timers fire. Such records go wherever the timers go: they are in backups,
+	// governs is true if the records decide when timers fire. Such records go wherever the timers go: they are in backups,
 	// and a deletion removes them only after the namespace's last timer. Other records are in no backup, and go first.
 	governs bool
 }

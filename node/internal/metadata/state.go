@@ -76,7 +76,7 @@ type Member struct {
 	Level uint32 `json:"f,omitempty"`
 	// FailureDomain names the nodes that may fail together with this one. In a State it is empty below DomainsLevel.
 	FailureDomain string `json:"fd,omitempty"`
-	// Voter says that the node votes in the metadata group.
+	// Voter is true if the node votes in the metadata group.
 	Voter bool `json:"-"`
 	// DiskNumber counts the disks that the node has had before this one.
 	DiskNumber uint64 `json:"-"`
@@ -128,10 +128,10 @@ const (
 type Move struct {
 	// Joining are nodes of the placement that may have no vote yet. Leaving are other nodes that may still have one.
 	Joining, Leaving []string
-	// Founded says that the group has had a leader. A replica that is created from then on must assume that it once had
+	// Founded is true if the group has had a leader. A replica that is created from then on must assume that it once had
 	// data and lost them. The shard's first move sets it.
 	Founded bool
-	// Founding says that a split is creating the group. It gets no timers before it is founded.
+	// Founding is true if a split is creating the group. It gets no timers before it is founded.
 	Founding bool
 }
 

@@ -137,6 +137,6 @@ type BackupState struct {
 	// Complete is when the newest complete backup was taken, and Location where it is.
 	Complete time.Time `json:"complete"`
 	Location string    `json:"location"`
-	// Taking says that the node is taking a backup.
+	// Taking is true if the node is taking a backup.
 	Taking bool `json:"taking"`
 }

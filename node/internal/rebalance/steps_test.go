@@ -61,7 +61,7 @@ func (m *modelGroups) reports() map[string]*logv1.NodeReport {
 	return reports
 }
 
-// round takes a step for each group, and says whether there was anything to do.
+// round takes a step for each group, and reports whether there was anything to do.
 func (m *modelGroups) round(t *testing.T) (busy bool) {
 	if next := replan(m.state, hostsOf(m.state, anyNode, nil), nil, anyShard); next != nil {
 		m.state = metadata.StateFromProto(next.Proto())

@@ -26,9 +26,9 @@ const (
 // runGateDeps is what a runGate needs of Timers. Closed and HasQuota are called under the lock of a shard's table, so they
 // must be quick and must not call a shard.
 type runGateDeps struct {
-	// Closed says that a queue delivers nothing now.
+	// Closed reports whether a queue delivers nothing now.
 	Closed func(namespace, queue string) bool
-	// HasQuota says that the timers of a namespace need a Booking, which Begin opens.
+	// HasQuota reports whether the timers of a namespace need a Booking, which Begin opens.
 	HasQuota func(namespace string) bool
 	Begin    func(namespace string) Booking
 	// Propose brings commands to a shard that this node leads, and waits for them.

@@ -81,7 +81,7 @@ type Timers struct {
 	gate    *runGate
 	started time.Time
 
-	// loaded says that the node has had the cluster's calendars, pauses and quotas since it started.
+	// loaded is true if the node has had the cluster's calendars, pauses and quotas since it started.
 	loaded atomic.Bool
 	// calendars is touched by the rearmer alone.
 	calendars fingerprint

@@ -25,11 +25,11 @@ type shortage struct {
 	node   string
 	disk   bool
 	memory memory.Level
-	// onDisk says that the node keeps far timers on disk, where they take no memory.
+	// onDisk is true if the node keeps far timers on disk, where they take no memory.
 	onDisk bool
 }
 
-// refuses says whether the disk or the memory is too short for a kind of growth. The backup of a full cluster must fit
+// refuses reports whether the disk or the memory is too short for a kind of growth. The backup of a full cluster must fit
 // into a cluster of the same size, so restored timers may use more memory than new ones.
 func (s shortage) refuses(growth raftfsm.Growth) (forDisk, forMemory bool) {
 	switch growth {

@@ -27,7 +27,7 @@ func (g *Guard) measureReplicas() {
 	g.onDisk.Store(onDisk)
 }
 
-// hasMemoryFor says whether the node can take so many bytes more without its memory becoming critical.
+// hasMemoryFor reports whether the node can take so many bytes more without its memory becoming critical.
 func (g *Guard) hasMemoryFor(bytes int64) bool {
 	status := g.Memory()
 	fits := status.Used+bytes < status.Limit.Bytes/100*memory.CriticalPercent

@@ -33,7 +33,7 @@ type Cursor struct {
 type Piece struct {
 	Shard  int
 	Timers []raftfsm.Status
-	// More says that the shard has timers behind this piece.
+	// More is true if the shard has timers behind this piece.
 	More bool
 }
 

@@ -40,7 +40,7 @@ var (
 
 // AuthConfig says which secrets an Authenticator accepts beside the cluster's tokens.
 type AuthConfig struct {
-	// Required says that calls need a token. Without it the Authenticator is not asked, and makes no first token.
+	// Required is true if calls need a token. Without it the Authenticator is not asked, and makes no first token.
 	Required bool
 	// AdminSecret is accepted as an admin's on this node, even before the tokens are loaded. With it no first token is
 	// made. Empty for none.

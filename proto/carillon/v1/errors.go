@@ -146,7 +146,7 @@ func (f Failure) withRetry() Failure {
 	return f
 }
 
-// Denies says that it is a node's refusal of who the caller is.
+// Denies reports whether it is a node's refusal of who the caller is.
 func (f Failure) Denies() bool {
 	return f.Reason != "" && (f.Code == codes.Unauthenticated || f.Code == codes.PermissionDenied)
 }

@@ -119,7 +119,7 @@ func (p *part) resize(cells int) {
 	}
 }
 
-// Remove takes the number under the hash out and says whether it was there. The cells behind it move up, so there are
+// Remove takes the number under the hash out and reports whether it was there. The cells behind it move up, so there are
 // no tombstones.
 func (x *Index) Remove(hash uint64, ref uint32) bool {
 	p := x.partOf(hash)

@@ -92,7 +92,7 @@ type SlotSet struct {
 	size  int
 }
 
-// Has says whether a slot is in the set, which may be nil.
+// Has reports whether a slot is in the set, which may be nil.
 func (s *SlotSet) Has(slot uint32) bool {
 	return s != nil && s.words[slot/64]>>(slot%64)&1 != 0
 }

@@ -21,7 +21,7 @@ func (l *Locks) Begin() uint64 {
 	return l.last
 }
 
-// End closes a lock and says whether it was open.
+// End closes a lock and reports whether it was open.
 func (l *Locks) End(number uint64) bool {
 	i := number - (l.last - uint64(len(l.open)) + 1) // wraps if it is older than the span
 	if i >= uint64(len(l.open)) || !l.open[i] {

@@ -50,7 +50,7 @@ func (l *List) chunkOf(seq uint64) (*chunk, uint64) {
 	return &l.chunks[seq>>chunkBits-l.first>>chunkBits], seq & chunkMask
 }
 
-// IsGap says whether the item of a sequence from First to Last was dropped.
+// IsGap reports whether the item of a sequence from First to Last was dropped.
 func (l *List) IsGap(seq uint64) bool {
 	c, i := l.chunkOf(seq)
 	return c.gaps[i>>6]>>(i&63)&1 != 0
@@ -118,7 +118,7 @@ func (l *List) Drop(seq uint64) {
 	}
 }
 
-// Over says that the oldest is beyond the limit.
+// Over reports whether the oldest is beyond the limit.
 func (l *List) Over() bool { return l.live > 0 && l.first+l.limit <= l.last }
 
 // Share returns the list as it is now, for a reader that takes no lock.

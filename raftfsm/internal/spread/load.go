@@ -16,7 +16,7 @@ func NewLoad() *Load {
 	return &Load{seconds: map[int64]uint32{}, minutes: map[int64]minute{}}
 }
 
-// Equal says that two loads have the same counts.
+// Equal reports whether two loads have the same counts.
 func (l *Load) Equal(other *Load) bool { return maps.Equal(l.seconds, other.seconds) }
 
 // minute is about 64 seconds.

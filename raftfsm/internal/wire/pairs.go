@@ -62,7 +62,7 @@ func ReadPairs(b []byte, out []*logv1.Pair) []*logv1.Pair {
 	return out
 }
 
-// HasPairs says that all pairs that are wanted, sorted by key, are among the sorted ones in b.
+// HasPairs reports whether all pairs that are wanted, sorted by key, are among the sorted ones in b.
 func HasPairs(b []byte, want []*logv1.Pair) bool {
 	if len(b) == 0 {
 		return len(want) == 0

@@ -21,7 +21,7 @@ type Worker struct {
 	Namespace string
 	Name      string
 	Address   string
-	// Polls says that it calls Receive and has no stream.
+	// Polls is true if it calls Receive and has no stream.
 	Polls bool
 }
 

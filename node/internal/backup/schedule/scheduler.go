@@ -65,7 +65,7 @@ type Scheduler struct {
 
 	// These are by the monotonic clock, and touched by Run alone. dueSince is zero while no backup is due.
 	startedAt, listedAt, dueSince, retryAt time.Time
-	// warned says that warnOfPredecessor has logged. It is touched by Run alone.
+	// warned is true if warnOfPredecessor has logged. It is touched by Run alone.
 	warned bool
 
 	mu sync.Mutex
@@ -105,7 +105,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 
 func (s *Scheduler) poll() time.Duration { return min(max(s.config.Every/10, minPoll), maxPoll) }
 
-// isOwnTurn brings the node's knowledge up to date, and says whether it is to take a backup now.
+// isOwnTurn brings the node's knowledge up to date, and reports whether it is to take a backup now.
 func (s *Scheduler) isOwnTurn(ctx context.Context) bool {
 	others := s.askOthers(ctx)
 	if s.listedAt.IsZero() || s.deps.Monotonic().Sub(s.listedAt) >= listEvery || s.isDue() {

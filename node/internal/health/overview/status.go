@@ -73,7 +73,7 @@ func (v *Viewer) Status(ctx context.Context) *carillonv1.StatusResponse {
 	return status
 }
 
-// whoHoldsLevel says whether the feature level is held on purpose, and lists the other members that keep it down.
+// whoHoldsLevel reports whether the feature level is held on purpose, and lists the other members that keep it down.
 func (v *Viewer) whoHoldsLevel(state *metadata.State) (held bool, others []string) {
 	for _, id := range v.deps.Liveness.MembersBelow(state, v.config.KnownLevel) {
 		if process, _ := v.deps.Gossip.Find(id); process.HoldsLevel(state.Level) {
