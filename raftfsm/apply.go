@@ -11,7 +11,7 @@ import (
 type machine struct {
 	*liveState
 	observer observer
-	// lettersAdded counts the dead letters of the entry that is being applied, looked those that were looked at.
+	// lettersAdded counts the dead letters of the entry that is being applied, lettersScanned those that were looked at.
 	lettersAdded   uint32
 	lettersScanned int
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/recent"
 )
 
+// The machine's only clock is that of the log: the time that the leader has written into each entry.
+
 // now is the time for the timer of the command that is being applied.
 func (s *state) now() int64 { return cmp.Or(s.testClock, s.clock) }
 

@@ -2,6 +2,9 @@ package raftfsm
 
 import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
+// What all commands are made of: a command finds its target, edits a copy, and puts that back or ends the timer. Each of
+// these steps also pushes the op for the wheel and tells the observer.
+
 // edit is a pending timer that a command is about to change.
 type edit struct {
 	record record

@@ -22,16 +22,16 @@ import (
 
 var coldFlag = flag.Int("cold", 100_000, "how many timers are pending on all shards of BenchmarkCold")
 
-// coldShards is how many shards BenchmarkCold has, coldEntries how many entries each gets in one turn, coldBlock how much memory is
-// written between two entries.
+// coldShards is how many shards BenchmarkCold has, coldEntries how many entries each gets in one turn, coldBlock how
+// much memory is written between two entries.
 const (
 	coldShards  = 16
 	coldEntries = 4
 	coldBlock   = 2 << 20
 )
 
-// coldBench is what a node has in a cluster: many shards, whose entries come in turn, each after much other work. So an entry finds its
-// shard, and the code of this package, in few caches.
+// coldBench is what a node has in a cluster: many shards, whose entries come in turn, each after much other work. So an
+// entry finds its shard, and the code of this package, in few caches.
 type coldBench struct {
 	shards [coldShards]coldShard
 	ids    []int
@@ -164,7 +164,8 @@ func (c *coldBench) work() {
 	c.sum += uint64(out.Len() + len(fmt.Sprint(back)))
 }
 
-// BenchmarkCold schedules and fires on many shards in turn, with other work in between. Figures are the median of the turns.
+// BenchmarkCold schedules and fires on many shards in turn, with other work in between. Figures are the median of the
+// turns.
 func BenchmarkCold(b *testing.B) {
 	c := newColdBench(b, *coldFlag)
 	for _, size := range []int{3, 64} {

@@ -50,8 +50,8 @@ func applyAll(f *FSM, entries [][]byte) {
 	}
 }
 
-// BenchmarkRead is each read at two sizes, in table and store. first-µs is the first call, which may build an index. The store is
-// one in memory; target T21 of jepsen-lite/measure has the real one.
+// BenchmarkRead is each read at two sizes, in table and store. first-µs is the first call, which may build an index.
+// The store is one in memory; target T21 of jepsen-lite/measure has the real one.
 func BenchmarkRead(b *testing.B) {
 	order, plan := withLabels(benchLabels(12_340)[0]), withLabels(benchLabels(1)[1])
 	list := func(q ListQuery) func(*FSM) {

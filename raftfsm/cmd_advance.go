@@ -7,6 +7,9 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// An Advance moves a timer without a delivery, to times that the leader has computed: past runs that were missed or become
+// timers of their own, to a corrected due time, or to the run that a changed calendar or clock calls for.
+
 // advance moves a recurring timer on from due times that were missed, or that become timers of their own.
 func (sm *machine) advance(t *target, m *logv1.Advance) Result {
 	s := sm.s

@@ -8,6 +8,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// The changes that a client can make to a pending timer: cancel, reschedule, fire, pause and resume.
+
 // validChange checks what all changes by clients have.
 func validChange(c *command) *Result {
 	if r := validKey(c.namespace, c.id); r != nil {
@@ -216,8 +218,8 @@ func (sm *machine) fireNow(t *target, e *edit, c *command, m *logv1.Reschedule) 
 	return sm.put(t, e)
 }
 
-// fireAfterwards is fireNow for a recurring timer whose present run is due. A run that is sure to start later stands for the
-// extra run. One that has started, or that the misfire policy may drop, does not.
+// fireAfterwards is fireNow for a recurring timer whose present run is due. A run that is sure to start later stands
+// for the extra run. One that has started, or that the misfire policy may drop, does not.
 func (sm *machine) fireAfterwards(t *target, e *edit, inFlight bool) Result {
 	r := e.extra.Repeat
 	result := Result{Revision: e.record.revision, Due: e.record.nextDue, Warning: WarnFiresAfterwards}
@@ -362,7 +364,7 @@ func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepte
 // exceptedLevel is the feature level of Command.excepted.
 const exceptedLevel = 5
 
-// leaveExceptedDay moves an edited timer on from a run that the leader has found on an excepted day (leader_excepted.go).
+// leaveExceptedDay moves an edited timer on from a run that the leader has found on an excepted day (leader_calendar.go).
 // If the timer has changed since, the run stays, and is dropped when it is due.
 func (e *edit) leaveExceptedDay(x *logv1.Excepted, now int64) Warning {
 	r := e.extra.Repeat

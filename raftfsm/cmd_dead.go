@@ -10,6 +10,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// A run that has failed for good becomes a dead letter. Redrive makes a timer of it again, and Purge drops it.
+
 const (
 	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook how many
 	// letters those without keys look at in one entry. What is left is said by AnswerMore.

@@ -13,7 +13,7 @@ import (
 )
 
 // An apply declares a recurring timer: its settings become those of the command, and its progress stays. The leader's
-// part is in leader_prepare_apply.go; cmd_retime.go decides about the next run.
+// part is in leader_declare.go; retime decides about the next run.
 
 // recurringLevel is the feature level from which an apply places, ends and thaws as retime says, a leader re-arms
 // recurring timers (leader_rearm.go), and a run that became a timer keeps its limit of lateness (cmd_advance.go).

@@ -9,8 +9,8 @@ import (
 )
 
 // A recurring timer forgets its failed attempts with each run, so it could fail for ever and look fine. Its Health
-// outlasts the runs: the last success, the failures since, and what its Reporting asks for, which is a history of runs
-// (cmd_history.go), a deadline (cmd_miss.go) and notices (cmd_notice.go). All of that changes in the entry that settles
+// outlasts the runs: the last success, the failures since, and what its Reporting asks for, which is a history of runs,
+// a deadline and notices (cmd_notice.go). All of that changes in the entry that settles
 // a delivery, so no failover can separate the two.
 //
 // A run that is a timer of its own counts for the health of its recurring timer, as long as that exists.
@@ -268,7 +268,7 @@ func (e *edit) trimRuns() {
 	}
 }
 
-// recordSkippedRuns adds what the leader has found skipped (leader_history.go) to the history of a recurring timer.
+// recordSkippedRuns adds what the leader has found skipped (leader_calendar.go) to the history of a recurring timer.
 func (sm *machine) recordSkippedRuns(t *target, e *edit, n *logv1.Next) {
 	if e.extra.Reporting.GetKeepRuns() == 0 {
 		return
@@ -283,8 +283,8 @@ func (sm *machine) recordSkippedRuns(t *target, e *edit, n *logv1.Next) {
 }
 
 // A timer with succeed_within is missed if no run succeeds that long after a due time. Nothing need happen to it
-// meanwhile: without workers it only waits. So the leader watches the deadlines (leader_miss.go), and proposes a Miss with
-// the reason that it sees. The timer stays missed, and has no deadline, until a run succeeds.
+// meanwhile: without workers it only waits. So the leader watches the deadlines (read_deadlines.go), and proposes a
+// Miss with the reason that it sees. The timer stays missed, and has no deadline, until a run succeeds.
 
 func (e *edit) hasDeadline() bool { return e.extra.Reporting.GetSucceedWithinMs() > 0 }
 

@@ -5,7 +5,7 @@ import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 // A leader keeps the per-key rate of a queue in memory. With a rate such as 1/10m that is not enough: each new leader
 // would let another delivery through. So the leader also writes a KeyUse into the log for each such delivery.
 //
-// The last use of a key is a parked record among the receipts, with the key as its ID. It therefore expires as a
+// The last use of a key is a side record (table_kind.go), with the key as its ID. It therefore expires as a
 // receipt does, and is part of snapshots and of the state hash. A key that is no hash tag has timers in both halves of
 // a split, so both shards keep all uses until they expire.
 //

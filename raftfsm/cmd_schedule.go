@@ -6,6 +6,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// A Schedule creates a timer, or replaces, keeps or touches the one that has its ID. For an apply see cmd_declare.go.
+
 // Values of Schedule.if_exists.
 const (
 	ifExistsFail    = 0
@@ -193,7 +195,7 @@ func (s *state) setImportedRuns(r *logv1.Repeat, in *logv1.Imported) {
 }
 
 // A touch that is written makes the timer due a slack later than it asks. Touches that stay within that are only
-// remembered by the leader, which fires by the last of them (leader_correct.go). Whoever has just the log, be it a new
+// remembered by the leader, which fires by the last of them (leader_touch.go). Whoever has just the log, be it a new
 // leader or a backup, fires late by the slack at most, and never early.
 
 // capAtBound is the due time that a touch gets, and its answer.

@@ -12,7 +12,7 @@ import (
 // neither a success nor a failure, and its deadline goes on. The answer is an ordinary Complete or Retry, whose token no
 // longer fits the timer. It changes only the health.
 //
-// A recurring timer waits for those answers itself (Extra.sent). A timer that ends leaves a stand-in among the receipts,
+// A recurring timer waits for those answers itself (Extra.sent). A timer that ends leaves a stand-in, a side record
 // with its health and its Reporting, so that its ID is free and it can still be missed or fail. The stand-in goes with
 // the answer, or when that is no longer expected. A timer without a health or a receipt waits for nothing.
 

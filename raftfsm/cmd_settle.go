@@ -6,6 +6,9 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// The commands that settle a delivery, by its token: Complete for an ack, Retry for a nack or the end of a lease. Expire
+// ends a timer that was not delivered in time.
+
 func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 	if r := sm.s.checkDelivery(t, m); r != nil {
 		if m.Ahead {

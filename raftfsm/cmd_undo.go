@@ -9,7 +9,7 @@ import (
 )
 
 // A job changes timers by ordinary commands that name it. Of each timer a copy is kept as it was before, with the
-// revision of the change. It lies among the receipts, in a namespace of the job's, and goes as they do. So a job
+// revision of the change. The copy is a side record in a namespace of the job's, and expires by itself. So a job
 // changes a timer once however often it asks, the copies count how far it has come, and Undo has what it needs.
 
 // UndoMillis is how long a copy is kept.

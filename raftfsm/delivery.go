@@ -8,6 +8,8 @@ import (
 	"github.com/carillon-timers/carillon/wheel"
 )
 
+// What the table and the executor tell each other: ops for the wheel, questions about due timers, and delivery tokens.
+
 // Op tells the owner of the wheel what Apply did to one slot of the table. Ops are pushed in the order of the log,
 // under the lock of the table.
 type Op struct {

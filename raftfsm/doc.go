@@ -6,15 +6,29 @@
 // leader's memory. Raft replicates the entry. Apply, on every replica, changes the table by the entry alone. When a
 // timer is due, the executor asks Dispatch whether to deliver it.
 //
-// The names of the files show their roles:
+// Read these five files first:
 //
-//	apply*      read a log entry and call the code of each command
-//	cmd_*       what each command does to the table, on every replica
-//	leader_*    what only the leader computes or remembers
-//	table*      how timers, finished timers and request IDs are stored and indexed
-//	far_*      how far timers move between the table and a store on disk (package farstore)
-//	read*       get, list, count and forecast
-//	snapshot*   write and read snapshots, and export timers for a backup or a split
+//  1. fsm.go: the FSM, its three roles, and Apply.
+//  2. table_state.go: the state, and how a timer is found, inserted and removed.
+//  3. apply.go: the machine, and how an entry becomes calls of the commands.
+//  4. cmd_schedule.go: one command from beginning to end.
+//  5. leader.go: what the leader remembers, and how it learns what commands do.
+//
+// The files form layers. Each uses only the layers above it in this list, and a house test in package node holds that.
+//
+//	files               type     job
+//	no prefix                    the values that callers see: records, results, queries, tokens, limits
+//	table*              state    stores and indexes timers, and the other kinds of record (table_kind.go)
+//	apply*, cmd_*       machine  applies entries, on every replica. It has no clock, no rules, and no leader's memory
+//	options, leader*    leader   prepares commands and decides what is dispatched, with the clock and the rules
+//	read*               reader   shows and filters timers
+//	fsm*                FSM      has the lock and the public methods
+//	scan_*              FSM      lists, counts, forecasts and exports, a step under the lock at a time
+//	far_*               FSM      moves far timers between the table and a store on disk (package farstore)
+//	snapshot*           FSM      writes and reads snapshots, and exports timers for a backup or a split
+//
+// Each file about far timers has far in its name; begin with table_far.go. Containers and codecs that know nothing of
+// timers are in the packages under internal.
 //
 // Invariants (check_test.go verifies those that are about data):
 //
@@ -33,13 +47,13 @@
 //     and writes it into the log. The result names the revision that it was computed for, and changes no other.
 //  7. A timer that dies becomes a dead letter in the same entry, and a recurring timer goes on after a run has died. A
 //     dead letter leaves by Redrive, which makes it a timer in the same entry, or by Purge; the oldest letters of a
-//     recurring timer also make way for newer ones (cmd_runletters.go).
+//     recurring timer also make way for newer ones (cmd_dead.go).
 //  8. The health of a timer changes, and its notices are created, in the entry that settles the delivery or passes the
 //     deadline. A timer has at most one notice of each kind (cmd_health.go).
 //  9. A run has one Event, and so one deduplication key, whatever changes its due time (event.go).
 //
 // Goroutines: the package starts none. Any goroutine may call any method, but Apply and Restore must not run beside
-// each other. One mutex guards all. Under it the package calls Feed.PushN and the callbacks of Options, none of which
-// may wait. WriteTo and Restore do their work outside the mutex, and so do reads of far timers but for a few
-// (far_fetch.go).
+// each other. One mutex, which only the FSM takes, guards all. Under it the package calls Feed.PushN and the callbacks
+// of Options, none of which may wait. WriteTo and Restore do their work outside the mutex, and so do reads of far
+// timers but for a few (far_fetch.go).
 package raftfsm

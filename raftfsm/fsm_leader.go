@@ -8,6 +8,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
+// The public methods for a replica that leads. Each takes the lock, and leaves most of its work to the leader.
+
 // Prepare makes commands ready for one log entry. Apply reads no clock and none of the leader's memory, so the leader
 // writes what it knows into the commands: a delay becomes a due time (rounded up, never early), Cancel and Pause learn
 // whether the timer may have been dispatched, Retry gets the due time of its next attempt, a timer with a window gets

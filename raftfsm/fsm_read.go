@@ -2,6 +2,8 @@ package raftfsm
 
 import logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 
+// The public methods that read in one turn of the lock. Lists, forecasts and exports take many: see scan_*.go.
+
 // Get returns a timer that is pending, that finished within the retention, or that has a dead letter.
 func (f *FSM) Get(namespace, id string) (Status, bool) {
 	namespace = namespaceOrDefault(namespace)
@@ -124,7 +126,7 @@ func (f *FSM) SnapshotBytes() int64 {
 	return s.table.heap.used - s.table.heap.dead + int64(s.finished.Len()*finishedBytes+s.requests.Len()*requestBytes)
 }
 
-// HasExpired reports whether an entry with this clock would drop finished timers, remembered writes or receipts. Only
+// HasExpired reports whether an entry with this clock would drop finished timers, remembered writes or side records. Only
 // entries drop them, so a shard that refuses all writes has to write empty ones.
 func (f *FSM) HasExpired(now int64) bool {
 	f.mu.Lock()

@@ -22,7 +22,7 @@ type leader struct {
 	dispatchEpoch uint64
 	// epoch is the epoch that the flags and locks belong to.
 	epoch uint64
-	// now is the leader's clock at the last Prepare; clock is what that gave to the entry, so that those on their way
+	// now is the leader's clock at the last Prepare; entryClock is what that gave to the entry, so that those on their way
 	// do not run back.
 	now, entryClock int64
 	// latestClock is the latest clock by which commands were prepared, since it last went back.
@@ -30,7 +30,8 @@ type leader struct {
 	// revisionBeforeEpoch is the last revision before the entry that opened the epoch, as far as this process knows: a
 	// record of a later one cannot have been dispatched under an older epoch.
 	revisionBeforeEpoch uint64
-	// lastEntryClock is the clock of the last entry as it was written, reached how far that of the epoch before had come.
+	// lastEntryClock is the clock of the last entry as it was written, previousEpochClock how far that of the epoch
+	// before had come.
 	lastEntryClock, previousEpochClock int64
 
 	flags inflight.Table
@@ -40,7 +41,7 @@ type leader struct {
 	locks       inflight.Locks
 	// touches are those that were not written, by slot.
 	touches map[uint32]unwrittenTouch
-	// waitingNotices has, by the slot of a notice, those of the later notices that wait for it (leader_notice.go).
+	// waitingNotices has, by the slot of a notice, those of the later notices that wait for it (leader_dispatch.go).
 	waitingNotices map[uint32][]uint32
 	// spawns is what one call of Prepare has let become timers, and placed the due times that it has placed in windows.
 	spawns spawns
@@ -49,7 +50,7 @@ type leader struct {
 	recentApplies recentApplies
 	// returned are deliveries that came back lately.
 	returned map[timerKey]Returned
-	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_overlap.go).
+	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_inflight.go).
 	changedInOverlap map[uint64]struct{}
 
 	// hashes and slots are buffers.
@@ -109,7 +110,7 @@ func (l *leader) resetFlags(change func(inflight.Flags) inflight.Flags) {
 	}
 }
 
-// These methods make the leader the machine's observer, with unlockDelivery, releaseLocks and wasDispatched.
+// The methods from here on make the leader the machine's observer. Those about deliveries are in leader_inflight.go.
 
 // timerAdded gives the slot the locks that its timer had while it was absent.
 func (l *leader) timerAdded(slot uint32, key timerKey) {

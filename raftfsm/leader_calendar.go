@@ -42,7 +42,7 @@ func (l *leader) missedAt(r *record) (at int64, open bool) {
 
 // A run on a day that its rule excepts never fires, also if a client has put it there. The client must hear that at once,
 // and the timer must show the run that will really come. Only the leader knows the calendars, so it writes that run into
-// the command (cmd_excepted.go).
+// the command (cmd_change.go).
 
 // exceptedAt says what follows if the run of an edited timer is at a tick; nil unless that is on an excepted day.
 func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {

@@ -8,6 +8,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
+// The executor asks what the timers in some slots are (describe), and then whether to deliver them (dispatch).
+
 // describe is FSM.Describe.
 func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
 	l.prefetched = l.s.table.prefetchSlots(slots, (*view).prefetch)

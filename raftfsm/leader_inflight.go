@@ -8,6 +8,9 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
+// Whether a consumer may have a timer decides what a cancel answers, so the leader must know it and keep it true until
+// the cancel is applied. This file has the delivery locks, and all ways in which a timer may be in flight.
+
 // lockDelivery locks a timer's delivery for a command that is proposed under the epoch, and returns the lock's number.
 // It returns 0 if the epoch is over, since the command will change nothing.
 func (l *leader) lockDelivery(epoch uint64, t *target) uint64 {

@@ -10,31 +10,6 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
-// Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
-// clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
-// change of leaders, so that what is remembered stays in order.
-
-// setClocks sets the two times for the commands that are prepared next.
-func (l *leader) setClocks(now int64) {
-	last := max(l.entryClock, l.lastEntryClock)
-	l.now, l.entryClock = now, now
-	l.latestClock = max(l.latestClock, now)
-	if now < last && last-now <= stillMillis {
-		l.entryClock = last
-	}
-}
-
-// logClock is the clock of the log when the entry that is prepared is applied.
-func (l *leader) logClock() int64 {
-	if l.o.TestClock != nil {
-		return l.now
-	}
-	if l.s.level == 0 {
-		return max(l.s.clock, l.entryClock)
-	}
-	return l.entryClock
-}
-
 // prepare is FSM.Prepare.
 func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
 	l.setClocks(nowMs)
@@ -130,6 +105,31 @@ func (l *leader) prepareAtomic(epoch uint64, m *logv1.Atomic) *Result {
 		}
 	}
 	return nil
+}
+
+// Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
+// clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
+// change of leaders, so that what is remembered stays in order.
+
+// setClocks sets the two times for the commands that are prepared next.
+func (l *leader) setClocks(now int64) {
+	last := max(l.entryClock, l.lastEntryClock)
+	l.now, l.entryClock = now, now
+	l.latestClock = max(l.latestClock, now)
+	if now < last && last-now <= stillMillis {
+		l.entryClock = last
+	}
+}
+
+// logClock is the clock of the log when the entry that is prepared is applied.
+func (l *leader) logClock() int64 {
+	if l.o.TestClock != nil {
+		return l.now
+	}
+	if l.s.level == 0 {
+		return max(l.s.clock, l.entryClock)
+	}
+	return l.entryClock
 }
 
 func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {

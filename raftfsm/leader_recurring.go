@@ -6,8 +6,7 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// What a leader computes for timers with a rule or a window, before it proposes. All methods here are called with mu
-// held.
+// What a leader computes for recurring timers, before it proposes a command that moves one on.
 
 // prepareFirstRun finds the first due time of a recurring timer, unless the client has set it, and anchors a period
 // without a start at it.

@@ -5,6 +5,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
+// Most touches, and applies that change nothing, are answered from the leader's memory and need no entry.
+
 // answer is FSM.Answer.
 func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 	l.prefetchForPrepare(cmds)

@@ -7,6 +7,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
+// What follows from the names of a timer: its shard, the IDs of its runs, and its key.
+
 func namespaceOrDefault(namespace string) string {
 	if namespace == "" {
 		return DefaultNamespace

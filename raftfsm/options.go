@@ -23,7 +23,7 @@ type Options struct {
 	Feed Feed
 	// Rules computes due times while this replica leads; without it Prepare refuses recurring timers.
 	Rules Rules
-	// AdmitRuns reports whether runs of a recurring timer may become timers now (leader_prepare_runs.go). It is called
+	// AdmitRuns reports whether runs of a recurring timer may become timers now (leader_recurring.go). It is called
 	// under the table's lock. May be nil: all may.
 	AdmitRuns func(RunRequest) bool
 	// ClocksApart is how far the clock of the leader before may have been ahead of this one's, in milliseconds; default
@@ -37,13 +37,13 @@ type Options struct {
 	Notices *NoticeCounts
 	// Failed is told of each attempt that fails while this replica leads, under the table's lock; may be nil.
 	Failed func(namespace, queue string, dead bool)
-	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (leader_testclock.go); else
+	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (leader_dispatch.go); else
 	// nil.
 	TestClock func(namespace string) int64
-	// Now is the node's clock in Unix milliseconds, for readers alone (read_due.go); nil means the clock of the last
+	// Now is the node's clock in Unix milliseconds, for readers alone (read.go); nil means the clock of the last
 	// entry.
 	Now func() int64
-	// Far lets far timers leave memory (far_state.go).
+	// Far lets far timers leave memory (table_far.go).
 	Far FarOptions
 	// newest is NewestLevel; tests play older versions.
 	newest uint32

@@ -172,8 +172,8 @@ func (rd *reader) countShownRuns(r *Record) {
 
 // The due time in a record is not always the true one:
 //
-//   - A touched timer is stored a slack later than it is due, and only the leader knows the touches since (cmd_touch.go).
-//   - A local-time timer follows the time-zone rules that the leader has today (leader_correct.go).
+//   - A touched timer is stored a slack later than it is due, and only the leader knows the touches since (cmd_schedule.go).
+//   - A local-time timer follows the time-zone rules that the leader has today (leader_touch.go).
 //   - A frozen timer has only the time that is left: its stored due time recedes into the past.
 //
 // So nothing that shows, selects, counts, sorts, moves or copies timers reads record.nextDue. It asks dueOf. A place in

@@ -152,7 +152,7 @@ func invalid(field, format string, args ...any) *Result {
 
 // A result is stored with its request ID and sent between nodes. Both formats are released, and have only two numbers
 // for the eight fields Due, Count, ShardTimers, Shards, RetryAfterMillis, Answer, State and FailedItem. The code and
-// the kind of command decide which field a number stands for. This file is the only place that knows how.
+// the kind of command decide which field a number stands for. Only the code below knows how.
 
 // resultKind is what a reader must know of a command to unpack its result.
 type resultKind uint8

@@ -51,8 +51,8 @@ type forecast struct {
 	rows []*ForecastRow
 	// rowOf says in which row each queue counts.
 	rowOf map[queueKey]*ForecastRow
-	// tableCounted says that the rows have the timers of the table but for the uncounted ones, farCounted that those on disk
-	// with a fixed due time are in their steps.
+	// tableCounted says that the rows have the timers of the table but for the uncounted ones, farCounted that those on
+	// disk with a fixed due time are in their steps.
 	tableCounted, farCounted bool
 	uncounted                []uint32
 }

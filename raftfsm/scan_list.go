@@ -14,7 +14,7 @@ import (
 func (f *FSM) List(q ListQuery) ListPage { return f.ListAtPace(q, nil) }
 
 // ListAtPace is List with a say in how fast it goes. A count or a list by time may look at more than q.ScanLimit timers,
-// to answer in one call (read_survey.go).
+// to answer in one call (scan_survey.go).
 func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 	q.applyLimits()
 	if q.After == "" && (q.Count || q.ByTime != nil) {
@@ -149,13 +149,13 @@ func (q ListQuery) indexRange() (namespace, prefix string) {
 	return namespaceOrDefault(q.Namespace), q.Prefix
 }
 
-// isOfTimers reports whether the query is not for dead letters, receipts or the copies of a job.
+// isOfTimers reports whether the query is not for dead letters or side records.
 func (q ListQuery) isOfTimers() bool {
 	namespace, _ := q.indexRange()
 	return kindOf(namespace) == timerRecord
 }
 
-// A survey answers most lists by time from indexes (read_survey.go). Dead letters, receipts, a prefix and a text to
+// A survey answers most lists by time from indexes (scan_survey.go). Dead letters, receipts, a prefix and a text to
 // search for have no index by time. Such a list walks the IDs, and keeps the positions of the timers that come first.
 // The router merges the results of all calls to all shards. The cost: each page looks at all records of its namespace
 // and prefix.

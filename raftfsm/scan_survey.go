@@ -6,7 +6,7 @@ import (
 )
 
 // A survey answers a count or a list by time in one call, and looks at as few timers as it can. For the table it asks the
-// indexes (read_lookup.go). For the store it has counters, and reads a range of records or of tags (read_far.go). Timers
+// indexes (scan_lookup.go). For the store it has counters, and reads a range of records or of tags (scan_far.go). Timers
 // move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one
 // of them.
 

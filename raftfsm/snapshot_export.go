@@ -94,7 +94,7 @@ func (e *exporter) farGone(v *farView, p Part) error {
 }
 
 // Records gives all timers for a backup, in the order of their stored due times and of their acceptance. Each has its
-// true due time if this replica knows it (read_due.go). As all Imports, they are good until Release.
+// true due time if this replica knows it (read.go). As all Imports, they are good until Release.
 func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 	return s.export(func(e *exporter) error {
 		hot, _ := s.sorted(runtime.Gosched)

@@ -23,6 +23,8 @@ import (
 //
 // so a reader copies, and neither decodes a message nor allocates for a timer. Equal states still give equal bytes.
 
+// append writes the flags; namespace, queue and content type, each behind its length; and the numbers of the retry
+// policy, 8 bytes each.
 func (p *profile) append(b []byte) []byte {
 	b = wire.AppendText(wire.AppendText(wire.AppendText(append(b, p.flags()), p.namespace), p.queue), p.contentType)
 	r := &p.retry

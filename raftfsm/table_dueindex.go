@@ -53,7 +53,7 @@ const (
 	groupRecurs dueGroup = 1 << iota
 	groupFailing
 	groupMissed
-	// groupShifting has the timers whose true due time only the leader knows (read_due.go).
+	// groupShifting has the timers whose true due time only the leader knows (read.go).
 	groupShifting
 	groupFrozen
 	groupMarkBits = iota

@@ -70,7 +70,7 @@ type farTimers struct {
 // farCounts are about the far timers of one queue.
 type farCounts struct {
 	timers, paused, recurring, payloadBytes, attributeBytes int64
-	// shifting and unindexed count the timers that shift, and those with too many labels (far_tags.go).
+	// shifting and unindexed count the timers that shift, and those with too many labels (table_far_record.go).
 	shifting, unindexed int64
 	// lead is the largest farRecord.lead since the queue last had no far timer.
 	lead int64
@@ -214,7 +214,7 @@ func (c *farTimers) add(key queueKey, more farCounts) {
 func (s *state) records() int { return s.table.count() + s.far.timers }
 
 // maySpill reports whether nothing needs a record in memory but its own due time. The others are counted in an index
-// that has no place in the store: dead letters, receipts, timers that fail or have a deadline, notices that wait for
+// that has no place in the store: dead letters, side records, timers that fail or have a deadline, notices that wait for
 // each other, and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time
 // moves with the clock, so it has no place in the order of the store.
 func (v *view) maySpill(r *record) bool {

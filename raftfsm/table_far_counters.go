@@ -36,7 +36,7 @@ const (
 type farCounters struct {
 	queues map[queueKey]*queueCounters
 	size   int
-	// minutes is nil until a forecast by minutes asks (read_forecast_far.go).
+	// minutes is nil until a forecast by minutes asks (scan_forecast.go).
 	minutes *minuteCounters
 }
 

@@ -20,7 +20,7 @@ import (
 //
 //	d position name   the record    for the loader, a forecast and a backup
 //	i name            its summary   to find a timer by its ID, and for lists
-//	l tag name        a zero byte   to find timers by label (far_tags.go)
+//	l tag name        a zero byte   to find timers by label
 //	r name            its summary   for the pass that re-arms recurring timers
 //
 // A name is the namespace, a zero byte and the ID. A position is two numbers of 8 bytes that sort as bytes. A value is
@@ -301,7 +301,7 @@ func tagRange(tag uint64, namespace string) string {
 	return prefix + farName(namespace, "")
 }
 
-// shifts reports whether the timer is armed, and that only the leader knows its true due time (read_due.go).
+// shifts reports whether the timer is armed, and that only the leader knows its true due time (read.go).
 func (c *farRecord) shifts() bool {
 	return c.at.wake != c.record.nextDue && !c.profile.parked && decodeHeader(c.body.extra).leeway() > 0
 }

@@ -15,7 +15,7 @@ import (
 //	kind              stored namespace    ID           described in
 //	timerRecord       shop                the timer's
 //	deadLetterRecord  \x00shop            letterKey    cmd_dead.go
-//	receiptRecord     \x01shop            the timer's  table_receipts.go
+//	receiptRecord     \x01shop            the timer's  table_siderecords.go
 //	undoCopyRecord    \x01shop/JOB        the timer's  cmd_undo.go
 //	keyUseRecord      \x01shop//QUEUE     the key      cmd_keyuse.go
 //	standInRecord     \x01shop/sent       the timer's  cmd_sent.go

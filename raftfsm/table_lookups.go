@@ -12,6 +12,8 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
+// The table finds records by more than their key: timers by label, and dead letters by their timer.
+
 // label is a key and its value as they lie in a blob: each behind its length.
 type label []byte
 

@@ -393,6 +393,12 @@ func (t *table) releaseProfile(n uint32) {
 	x.retired = append(x.retired, n)
 }
 
+// Flags of a profile, in snapshots and in the store.
+const (
+	profileExtra = 1 << iota
+	profileParked
+)
+
 func (p *profile) flags() (flags byte) {
 	if p.extra {
 		flags |= profileExtra
@@ -406,13 +412,6 @@ func (p *profile) flags() (flags byte) {
 func (p *profile) setFlags(flags byte) {
 	p.extra, p.parked = flags&profileExtra != 0, flags&profileParked != 0
 }
-
-// Flags of a profile. They are followed by namespace, queue and content type, each behind its length, and the numbers
-// of the retry policy, 8 bytes each.
-const (
-	profileExtra = 1 << iota
-	profileParked
-)
 
 // profileOf counts one more use of what the timer shares with others.
 func (s *state) profileOf(namespace string, m *logv1.Schedule) uint32 {

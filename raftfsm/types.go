@@ -51,7 +51,7 @@ type Record struct {
 	Headers, Labels []*Pair
 	Retry           RetryPolicy
 	// Due is the due time, Unix milliseconds; NextDue is when the next delivery may start (Due, or the end of a
-	// back-off). In a Status both are the true ones (read_due.go), and NextDue of a frozen timer is as if it were
+	// back-off). In a Status both are the true ones (read.go), and NextDue of a frozen timer is as if it were
 	// resumed now.
 	Due, NextDue int64
 	// Accepted is the place in the order of acceptance on this shard: of the schedule, or of the last change that gave

@@ -173,8 +173,8 @@ func (c *cluster) forgetful(l *ledger) func(executor.Delivery) {
 		if c.sink.lose() {
 			return
 		}
-		// An ack whose outcome was unknown is repeated: then a stale token says that the first has been applied, or that another
-		// delivery was acked.
+		// An ack whose outcome was unknown is repeated: then a stale token says that the first has been applied, or
+		// that another delivery was acked.
 		results, failed, err := c.try(time.Minute, completeOf(d))
 		switch {
 		case err == nil && results[0].Code == raftfsm.OK:
@@ -185,8 +185,8 @@ func (c *cluster) forgetful(l *ledger) func(executor.Delivery) {
 	}
 }
 
-// Leadership flips, leaders are cut off, replicas restart and half of the acks get lost: no due time of a recurring timer is lost, and
-// none goes on after it was acked. Each is delivered until one ack is OK, under tokens that grow.
+// Leadership flips, leaders are cut off, replicas restart and half of the acks get lost: no due time of a recurring
+// timer is lost, and none goes on after it was acked. Each is delivered until one ack is OK, under tokens that grow.
 func TestRepeatsLoseNoDueTime(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
@@ -288,8 +288,8 @@ func TestMisfiresAfterAnOutage(t *testing.T) {
 	})
 }
 
-// A consumer that takes 25 s for what comes every 10 s: by the overlap policy the due times that come meanwhile are dropped, the
-// newest waits, or each is a timer of its own.
+// A consumer that takes 25 s for what comes every 10 s: by the overlap policy the due times that come meanwhile are
+// dropped, the newest waits, or each is a timer of its own.
 func TestOverlaps(t *testing.T) {
 	t.Parallel()
 	for overlap, want := range map[uint32][]int64{
@@ -332,8 +332,8 @@ func TestOverlaps(t *testing.T) {
 	}
 }
 
-// A period that is shorter than a commit takes: by its policies what comes meanwhile is left out, caught up with, or made into
-// timers, and it goes on as fast as commits do.
+// A period that is shorter than a commit takes: by its policies what comes meanwhile is left out, caught up with, or
+// made into timers, and it goes on as fast as commits do.
 func TestPeriodShorterThanACommit(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, c *cluster) {
@@ -427,8 +427,8 @@ func TestFixedDelay(t *testing.T) {
 	})
 }
 
-// A due time whose delivery fails is tried again although others have come meanwhile. After its last attempt it is a dead letter and
-// the recurring timer goes on; redriven, it is a timer of its own.
+// A due time whose delivery fails is tried again although others have come meanwhile. After its last attempt it is a
+// dead letter and the recurring timer goes on; redriven, it is a timer of its own.
 func TestFailuresOfARepeat(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, c *cluster) {

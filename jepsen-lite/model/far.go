@@ -18,8 +18,8 @@ import (
 // maxExtraSteps is how many steps a run adds at most while no timer has been to the disk and back.
 const maxExtraSteps = 500
 
-// farSettings are the settings of the nodes. The first moves each far timer to its disk at once, the second none, and the third
-// those that exceed a budget of a few timers.
+// farSettings are the settings of the nodes. The first moves each far timer to its disk at once, the second none, and
+// the third those that exceed a budget of a few timers.
 var farSettings = []struct {
 	memory  int64
 	horizon time.Duration
@@ -29,7 +29,8 @@ var farSettings = []struct {
 	{memory: 1 << 10, horizon: 3 * time.Second},
 }
 
-// setFarSettings turns the settings by the seed, so that the node which leads the first shard has each of them in some runs.
+// setFarSettings turns the settings by the seed, so that the node which leads the first shard has each of them in some
+// runs.
 func (r *run) setFarSettings(nodes []*bubble.Node) {
 	for i, n := range nodes {
 		settings := farSettings[(r.Seed+uint64(i))%uint64(len(farSettings))]
@@ -39,7 +40,8 @@ func (r *run) setFarSettings(nodes []*bubble.Node) {
 	}
 }
 
-// compareReplicas checks that the nodes that are up have the same state in each shard, and that none has had to heal a replica.
+// compareReplicas checks that the nodes that are up have the same state in each shard, and that none has had to heal a
+// replica.
 func (r *run) compareReplicas(ctx context.Context) error {
 	// A follower applies an entry when it hears of the next one. These timers are due at once, so they never go to a disk.
 	nudge := r.fillerBatch("nudge", 0)

@@ -22,12 +22,16 @@ func TestRetry(t *testing.T) {
 		checks  int
 		want    error
 	}{
-		"passes at once":  {poller: every, results: []error{nil}, checks: 1},
-		"passes later":    {poller: every, results: []error{first, later, nil}, checks: 3},
-		"final error":     {poller: every, results: []error{first, Final(later)}, checks: 2, want: later},
-		"limit":           {poller: every.For(3 * time.Second), results: []error{first, later}, checks: 3, want: later},
-		"slow check":      {poller: every.For(3 * time.Second), results: []error{first, nil}, takes: 5 * time.Second, checks: 1, want: first},
-		"slow, forgiven":  {poller: every.For(3 * time.Second).AfterFirstCheck(), results: []error{first, nil}, takes: 5 * time.Second, checks: 2},
+		"passes at once": {poller: every, results: []error{nil}, checks: 1},
+		"passes later":   {poller: every, results: []error{first, later, nil}, checks: 3},
+		"final error":    {poller: every, results: []error{first, Final(later)}, checks: 2, want: later},
+		"limit":          {poller: every.For(3 * time.Second), results: []error{first, later}, checks: 3, want: later},
+		"slow check": {
+			poller: every.For(3 * time.Second), results: []error{first, nil}, takes: 5 * time.Second, checks: 1, want: first,
+		},
+		"slow, forgiven": {
+			poller: every.For(3 * time.Second).AfterFirstCheck(), results: []error{first, nil}, takes: 5 * time.Second, checks: 2,
+		},
 		"ends in a check": {poller: every, results: []error{first, later}, takes: 40 * time.Second, checks: 2, want: first},
 		"ends in a sleep": {poller: Every(time.Hour), results: []error{first, nil}, checks: 1, want: first},
 	} {

@@ -51,8 +51,8 @@ type View interface {
 	// Scan visits the keys from a key on and below another, in order, until visit returns false. Key and value are
 	// valid until visit returns. visit may call Get.
 	Scan(from, below []byte, visit func(key, value []byte) bool) error
-	// Verify reads the store's files, past any cache, and checks their checksums. pace is told the size of each read; Verify
-	// ends without an error if it returns false.
+	// Verify reads the store's files, past any cache, and checks their checksums. pace is told the size of each read;
+	// Verify ends without an error if it returns false.
 	Verify(pace func(bytes int) bool) error
 	// Close is called once. It does not wait.
 	Close()

@@ -127,7 +127,8 @@ func TestDirectoryStopsAtWhatItCannotRead(t *testing.T) {
 	}
 }
 
-// The first entry of a leader is refused in each state, whatever the feature level: it changes nothing, and older versions read it.
+// The first entry of a leader is refused in each state, whatever the feature level: it changes nothing, and older
+// versions read it.
 func TestFirstEntryOfTheDirectoryChangesNothing(t *testing.T) {
 	t.Parallel()
 	f := newMachine("n1")

@@ -86,7 +86,8 @@ func metadataReplicas(t *testing.T, ids ...string) (all []*replicaOn, stop func(
 	}
 }
 
-// A metadata group whose term cannot be written ended the process with a panic of Raft, and all shards with it. Its replica stops alone.
+// A metadata group whose term cannot be written ended the process with a panic of Raft, and all shards with it. Its
+// replica stops alone.
 func TestDirectoryOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

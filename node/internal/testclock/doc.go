@@ -2,7 +2,7 @@
 //
 // A program's test cannot wait three days for a timer. On such a server each namespace therefore has a clock of its own,
 // which stands still until a client advances it; tests in different namespaces do not disturb each other. The shards
-// fire by these clocks (raftfsm/leader_testclock.go). On any other server, Clocks tells the real time and the Service
+// fire by these clocks (raftfsm/leader_dispatch.go). On any other server, Clocks tells the real time and the Service
 // refuses to advance it.
 //
 // Invariants:

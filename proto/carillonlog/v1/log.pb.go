@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is one log entry of a shard: the commands that were joined into it, in order. It lies in an envelope of our own (raftfsm/codec.go: magic,
+// Entry is one log entry of a shard: the commands that were joined into it, in order. It lies in an envelope of our own (raftfsm/internal/framing: magic,
 // version, type, checksum). A new kind of command gets a new field.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

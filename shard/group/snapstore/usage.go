@@ -6,8 +6,8 @@ import (
 	"github.com/carillon-timers/carillon/shard/disk"
 )
 
-// attachedBytes adds up the attached files of the snapshot in a directory, and those of them that the state does not share. It
-// is called while the state has just the snapshot's files.
+// attachedBytes adds up the attached files of the snapshot in a directory, and those of them that the state does not
+// share. It is called while the state has just the snapshot's files.
 func attachedBytes(fsys disk.FS, snapshotDir string, files fileList) (bytes, copied int64) {
 	for _, file := range files {
 		if _, links := linksOf(fsys, snapshotDir, file); links == 1 {

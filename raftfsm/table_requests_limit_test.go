@@ -20,8 +20,8 @@ func keyed(first, n int) (cmds []*Command) {
 	return cmds
 }
 
-// An entry has more keyed commands than are remembered: all that is in the window is pushed out, and what will be behind it is not
-// there to be read ahead, wherever the chunk ends.
+// An entry has more keyed commands than are remembered: all that is in the window is pushed out, and what will be
+// behind it is not there to be read ahead, wherever the chunk ends.
 func TestEntryOfMoreWritesThanAreRemembered(t *testing.T) {
 	t.Parallel()
 	const limit = 3
@@ -57,7 +57,8 @@ func TestEntryOfMoreWritesThanAreRemembered(t *testing.T) {
 	}
 }
 
-// The key of a remembered write is in snapshots, so it never changes, for none of the kinds. What is hashed (FNV-128a) is beside it.
+// The key of a remembered write is in snapshots, so it never changes, for none of the kinds. What is hashed (FNV-128a)
+// is beside it.
 func TestRequestKeysNeverChange(t *testing.T) {
 	t.Parallel()
 	const ns, id = "default", "a"

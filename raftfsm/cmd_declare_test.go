@@ -37,7 +37,8 @@ func (w *flight) stored() *Record {
 	return w.f.Record(w.slot("a"))
 }
 
-// runOnce delivers and acks the run of "a" that is due, after whatever its misfire policy decides. It returns nil if there is none.
+// runOnce delivers and acks the run of "a" that is due, after whatever its misfire policy decides. It returns nil if
+// there is none.
 func (w *flight) runOnce() *Record {
 	for range 3 {
 		r := w.fire("a")

@@ -148,8 +148,8 @@ func copiedUnderLock(f *FSM, q ListQuery) int {
 	return len(s.lookup.unseen) + len(s.lookup.uncounted)
 }
 
-// A page of a shared label goes through the index by due time, where the timers of the label may all come late. It copied all
-// of the rest under the lock, during which no timer fires.
+// A page of a shared label goes through the index by due time, where the timers of the label may all come late. It
+// copied all of the rest under the lock, during which no timer fires.
 func TestPageOfASharedLabelThatComesLate(t *testing.T) {
 	t.Parallel()
 	late := &Pair{Key: "plan", Value: "late"}
@@ -189,7 +189,8 @@ func TestReadsOfManyShiftingTimersCopyFew(t *testing.T) {
 	}
 }
 
-// Timers change between the steps that build the index, a read may give up half way, and an index that nobody reads is dropped.
+// Timers change between the steps that build the index, a read may give up half way, and an index that nobody reads is
+// dropped.
 func TestDueIndexComesAndGoes(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(5, 6))

@@ -9,13 +9,12 @@ import (
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
-// A receipt says how a timer ended, for as long as its Retention wants. It is a parked record under the timer's ID, in
-// a namespace of receipts, and its next due time is when it goes: so snapshots, the hash and splits carry it as they do
-// a dead letter.
+// A side record is dropped when its next due time has come (table_kind.go has the kinds). The most frequent is the
+// receipt: it says how a timer ended, for as long as the timer's Retention wants.
 
-// sideRecords knows which of them goes next. It follows from the table, so no snapshot has it.
+// sideRecords knows which side record goes next. It follows from the table, so no snapshot has it.
 type sideRecords struct {
-	of    map[string]*sideRecordHeap // by namespace of receipts
+	of    map[string]*sideRecordHeap // by stored namespace
 	count int
 	// jobs are those of these namespaces that have copies of cancelled timers, by tenant (cmd_undo.go).
 	jobs map[string]map[string]bool
@@ -48,7 +47,7 @@ func (s *state) countSideRecord(namespace string, r *record, n int) {
 	all := &s.sideRecords
 	h := all.of[namespace]
 	if h == nil {
-		h = (&sideRecordHeap{})
+		h = &sideRecordHeap{}
 		if all.of == nil {
 			all.of, all.jobs = map[string]*sideRecordHeap{}, map[string]map[string]bool{}
 		}
@@ -69,9 +68,9 @@ func (s *state) countSideRecord(namespace string, r *record, n int) {
 		all.notBefore = min(all.notBefore, r.nextDue)
 	case h.Timers == 0:
 		delete(all.of, namespace)
-		delete(all.jobs[TenantOf(namespace)], namespace)
-		if len(all.jobs[TenantOf(namespace)]) == 0 {
-			delete(all.jobs, TenantOf(namespace))
+		delete(all.jobs[tenant], namespace)
+		if len(all.jobs[tenant]) == 0 {
+			delete(all.jobs, tenant)
 		}
 	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
 		h.DeleteFunc(s.hasGone)
@@ -145,7 +144,7 @@ func (s *state) trimSideRecords(namespace string, keep *logv1.Retention) {
 	s.dropSideRecords(namespace, expireBase, overLimit)
 }
 
-// sideRecord is a record without a payload that lies among the receipts, and goes as they do.
+// sideRecord is one without a payload that is about to be stored.
 type sideRecord struct {
 	namespace, id string
 	extra         *logv1.Extra

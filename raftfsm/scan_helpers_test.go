@@ -143,8 +143,8 @@ func anyFilter(random *rand.Rand, numbers int, from, length int64) *logv1.Filter
 // modelLabels is how many sets of labels the timers of the model have.
 const modelLabels = 12
 
-// compareReads compares some reads of a replica with a scan of one that has the same state, and no far timers. It leaves the
-// model's own random numbers alone.
+// compareReads compares some reads of a replica with a scan of one that has the same state, and no far timers. It
+// leaves the model's own random numbers alone.
 func (r *modelRun) compareReads(reader, plain *replica) {
 	r.Helper()
 	random := rand.New(rand.NewPCG(reader.next, uint64(r.now)))

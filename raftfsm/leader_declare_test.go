@@ -6,7 +6,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// An apply that was prepared while an ack was on its way took the acked run for one that it had displaced, and brought it back.
+// An apply that was prepared while an ack was on its way took the acked run for one that it had displaced, and brought
+// it back.
 func TestApplyBehindAnAckRepeatsNoRun(t *testing.T) {
 	t.Parallel()
 	w := newFlight(t, 0)
