@@ -111,6 +111,24 @@ export interface NewTimer extends Rule, WriteOptions {
   fields?: Json | undefined;
 }
 
+/**
+ * A NewTimer that does not compile if it certainly has no target, or has both after and at. What only may be wrong, such as
+ * a variable of the type NewTimer, is left to the check at run time. The compiler infers the parameters.
+ */
+type Checked<Target, After, At, Keys extends PropertyKey> = NewTimer & (
+  | Inferred<Target, After, At, Keys>
+  | (HasTarget<Target, Keys> & OneDueTime<After, At>)
+);
+/** Always never: its other branch only shows the compiler where to infer the parameters from. */
+type Inferred<Target, After, At, Keys extends PropertyKey> = [Target] extends [unknown] ? never :
+  | { queue?: Target; webhook?: Target }
+  | { after: After; at: At }
+  | { [Key in Keys]?: unknown };
+type HasTarget<Target, Keys> = [Target] extends [never]
+  ? "fields" extends Keys ? unknown : { "a timer needs a queue or a webhook": never }
+  : unknown;
+type OneDueTime<After, At> = undefined extends After | At ? unknown : { "a timer takes after or at, not both": never };
+
 export interface TouchOptions {
   /** Fire at the latest so long after the first touch. */
   maxWait?: Span | undefined;
@@ -297,11 +315,17 @@ export class Client {
   /** Closes the idle connections. They do not keep a process alive. */
   close(): void;
 
-  schedule(id: string, timer: NewTimer): Promise<Scheduled>;
+  schedule<Target = never, After = undefined, At = undefined, Keys extends PropertyKey = string>(
+    id: string, timer: Checked<Target, After, At, Keys>,
+  ): Promise<Scheduled>;
   /** Makes a timer, or moves it to `after` from now: for idle time-outs and debounce. */
-  touch(id: string, timer: NewTimer & TouchOptions): Promise<Scheduled>;
+  touch<Target = never, After = undefined, At = undefined, Keys extends PropertyKey = string>(
+    id: string, timer: Checked<Target, After, At, Keys> & TouchOptions,
+  ): Promise<Scheduled>;
   /** Declares a recurring timer: it changes what differs, or with `plan` nothing. */
-  apply(id: string, timer: NewTimer & { plan?: boolean | undefined }): Promise<Scheduled>;
+  apply<Target = never, After = undefined, At = undefined, Keys extends PropertyKey = string>(
+    id: string, timer: Checked<Target, After, At, Keys> & { plan?: boolean | undefined },
+  ): Promise<Scheduled>;
   /** Moves a pending timer to another due time. Everything else stays. */
   reschedule(
     id: string, options: WriteOptions & { after?: Span; at?: Instant; zone?: string },
@@ -469,9 +493,13 @@ export interface OutboxOptions {
 export class Outbox {
   constructor(transaction: Transaction, options?: OutboxOptions);
   /** Unless ifExists says otherwise, it replaces a pending timer with the ID. requestId is not allowed. */
-  schedule(id: string, timer: NewTimer): Promise<void>;
+  schedule<Target = never, After = undefined, At = undefined, Keys extends PropertyKey = string>(
+    id: string, timer: Checked<Target, After, At, Keys>,
+  ): Promise<void>;
   /** Makes a timer, or moves it to after from now. */
-  touch(id: string, timer: NewTimer & TouchOptions): Promise<void>;
+  touch<Target = never, After = undefined, At = undefined, Keys extends PropertyKey = string>(
+    id: string, timer: Checked<Target, After, At, Keys> & TouchOptions,
+  ): Promise<void>;
   /** Cancels a timer, if it is still pending when the operation arrives. */
   cancel(id: string): Promise<void>;
 }
