@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
@@ -118,3 +119,19 @@ def test_middleware_surrounds_each_kind_of_handler(carillon_client: Client, hand
 def test_wrong_middleware_is_refused(middleware: Any) -> None:
     with pytest.raises(InvalidArgumentError, match="^invalid middleware .* expected a list of functions"):
         Client().worker("q", print, middleware=middleware)
+
+
+def test_an_exception_may_be_a_frozen_dataclass(carillon_client: Client) -> None:
+    """contextlib assigns to an exception's traceback, so this one became a FrozenInstanceError."""
+    @dataclass(frozen=True)
+    class Unpaid(Refuse):
+        order: int
+
+    def refuse(_: Delivery) -> None:
+        raise Unpaid(42)
+
+    c = carillon_client
+    c.schedule("x", after=0, queue="q", max_attempts=1)
+    with c.worker("q", refuse):
+        c.advance_clock(0)
+    assert [(letter.reason, letter.last_error) for letter in c.dead_letters()] == [("refused", "Unpaid: 42")]

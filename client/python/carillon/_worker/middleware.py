@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import ContextManager
 
 from ..errors import invalid
@@ -28,9 +28,13 @@ def _can_be_entered(middleware: Middleware) -> bool:
     return not inspect.iscoroutinefunction(function) and not inspect.isasyncgenfunction(function)
 
 
+def entered(middleware: Sequence[Middleware], delivery: Delivery) -> ContextManager[None]:
+    """The first is the outermost. Without any, an exception passes untouched: contextlib fails on a frozen dataclass."""
+    return _nested(middleware, delivery) if middleware else nullcontext()
+
+
 @contextmanager
-def entered(middleware: Sequence[Middleware], delivery: Delivery) -> Iterator[None]:
-    """The first is the outermost."""
+def _nested(middleware: Sequence[Middleware], delivery: Delivery) -> Iterator[None]:
     with ExitStack() as stack:
         for one in middleware:
             stack.enter_context(one(delivery))
