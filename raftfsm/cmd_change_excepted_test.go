@@ -64,3 +64,30 @@ func TestApplyOfAnExceptLeavesARunThatHasStarted(t *testing.T) {
 		}
 	}
 }
+
+// A plan that placed a run in its window left it among the counts by the second until the next Prepare. If the state was
+// replaced before that, Prepare took it out of counts that did not exist.
+func TestAPlanLeavesNothingPlacedInAWindow(t *testing.T) {
+	t.Parallel()
+	const start, holiday = 1e12 + hour, 1e12 + 3*day
+	withWindow := func(m *logv1.Schedule) { m.Extra.WindowMs = 60_000 }
+	w, h := newHolidayFlight(t)
+	h.from, h.to = holiday, holiday+day
+	w.now = holiday
+	w.do(declared(&logv1.Repeat{EveryMs: day, StartMs: start}, withWindow))
+	w.now += 2 * hour
+	plan := declared(daily(start), withWindow, func(m *logv1.Schedule) { m.Apply.Plan = true })
+	epoch := w.f.Stats().Epoch
+	if answers, ok := w.f.Answer(epoch, w.now, []*Command{plan}); !ok || answers[0].Warning != WarnExcepted {
+		t.Fatalf("the plan is %+v, %v; want a run that leaves an excepted day", answers, ok)
+	}
+	if err := w.f.Check(); err != nil {
+		t.Error(err)
+	}
+	if err := w.f.Restore(persist(t, must(w.f.SnapshotToPersist()))); err != nil {
+		t.Fatal(err)
+	}
+	if _, rejected := w.f.Prepare(epoch, w.now, []*Command{cancel("a")}); rejected[0] != nil {
+		t.Errorf("a cancel after the restore is rejected: %+v", rejected[0])
+	}
+}

@@ -367,7 +367,7 @@ func (l *leader) place(tick, window, expiry int64, salt uint64) int64 {
 	return due
 }
 
-// forgetPlaced is called when a Prepare is over: what becomes of its due times is for Apply to say.
+// forgetPlaced is called when a Prepare or an Answer is over: what becomes of its due times is for Apply to say.
 func (l *leader) forgetPlaced() {
 	for _, due := range l.placed {
 		l.s.load.Add(due, -1)

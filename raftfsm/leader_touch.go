@@ -38,6 +38,7 @@ func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 		}
 		l.s.giveBack(borrowed)
 	}
+	l.forgetPlaced() // a plan may have placed a run
 	return answers
 }
 
