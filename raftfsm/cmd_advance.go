@@ -52,6 +52,17 @@ func (sm *machine) advance(t *target, m *logv1.Advance) Result {
 	return sm.moveToNextRun(t, e, n, life{})
 }
 
+func (sm *machine) correctDue(t *target, e *edit, n *logv1.Next) Result {
+	if r := validNext(n); r != nil {
+		return *r
+	}
+	e.record.nextDue, e.body.due = n.DueMs, n.DueMs
+	if e.extra.Local != nil {
+		e.extra.Local.DueMs = n.DueMs
+	}
+	return sm.put(t, e)
+}
+
 // validSpawn checks which due times become timers.
 func (e *edit) validSpawn(id string, spawn []int64) *Result {
 	if len(spawn) == 0 {
@@ -137,17 +148,6 @@ func (sm *machine) recordSkipped(t *target, e *edit, n *logv1.Next) {
 		Late: sum.GetLate() + k.Late, LastMs: sm.s.now(),
 	}
 	sm.observer.runsSkipped(k)
-}
-
-func (sm *machine) correctDue(t *target, e *edit, n *logv1.Next) Result {
-	if r := validNext(n); r != nil {
-		return *r
-	}
-	e.record.nextDue, e.body.due = n.DueMs, n.DueMs
-	if e.extra.Local != nil {
-		e.extra.Local.DueMs = n.DueMs
-	}
-	return sm.put(t, e)
 }
 
 // needsNoCatchUp reports whether the due time of a recurring timer, as it stands, is nothing to catch up with: it is to

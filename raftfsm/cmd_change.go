@@ -386,11 +386,3 @@ func displace(r *logv1.Repeat, next, now int64) {
 	r.Armed.ChosenMs = r.TickMs
 	r.TickMs, r.BacklogMs = next, 0
 }
-
-// firstRunWarning is for a schedule that creates its timer.
-func firstRunWarning(m *logv1.Schedule) Warning {
-	if m.Extra.GetRepeat().GetArmed().GetChosenMs() != 0 {
-		return WarnExcepted
-	}
-	return 0
-}

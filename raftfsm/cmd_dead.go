@@ -12,6 +12,81 @@ import (
 
 // A run that has failed for good becomes a dead letter. Redrive makes a timer of it again, and Purge drops it.
 
+// deadRunsLevel is the feature level of Repeat.dead_runs.
+const deadRunsLevel = 4
+
+// endAsDeadLetter makes a dead letter of a timer whose last attempt has failed. One that recurs goes on without it.
+func (sm *machine) endAsDeadLetter(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
+	r := e.extra.Repeat
+	event, child := e.event(), false
+	if r != nil {
+		if refused := sm.s.checkNext(t, n); refused != nil {
+			return *refused
+		}
+	}
+	sm.recordLastFailure(t, e)
+	if r != nil {
+		r.Fired++
+		if sm.s.level >= deadRunsLevel {
+			r.DeadRuns++
+		}
+		sm.recordSkipped(t, e, n)
+		n = sm.s.withExtraRun(e, n)
+		child = e.continues(n)
+	}
+	sm.addDeadLetter(t, e, event, reason, child)
+	if child {
+		sm.s.setNextRun(e, n)
+		return sm.put(t, e)
+	}
+	return sm.end(t, e, Dead, false, l)
+}
+
+// letterKey is the key of a dead letter: the order of the keys is that of the deaths.
+func letterKey(revision uint64, place uint32) string {
+	return fmt.Sprintf("%016x%08x", revision, place)
+}
+
+// addDeadLetter puts a dead letter of the edited timer into the table. Its key is in the order of the deaths.
+func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
+	s := sm.s
+	sm.lettersAdded++
+	key := letterKey(s.revise(), sm.lettersAdded)
+	x := e.body.settings()
+	x.Failures = e.extra.Failures
+	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
+	s.keepWebhookEvent(x, event)
+	if child {
+		s.markRunOf(x, t, e)
+	} else {
+		x.Health = e.extra.Health
+		x.RunOf = e.extra.RunOf
+		x.FirstCreatedMs = e.extra.FirstCreatedMs
+	}
+	b := e.body
+	b.id, b.extra = key, encodeExtra(x)
+	if r := e.extra.Repeat; r != nil {
+		b.due = r.TickMs
+		if s.level >= 1 {
+			b.due = EventTime(event) // of one that was fired by hand the tick is to come
+		}
+	}
+	p := s.table.profiles[e.record.profile]
+	p.namespace = deadLetterNamespace(t.namespace)
+	p.mark(x)
+	s.accepted++
+	r := record{
+		nextDue:  b.due,
+		accepted: s.accepted,
+		revision: s.revision,
+		attempt:  e.record.attempt,
+		profile:  s.table.intern(s.seed, &p),
+	}
+	letter := s.find(p.namespace, key)
+	s.insert(&letter, &r, &b)
+	sm.boundRunLetters(t.namespace, x.Dead)
+}
+
 const (
 	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook how many
 	// letters those without keys look at in one entry. What is left is said by AnswerMore.
@@ -159,88 +234,6 @@ func (e *edit) redrivenID() (string, *Result) {
 // tells the letter and all that becomes of it from other timers of that ID.
 func (e *edit) firstCreated() int64 { return cmp.Or(e.extra.FirstCreatedMs, e.body.created) }
 
-func (sm *machine) purgeOne(letter *target, namespace string) Result {
-	e, revision := sm.s.edit(letter), sm.s.revise()
-	sm.s.remove(letter)
-	sm.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
-	return Result{Revision: revision}
-}
-
-// deadRunsLevel is the feature level of Repeat.dead_runs.
-const deadRunsLevel = 4
-
-// endAsDeadLetter makes a dead letter of a timer whose last attempt has failed. One that recurs goes on without it.
-func (sm *machine) endAsDeadLetter(t *target, e *edit, n *logv1.Next, reason uint32, l life) Result {
-	r := e.extra.Repeat
-	event, child := e.event(), false
-	if r != nil {
-		if refused := sm.s.checkNext(t, n); refused != nil {
-			return *refused
-		}
-	}
-	sm.recordLastFailure(t, e)
-	if r != nil {
-		r.Fired++
-		if sm.s.level >= deadRunsLevel {
-			r.DeadRuns++
-		}
-		sm.recordSkipped(t, e, n)
-		n = sm.s.withExtraRun(e, n)
-		child = e.continues(n)
-	}
-	sm.addDeadLetter(t, e, event, reason, child)
-	if child {
-		sm.s.setNextRun(e, n)
-		return sm.put(t, e)
-	}
-	return sm.end(t, e, Dead, false, l)
-}
-
-// letterKey is the key of a dead letter: the order of the keys is that of the deaths.
-func letterKey(revision uint64, place uint32) string {
-	return fmt.Sprintf("%016x%08x", revision, place)
-}
-
-// addDeadLetter puts a dead letter of the edited timer into the table. Its key is in the order of the deaths.
-func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
-	s := sm.s
-	sm.lettersAdded++
-	key := letterKey(s.revise(), sm.lettersAdded)
-	x := e.body.settings()
-	x.Failures = e.extra.Failures
-	x.Dead = &logv1.Dead{Id: t.id, Reason: reason, AtMs: s.now(), Attempts: e.record.attempt, Child: child}
-	s.keepWebhookEvent(x, event)
-	if child {
-		s.markRunOf(x, t, e)
-	} else {
-		x.Health = e.extra.Health
-		x.RunOf = e.extra.RunOf
-		x.FirstCreatedMs = e.extra.FirstCreatedMs
-	}
-	b := e.body
-	b.id, b.extra = key, encodeExtra(x)
-	if r := e.extra.Repeat; r != nil {
-		b.due = r.TickMs
-		if s.level >= 1 {
-			b.due = EventTime(event) // of one that was fired by hand the tick is to come
-		}
-	}
-	p := s.table.profiles[e.record.profile]
-	p.namespace = deadLetterNamespace(t.namespace)
-	p.mark(x)
-	s.accepted++
-	r := record{
-		nextDue:  b.due,
-		accepted: s.accepted,
-		revision: s.revision,
-		attempt:  e.record.attempt,
-		profile:  s.table.intern(s.seed, &p),
-	}
-	letter := s.find(p.namespace, key)
-	s.insert(&letter, &r, &b)
-	sm.boundRunLetters(t.namespace, x.Dead)
-}
-
 // purge is a Purge of dead letters or of receipts.
 func (sm *machine) purge(c *command, m *logv1.Purge) Result {
 	if !m.Receipts {
@@ -254,6 +247,13 @@ func (sm *machine) purge(c *command, m *logv1.Purge) Result {
 		}
 	}
 	return Result{Revision: sm.s.revision, Count: int64(dropped)}
+}
+
+func (sm *machine) purgeOne(letter *target, namespace string) Result {
+	e, revision := sm.s.edit(letter), sm.s.revise()
+	sm.s.remove(letter)
+	sm.s.rememberGone(purgedNamespace(namespace), e.laterID(), e)
+	return Result{Revision: revision}
 }
 
 // A recurring timer whose runs all fail leaves a dead letter with each run, for ever, until a quota or the memory

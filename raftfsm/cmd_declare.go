@@ -19,10 +19,6 @@ import (
 // recurring timers (leader_rearm.go), and a run that became a timer keeps its limit of lateness (cmd_advance.go).
 const recurringLevel = 4
 
-// AnswerEnded is that of an apply whose schedule has no run left. It follows the others in the order of
-// carillon.v1.Effect.
-const AnswerEnded = AnswerUnchanged + 1
-
 // Values of Repeat.start_by.
 const (
 	startByClient = 1

@@ -54,22 +54,6 @@ func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 	}
 }
 
-// create puts the timer of a schedule in the target's place, and returns its revision.
-func (sm *machine) create(t *target, c *command, m *logv1.Schedule) uint64 {
-	if t.pending {
-		sm.s.inheritNotices(t, m)
-	}
-	var r record
-	var b body
-	sm.recordOf(c, m, &r, &b)
-	if t.pending {
-		sm.change(t, &r, &b)
-	} else {
-		sm.add(t, &r, &b)
-	}
-	return r.revision
-}
-
 // scheduleDecided is the result of a schedule that changes nothing; nil if it does.
 func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 	old := &t.record
@@ -88,6 +72,22 @@ func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 	return nil
 }
 
+// create puts the timer of a schedule in the target's place, and returns its revision.
+func (sm *machine) create(t *target, c *command, m *logv1.Schedule) uint64 {
+	if t.pending {
+		sm.s.inheritNotices(t, m)
+	}
+	var r record
+	var b body
+	sm.recordOf(c, m, &r, &b)
+	if t.pending {
+		sm.change(t, &r, &b)
+	} else {
+		sm.add(t, &r, &b)
+	}
+	return r.revision
+}
+
 // recordOf fills in the two parts of a new timer.
 func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	s := sm.s
@@ -102,6 +102,14 @@ func (sm *machine) recordOf(c *command, m *logv1.Schedule, r *record, b *body) {
 	b.payload = m.Payload
 	b.extra = encodeExtra(m.Extra)
 	b.headers, b.labels = s.encodePairs(m)
+}
+
+// firstRunWarning is for a schedule that creates its timer.
+func firstRunWarning(m *logv1.Schedule) Warning {
+	if m.Extra.GetRepeat().GetArmed().GetChosenMs() != 0 {
+		return WarnExcepted
+	}
+	return 0
 }
 
 // A schedule that is repeated is prepared anew, so its due time may now lie after its expiry or its end. It must get

@@ -40,53 +40,6 @@ func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 	return sm.moveToNextRun(t, e, sm.s.withExtraRun(e, m.Next), l)
 }
 
-// checkNext refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
-func (s *state) checkNext(t *target, n *logv1.Next) *Result {
-	if n == nil || n.Rule != s.appliedRule(t) && (s.level < ReportingLevel || n.Rule != ruleHash(s.edit(t).extra.Repeat)) {
-		return &Result{Code: StaleEpoch, Detail: unknownRule}
-	}
-	return validNext(n)
-}
-
-const unknownRule = "the leader did not know that the timer repeats: nothing was changed"
-
-// NeedsPrepareAgain reports whether a command was prepared for a rule which its timer no longer has, and is to be proposed
-// again.
-func (r *Result) NeedsPrepareAgain() bool { return r.Code == StaleEpoch && r.Detail == unknownRule }
-
-// moveToNextRun moves a recurring timer on, or ends it if nothing follows.
-func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Result {
-	if !e.continues(n) {
-		return sm.end(t, e, Fired, false, l)
-	}
-	sm.s.setNextRun(e, n)
-	return sm.put(t, e)
-}
-
-// continues reports whether a recurring timer goes on.
-func (e *edit) continues(n *logv1.Next) bool {
-	r := e.extra.Repeat
-	if n.Ended || r.MaxCount > 0 && r.Fired >= r.MaxCount {
-		return false
-	}
-	return e.extra.ExpiryMs == 0 || n.DueMs < e.extra.ExpiryMs
-}
-
-// setNextRun gives a recurring timer its next due time. A paused one stays paused.
-func (s *state) setNextRun(e *edit, n *logv1.Next) {
-	r := e.extra.Repeat
-	e.dropEvent(n.TickMs)
-	s.markArmed(r, n.TickMs)
-	r.TickMs = n.TickMs
-	r.BacklogMs = n.BacklogMs
-	r.SinceMs = 0
-	r.DisplacedMs = 0
-	s.accept(e, n.DueMs)
-	e.resetAttempts()
-	e.extra.OutRevision = 0
-	s.updateTimeLeft(e)
-}
-
 func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 	s := sm.s
 	if r := s.validDue(m.DueMs, false); r != nil && !m.Returned {
@@ -153,6 +106,53 @@ func (sm *machine) expire(t *target, m *logv1.Expire) Result {
 	}
 	sm.recordExpiry(t, e)
 	return sm.end(t, e, Expired, false, life{})
+}
+
+// checkNext refuses a command about a recurring timer whose leader did not know where it goes on: its table was behind.
+func (s *state) checkNext(t *target, n *logv1.Next) *Result {
+	if n == nil || n.Rule != s.appliedRule(t) && (s.level < ReportingLevel || n.Rule != ruleHash(s.edit(t).extra.Repeat)) {
+		return &Result{Code: StaleEpoch, Detail: unknownRule}
+	}
+	return validNext(n)
+}
+
+const unknownRule = "the leader did not know that the timer repeats: nothing was changed"
+
+// NeedsPrepareAgain reports whether a command was prepared for a rule which its timer no longer has, and is to be proposed
+// again.
+func (r *Result) NeedsPrepareAgain() bool { return r.Code == StaleEpoch && r.Detail == unknownRule }
+
+// moveToNextRun moves a recurring timer on, or ends it if nothing follows.
+func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Result {
+	if !e.continues(n) {
+		return sm.end(t, e, Fired, false, l)
+	}
+	sm.s.setNextRun(e, n)
+	return sm.put(t, e)
+}
+
+// continues reports whether a recurring timer goes on.
+func (e *edit) continues(n *logv1.Next) bool {
+	r := e.extra.Repeat
+	if n.Ended || r.MaxCount > 0 && r.Fired >= r.MaxCount {
+		return false
+	}
+	return e.extra.ExpiryMs == 0 || n.DueMs < e.extra.ExpiryMs
+}
+
+// setNextRun gives a recurring timer its next due time. A paused one stays paused.
+func (s *state) setNextRun(e *edit, n *logv1.Next) {
+	r := e.extra.Repeat
+	e.dropEvent(n.TickMs)
+	s.markArmed(r, n.TickMs)
+	r.TickMs = n.TickMs
+	r.BacklogMs = n.BacklogMs
+	r.SinceMs = 0
+	r.DisplacedMs = 0
+	s.accept(e, n.DueMs)
+	e.resetAttempts()
+	e.extra.OutRevision = 0
+	s.updateTimeLeft(e)
 }
 
 // checkDelivery says that the target is still at the delivery that a command settles, which no epoch to come can have

@@ -56,6 +56,74 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s.insert(&kept, &e.record, &e.body)
 }
 
+// undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again
+// as it is.
+func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
+	s := sm.s
+	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
+	if !kept.pending {
+		return Result{Code: NotFound}
+	}
+	e := s.edit(&kept)
+	before := e.extra.Before
+	e.extra.Before = nil
+	e.extra.OutRevision = 0
+	e.record.nextDue = before.GetNextDueMs()
+	if m.Rearm != nil {
+		_ = s.setRearmedTimes(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
+	}
+	switch {
+	case before.GetCancelled() && !t.pending:
+		sm.recordReturn(t, e)
+		s.dropReceipt(t)
+		s.refile(t, e, s.revise())
+		sm.add(t, &e.record, &e.body)
+	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
+		if before.GetKey() == "" && (!before.GetResumed() || s.level >= ownChangesLevel) {
+			sm.keepHealth(t, e)
+		}
+		sm.putBack(t, e, before.GetKey())
+	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
+		sm.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
+		before.Revision = 0
+	default:
+		return Result{Code: RevisionMismatch, Revision: t.record.revision}
+	}
+	s.remove(&kept)
+	if earlier := s.copyAt(t, before.GetRevision()); earlier.pending && before.GetKey() == "" { // the timer is as that job left it
+		e := s.edit(&earlier)
+		s.refile(&earlier, e, s.revision)
+		s.replace(&earlier, &e.record, &e.body)
+	}
+	return Result{Revision: s.revision}
+}
+
+// putBack puts a copy in the place of its timer; one with a key among the dead letters.
+func (sm *machine) putBack(t *target, e *edit, key string) {
+	s, revision := sm.s, sm.s.revise()
+	e.body.payload = s.table.body(&t.record).payload
+	if key == "" {
+		s.refile(t, e, revision)
+		sm.change(t, &e.record, &e.body)
+		return
+	}
+	letter := s.find(deadLetterNamespace(t.namespace), letterKey(revision, 1))
+	s.refile(&letter, e, revision)
+	s.insert(&letter, &e.record, &e.body)
+	sm.end(t, e, Dead, false, life{})
+}
+
+// keepHealth gives the copy that an undo puts back the health that its timer has now: a miss and its notice cannot be
+// taken back. The deadline counts from the undo.
+func (sm *machine) keepHealth(t *target, kept *edit) {
+	present := sm.s.edit(t).extra
+	kept.extra.Health, kept.extra.Sent = present.Health, present.Sent
+	if present.Paused && !kept.extra.Paused {
+		sm.recordResume(t, kept)
+	}
+	sm.recordReturn(t, kept)
+}
+
 // invalidateUndoCopies keeps any job from bringing back a timer that it has cancelled: a client has cancelled it, too,
 // or a later one with its ID has ended.
 func (s *state) invalidateUndoCopies(t *target, revision uint64) {
@@ -161,72 +229,4 @@ func (s *state) keepUndoable(was *target) {
 		s.refile(&kept, e, t.record.revision)
 		s.replace(&kept, &e.record, &e.body)
 	}
-}
-
-// keepHealth gives the copy that an undo puts back the health that its timer has now: a miss and its notice cannot be
-// taken back. The deadline counts from the undo.
-func (sm *machine) keepHealth(t *target, kept *edit) {
-	present := sm.s.edit(t).extra
-	kept.extra.Health, kept.extra.Sent = present.Health, present.Sent
-	if present.Paused && !kept.extra.Paused {
-		sm.recordResume(t, kept)
-	}
-	sm.recordReturn(t, kept)
-}
-
-// undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again
-// as it is.
-func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
-	s := sm.s
-	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
-	if !kept.pending {
-		return Result{Code: NotFound}
-	}
-	e := s.edit(&kept)
-	before := e.extra.Before
-	e.extra.Before = nil
-	e.extra.OutRevision = 0
-	e.record.nextDue = before.GetNextDueMs()
-	if m.Rearm != nil {
-		_ = s.setRearmedTimes(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
-	}
-	switch {
-	case before.GetCancelled() && !t.pending:
-		sm.recordReturn(t, e)
-		s.dropReceipt(t)
-		s.refile(t, e, s.revise())
-		sm.add(t, &e.record, &e.body)
-	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
-		if before.GetKey() == "" && (!before.GetResumed() || s.level >= ownChangesLevel) {
-			sm.keepHealth(t, e)
-		}
-		sm.putBack(t, e, before.GetKey())
-	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
-		sm.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
-		before.Revision = 0
-	default:
-		return Result{Code: RevisionMismatch, Revision: t.record.revision}
-	}
-	s.remove(&kept)
-	if earlier := s.copyAt(t, before.GetRevision()); earlier.pending && before.GetKey() == "" { // the timer is as that job left it
-		e := s.edit(&earlier)
-		s.refile(&earlier, e, s.revision)
-		s.replace(&earlier, &e.record, &e.body)
-	}
-	return Result{Revision: s.revision}
-}
-
-// putBack puts a copy in the place of its timer; one with a key among the dead letters.
-func (sm *machine) putBack(t *target, e *edit, key string) {
-	s, revision := sm.s, sm.s.revise()
-	e.body.payload = s.table.body(&t.record).payload
-	if key == "" {
-		s.refile(t, e, revision)
-		sm.change(t, &e.record, &e.body)
-		return
-	}
-	letter := s.find(deadLetterNamespace(t.namespace), letterKey(revision, 1))
-	s.refile(&letter, e, revision)
-	s.insert(&letter, &e.record, &e.body)
-	sm.end(t, e, Dead, false, life{})
 }

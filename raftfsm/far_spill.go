@@ -253,6 +253,18 @@ func (p *spill) write() error {
 	return store.Write(rest, runs...)
 }
 
+// appendTagChanges sets the keys of a tombstone's tags if it is planned, and else deletes them.
+func appendTagChanges(changes []farstore.Change, t *tombstone, buffer *farstore.Buffer) []farstore.Change {
+	for tag := range t.tags.each() {
+		change := farstore.Change{Key: buffer.Add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
+		if t.planned {
+			change.Value = tagValue
+		}
+		changes = append(changes, change)
+	}
+	return changes
+}
+
 func (p *spill) openStore() (farstore.Store, error) {
 	var store farstore.Store
 	p.f.locked(func() { store = p.s.far.store })
@@ -372,16 +384,4 @@ func (f *FSM) dropFromTable(slot uint32, c *farRecord, sum uint64) {
 	}
 	f.leader.timerRemoved(slot, c.key())
 	f.disarm(slot)
-}
-
-// appendTagChanges sets the keys of a tombstone's tags if it is planned, and else deletes them.
-func appendTagChanges(changes []farstore.Change, t *tombstone, buffer *farstore.Buffer) []farstore.Change {
-	for tag := range t.tags.each() {
-		change := farstore.Change{Key: buffer.Add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
-		if t.planned {
-			change.Value = tagValue
-		}
-		changes = append(changes, change)
-	}
-	return changes
 }

@@ -28,29 +28,6 @@ type FSM struct {
 	closed bool
 }
 
-// applyBuffers are what Apply needs while it runs. The shards of a process share them, since buffers that another shard
-// used a moment ago are still in the processor's caches.
-type applyBuffers struct {
-	in                  entry
-	scratch, attributes []byte
-}
-
-var bufferPool = sync.Pool{New: func() any { return new(applyBuffers) }}
-
-// getBuffers is called with mu held; putBuffers gives them back.
-func (f *FSM) getBuffers() *applyBuffers {
-	r := bufferPool.Get().(*applyBuffers)
-	f.s.scratch, f.s.attributes = r.scratch, r.attributes
-	return r
-}
-
-func (f *FSM) putBuffers(r *applyBuffers) {
-	r.scratch, r.attributes = f.s.scratch, f.s.attributes
-	f.s.scratch, f.s.attributes = nil, nil
-	r.in.reset()
-	bufferPool.Put(r)
-}
-
 // New returns an empty state.
 func New(o Options) *FSM {
 	f := &FSM{o: o.withDefaults()}
@@ -74,25 +51,6 @@ func (f *FSM) newState() *state {
 		config.horizon = f.o.Far.Horizon
 	}
 	return newState(config)
-}
-
-// maxKeptOps is how large the buffer of ops stays.
-const maxKeptOps = 4 * MaxEntryCommands
-
-// push hands the collected ops over, in one call. Called with mu held.
-func (f *FSM) push() {
-	if len(f.ops) > 0 && f.o.Feed != nil {
-		f.o.Feed.PushN(f.ops)
-	}
-	f.ops = f.ops[:0]
-	if cap(f.ops) > maxKeptOps {
-		f.ops = nil
-	}
-}
-
-func (f *FSM) fail(format string, args ...any) error {
-	f.poison = fmt.Errorf("shard %d: "+format, append([]any{f.o.Shard}, args...)...)
-	return f.poison
 }
 
 // Apply applies the log entry at the index and pushes the ops that follow from it. An error means that this replica
@@ -132,6 +90,48 @@ func (f *FSM) Apply(index uint64, data []byte) (Applied, error) {
 	}
 	f.push()
 	return a, nil
+}
+
+// applyBuffers are what Apply needs while it runs. The shards of a process share them, since buffers that another shard
+// used a moment ago are still in the processor's caches.
+type applyBuffers struct {
+	in                  entry
+	scratch, attributes []byte
+}
+
+var bufferPool = sync.Pool{New: func() any { return new(applyBuffers) }}
+
+// getBuffers is called with mu held; putBuffers gives them back.
+func (f *FSM) getBuffers() *applyBuffers {
+	r := bufferPool.Get().(*applyBuffers)
+	f.s.scratch, f.s.attributes = r.scratch, r.attributes
+	return r
+}
+
+func (f *FSM) putBuffers(r *applyBuffers) {
+	r.scratch, r.attributes = f.s.scratch, f.s.attributes
+	f.s.scratch, f.s.attributes = nil, nil
+	r.in.reset()
+	bufferPool.Put(r)
+}
+
+// maxKeptOps is how large the buffer of ops stays.
+const maxKeptOps = 4 * MaxEntryCommands
+
+// push hands the collected ops over, in one call. Called with mu held.
+func (f *FSM) push() {
+	if len(f.ops) > 0 && f.o.Feed != nil {
+		f.o.Feed.PushN(f.ops)
+	}
+	f.ops = f.ops[:0]
+	if cap(f.ops) > maxKeptOps {
+		f.ops = nil
+	}
+}
+
+func (f *FSM) fail(format string, args ...any) error {
+	f.poison = fmt.Errorf("shard %d: "+format, append([]any{f.o.Shard}, args...)...)
+	return f.poison
 }
 
 // locked runs a function under the lock.

@@ -72,6 +72,11 @@ func (l *leader) nowIn(namespace string) int64 {
 	return l.s.clock
 }
 
+// needsSlot reports whether the leader remembers something by a timer's slot, beside its delivery locks.
+func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
+	return l.flags.At(slot)&^inflight.LockCount != 0 || l.waitingNotices[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
+}
+
 // enterEpoch drops the flags and locks of any other epoch.
 func (l *leader) enterEpoch(epoch uint64) {
 	if epoch == l.epoch {

@@ -192,14 +192,6 @@ func (l *leader) armWaitingNotices(ended uint32) {
 	delete(l.waitingNotices, ended)
 }
 
-// noticeWaitReason says that a timer waits for an earlier notice; empty if it does not.
-func (s *state) noticeWaitReason(r *record) string {
-	if earlier := s.awaitedNotice(r); earlier.pending {
-		return "the earlier notice " + earlier.id + " must be delivered first"
-	}
-	return ""
-}
-
 // On a server for tests each namespace has a clock that stands still (Options.TestClock). Timers count by it, and each
 // command carries it into the log. Leases and retention stay in real time, and so does the executor: to it a timer is
 // due long ago, or never.

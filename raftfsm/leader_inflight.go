@@ -150,6 +150,21 @@ func (s *state) hasLapsed(t *target) bool {
 	return slices.ContainsFunc(c.decodedExtra().GetFailures(), (*logv1.Failure).GetLapsed)
 }
 
+// awaitsEarlierAnswer reports whether a run which is past its limit of lateness must not expire yet. The leader before may
+// have delivered it in time and crashed, and the log does not show that. The run is too late to be delivered again, but
+// its consumer gets one lease from the failover on to ack or nack it. The executor asks again every second.
+func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {
+	if !t.pending || l.o.TestClock != nil || !l.mayBeInFlight(epoch, t) {
+		return false
+	}
+	e := l.s.edit(t)
+	expired := e.extra.ExpiryMs != 0 && l.now >= e.extra.ExpiryMs
+	if e.extra.LateLimitMs == 0 || expired {
+		return false
+	}
+	return epoch != l.s.epoch || l.now < l.s.epochClock+e.profile.retry.Lease
+}
+
 // A leader that is replaced early may dispatch until its lease ends, and sees none of its successor's changes. So a timer
 // that was due at the failover can still be delivered after the successor has postponed it, counted a failed attempt or
 // gone on to its next run. The record then no longer shows that the timer was due, and a cancel would answer CANCELLED.

@@ -83,239 +83,6 @@ func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
 	return nil
 }
 
-func (l *leader) prepareReschedule(epoch uint64, c *Command, m *logv1.Reschedule) *Result {
-	m.Firing = l.inFlightBefore(epoch, m.Namespace, m.Id)
-	if m.Now {
-		return nil
-	}
-	if r := l.prepareDue(&m.DueMs, &m.DelayMs, &m.IsDelay); r != nil {
-		return r
-	}
-	c.Excepted = l.exceptedByMove(m)
-	return nil
-}
-
-// prepareAtomic prepares the commands of a batch; one that is refused refuses all.
-func (l *leader) prepareAtomic(epoch uint64, m *logv1.Atomic) *Result {
-	for i, part := range m.Commands {
-		if r := l.prepareCommand(epoch, part); r != nil {
-			l.release(m.Commands[:i])
-			r.FailedItem = uint32(i)
-			return r
-		}
-	}
-	return nil
-}
-
-// Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
-// clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
-// change of leaders, so that what is remembered stays in order.
-
-// setClocks sets the two times for the commands that are prepared next.
-func (l *leader) setClocks(now int64) {
-	last := max(l.entryClock, l.lastEntryClock)
-	l.now, l.entryClock = now, now
-	l.latestClock = max(l.latestClock, now)
-	if now < last && last-now <= stillMillis {
-		l.entryClock = last
-	}
-}
-
-// logClock is the clock of the log when the entry that is prepared is applied.
-func (l *leader) logClock() int64 {
-	if l.o.TestClock != nil {
-		return l.now
-	}
-	if l.s.level == 0 {
-		return max(l.s.clock, l.entryClock)
-	}
-	return l.entryClock
-}
-
-func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
-	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
-	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
-		if !c.Ahead && l.s.awaitingAnswer(&t, c.Revision).pending {
-			return nil
-		}
-		return r
-	}
-	if c.Ahead {
-		if r := l.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
-			return r
-		}
-		if c.TokenEpoch != epoch {
-			return &Result{Code: StaleToken, Detail: "its epoch " + revisionText(c.TokenEpoch) + " is over"}
-		}
-	}
-	l.prepareNote(&t, c)
-	c.Next = nil
-	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
-		c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
-		c.Next.Rule = l.s.appliedRule(&t)
-		if c.Ahead && l.s.level >= answersLevel { // the answer to the run before may be applied first, and give it a token revision
-			c.Next.Rule = ruleHash(l.s.edit(&t).extra.Repeat)
-		}
-	}
-	c.Hold = l.lockDelivery(epoch, &t)
-	return nil
-}
-
-func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
-	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
-	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
-		if !c.Returned && l.s.awaitingAnswer(&t, c.Revision).pending {
-			return nil
-		}
-		return r
-	}
-	if r := l.prepareNextAttempt(&t, c); r != nil {
-		return r
-	}
-	c.Next = nil
-	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
-		most := l.s.table.profiles[t.record.profile].retry.MaxAttempts
-		if c.Dead || most > 0 && c.Attempt+1 >= most {
-			c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
-			c.Next.Rule = l.s.appliedRule(&t)
-		}
-	}
-	c.Hold = l.lockDelivery(epoch, &t)
-	return nil
-}
-
-// staleVerdict refuses what follows from a verdict if the timer has changed or was dispatched since.
-func (l *leader) staleVerdict(epoch uint64, t *target, revision uint64, attempt uint32) *Result {
-	if epoch == l.s.epoch && (!t.pending || l.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
-		return stale(t)
-	}
-	if t.pending && epoch == l.epoch && l.flags.At(t.slot)&inflight.InFlight != 0 {
-		return &Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has been handed out"}
-	}
-	return nil
-}
-
-// prepareDue turns a delay into a due time.
-func (l *leader) prepareDue(due, delay *int64, isDelay *bool) *Result {
-	if !*isDelay {
-		return nil
-	}
-	at, r := l.dueAfter("delay", *delay)
-	if r == nil {
-		*due = at
-		*delay = 0
-		*isDelay = false
-	}
-	return r
-}
-
-// dueAfter is the first millisecond that is the delay away from now by the leader's clock.
-func (l *leader) dueAfter(field string, delay int64) (int64, *Result) {
-	if delay < 0 || delay > MaxAheadMillis {
-		return 0, invalid(field, "%d ms; 0 to %d are allowed", delay, int64(MaxAheadMillis))
-	}
-	return l.addDelay(l.now, delay), nil
-}
-
-// addDelay adds a delay to a reading of the clock. A clock that runs is a millisecond cut short, so unless there is
-// nothing to wait for it takes one more not to be early.
-func (l *leader) addDelay(now, delay int64) int64 {
-	if delay == 0 || l.o.TestClock != nil {
-		return now + delay
-	}
-	return now + delay + 1
-}
-
-// staleToken refuses what is certain to be refused by Apply, and an older epoch's token once the timer has been
-// dispatched under this one. As long as the epoch's first entry is not applied the table may be behind, and nothing is
-// certain.
-func (l *leader) staleToken(epoch uint64, t *target, revision uint64, attempt uint32, tokenEpoch uint64) *Result {
-	if epoch != l.s.epoch {
-		return nil
-	}
-	if !l.s.tokenMatches(t, revision, attempt) {
-		return stale(t)
-	}
-	if tokenEpoch > epoch {
-		return futureEpoch(t, tokenEpoch, epoch)
-	}
-	if tokenEpoch < epoch && epoch == l.epoch && l.wasDispatched(t.slot) {
-		r := Result{
-			Code:     StaleToken,
-			Revision: revision,
-			Detail:   "it has been handed out again under epoch " + revisionText(epoch),
-		}
-		return &r
-	}
-	return nil
-}
-
-// prepareNextAttempt finds out when the next attempt is due.
-func (l *leader) prepareNextAttempt(t *target, c *logv1.Retry) *Result {
-	if c.Returned {
-		c.DueMs = l.now // Apply leaves the due time as it is
-		return nil
-	}
-	if c.HasDelay {
-		at, r := l.dueAfter("retry delay", c.DelayMs)
-		if r == nil {
-			c.DueMs = at
-		}
-		return r
-	}
-	policy := policyOf(nil)
-	if t.pending {
-		policy = l.s.table.profiles[t.record.profile].retry
-	}
-	c.DueMs = l.now + policy.backoff(c.Attempt, t.hashOf(c.Revision))
-	return nil
-}
-
-// backoff is the wait after a failed delivery that had so many failures before it, spread over 90 to 110 % by salt;
-// MaxBackoff is the longest of the spread.
-func (p RetryPolicy) backoff(attempt uint32, salt uint64) int64 {
-	const most = 1.1
-	wait := min(float64(p.InitialBackoff)*math.Pow(p.Multiplier, float64(attempt)), float64(p.MaxBackoff)/most)
-	spread := 0.9 + 0.2*float64(salt>>11)/float64(1<<53)
-	return min(int64(math.Ceil(wait*spread)), p.MaxBackoff)
-}
-
-// hashOf spreads timers and their attempts; it is not replicated. It does not use the hash of the indexes, whose seed
-// is random, so that a test with a seed does the same each time.
-func (t *target) hashOf(revision uint64) uint64 {
-	return (xxhash.Sum64String(t.id) ^ bits.RotateLeft64(xxhash.Sum64String(t.namespace), 32) ^ revision) * 0x9E3779B97F4A7C15
-}
-
-// prefetchForPrepare loads the timers of the commands that Prepare and Answer look at most.
-func (l *leader) prefetchForPrepare(cmds []*Command) {
-	s, sum := l.s, uint64(0)
-	hashes := l.hashes[:0]
-	for _, c := range cmds {
-		switch k := c.Kind.(type) {
-		case *logv1.Command_Complete:
-			hashes = append(hashes, s.hash(namespaceOrDefault(k.Complete.Namespace), k.Complete.Id))
-		case *logv1.Command_Schedule:
-			if k.Schedule.Touch != nil {
-				hashes = append(hashes, s.hash(namespaceOrDefault(k.Schedule.Namespace), k.Schedule.Id))
-			}
-		case *logv1.Command_Cancel:
-			hashes = append(hashes, s.hash(namespaceOrDefault(k.Cancel.Namespace), k.Cancel.Id))
-		}
-	}
-	l.hashes = hashes
-	for _, hash := range hashes {
-		sum += s.byKey.Prefetch(hash)
-	}
-	slots := l.slots[:0]
-	for _, hash := range hashes {
-		if slot, ok := s.byKey.Guess(hash); ok {
-			slots = append(slots, slot)
-		}
-	}
-	l.slots = slots
-	l.prefetched = sum + s.table.prefetchSlots(slots, (*view).prefetch)
-}
-
 func (l *leader) prepareSchedule(epoch uint64, command *Command, c *logv1.Schedule) *Result {
 	c.Firing = c.IfExists == ifExistsReplace && l.inFlightBefore(epoch, c.Namespace, c.Id)
 	if r := l.prepareDue(&c.DueMs, &c.DelayMs, &c.IsDelay); r != nil {
@@ -375,6 +142,47 @@ func (l *leader) forgetPlaced() {
 	l.placed = l.placed[:0]
 }
 
+func (l *leader) prepareReschedule(epoch uint64, c *Command, m *logv1.Reschedule) *Result {
+	m.Firing = l.inFlightBefore(epoch, m.Namespace, m.Id)
+	if m.Now {
+		return nil
+	}
+	if r := l.prepareDue(&m.DueMs, &m.DelayMs, &m.IsDelay); r != nil {
+		return r
+	}
+	c.Excepted = l.exceptedByMove(m)
+	return nil
+}
+
+func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
+	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
+	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
+		if !c.Ahead && l.s.awaitingAnswer(&t, c.Revision).pending {
+			return nil
+		}
+		return r
+	}
+	if c.Ahead {
+		if r := l.staleVerdict(epoch, &t, c.Revision, c.Attempt); r != nil {
+			return r
+		}
+		if c.TokenEpoch != epoch {
+			return &Result{Code: StaleToken, Detail: "its epoch " + revisionText(c.TokenEpoch) + " is over"}
+		}
+	}
+	l.prepareNote(&t, c)
+	c.Next = nil
+	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
+		c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
+		c.Next.Rule = l.s.appliedRule(&t)
+		if c.Ahead && l.s.level >= answersLevel { // the answer to the run before may be applied first, and give it a token revision
+			c.Next.Rule = ruleHash(l.s.edit(&t).extra.Repeat)
+		}
+	}
+	c.Hold = l.lockDelivery(epoch, &t)
+	return nil
+}
+
 // prepareNote drops the note of an ack if nothing would keep it.
 func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
 	if ack.Note == "" {
@@ -383,4 +191,196 @@ func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
 	if l.s.level < ReportingLevel || t.pending && l.s.table.reportingOf(&t.record).keepRuns == 0 {
 		ack.Note = ""
 	}
+}
+
+func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
+	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
+	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
+		if !c.Returned && l.s.awaitingAnswer(&t, c.Revision).pending {
+			return nil
+		}
+		return r
+	}
+	if r := l.prepareNextAttempt(&t, c); r != nil {
+		return r
+	}
+	c.Next = nil
+	if l.isRecurringAt(&t, c.Revision, c.Attempt) {
+		most := l.s.table.profiles[t.record.profile].retry.MaxAttempts
+		if c.Dead || most > 0 && c.Attempt+1 >= most {
+			c.Next = l.withSkippedRuns(&t, l.nextAfterDelivery(&t), afterDelivery)
+			c.Next.Rule = l.s.appliedRule(&t)
+		}
+	}
+	c.Hold = l.lockDelivery(epoch, &t)
+	return nil
+}
+
+// prepareNextAttempt finds out when the next attempt is due.
+func (l *leader) prepareNextAttempt(t *target, c *logv1.Retry) *Result {
+	if c.Returned {
+		c.DueMs = l.now // Apply leaves the due time as it is
+		return nil
+	}
+	if c.HasDelay {
+		at, r := l.dueAfter("retry delay", c.DelayMs)
+		if r == nil {
+			c.DueMs = at
+		}
+		return r
+	}
+	policy := policyOf(nil)
+	if t.pending {
+		policy = l.s.table.profiles[t.record.profile].retry
+	}
+	c.DueMs = l.now + policy.backoff(c.Attempt, t.hashOf(c.Revision))
+	return nil
+}
+
+// backoff is the wait after a failed delivery that had so many failures before it, spread over 90 to 110 % by salt;
+// MaxBackoff is the longest of the spread.
+func (p RetryPolicy) backoff(attempt uint32, salt uint64) int64 {
+	const most = 1.1
+	wait := min(float64(p.InitialBackoff)*math.Pow(p.Multiplier, float64(attempt)), float64(p.MaxBackoff)/most)
+	spread := 0.9 + 0.2*float64(salt>>11)/float64(1<<53)
+	return min(int64(math.Ceil(wait*spread)), p.MaxBackoff)
+}
+
+// hashOf spreads timers and their attempts; it is not replicated. It does not use the hash of the indexes, whose seed
+// is random, so that a test with a seed does the same each time.
+func (t *target) hashOf(revision uint64) uint64 {
+	return (xxhash.Sum64String(t.id) ^ bits.RotateLeft64(xxhash.Sum64String(t.namespace), 32) ^ revision) * 0x9E3779B97F4A7C15
+}
+
+// prepareAtomic prepares the commands of a batch; one that is refused refuses all.
+func (l *leader) prepareAtomic(epoch uint64, m *logv1.Atomic) *Result {
+	for i, part := range m.Commands {
+		if r := l.prepareCommand(epoch, part); r != nil {
+			l.release(m.Commands[:i])
+			r.FailedItem = uint32(i)
+			return r
+		}
+	}
+	return nil
+}
+
+// staleToken refuses what is certain to be refused by Apply, and an older epoch's token once the timer has been
+// dispatched under this one. As long as the epoch's first entry is not applied the table may be behind, and nothing is
+// certain.
+func (l *leader) staleToken(epoch uint64, t *target, revision uint64, attempt uint32, tokenEpoch uint64) *Result {
+	if epoch != l.s.epoch {
+		return nil
+	}
+	if !l.s.tokenMatches(t, revision, attempt) {
+		return stale(t)
+	}
+	if tokenEpoch > epoch {
+		return futureEpoch(t, tokenEpoch, epoch)
+	}
+	if tokenEpoch < epoch && epoch == l.epoch && l.wasDispatched(t.slot) {
+		r := Result{
+			Code:     StaleToken,
+			Revision: revision,
+			Detail:   "it has been handed out again under epoch " + revisionText(epoch),
+		}
+		return &r
+	}
+	return nil
+}
+
+// staleVerdict refuses what follows from a verdict if the timer has changed or was dispatched since.
+func (l *leader) staleVerdict(epoch uint64, t *target, revision uint64, attempt uint32) *Result {
+	if epoch == l.s.epoch && (!t.pending || l.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
+		return stale(t)
+	}
+	if t.pending && epoch == l.epoch && l.flags.At(t.slot)&inflight.InFlight != 0 {
+		return &Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has been handed out"}
+	}
+	return nil
+}
+
+// Two times go into an entry. The leader's own clock is what delays, recurring timers and back-offs count from. The
+// clock of the entry is the log's: it stands still while the leader's is a little behind the entry before, as after a
+// change of leaders, so that what is remembered stays in order.
+
+// setClocks sets the two times for the commands that are prepared next.
+func (l *leader) setClocks(now int64) {
+	last := max(l.entryClock, l.lastEntryClock)
+	l.now, l.entryClock = now, now
+	l.latestClock = max(l.latestClock, now)
+	if now < last && last-now <= stillMillis {
+		l.entryClock = last
+	}
+}
+
+// logClock is the clock of the log when the entry that is prepared is applied.
+func (l *leader) logClock() int64 {
+	if l.o.TestClock != nil {
+		return l.now
+	}
+	if l.s.level == 0 {
+		return max(l.s.clock, l.entryClock)
+	}
+	return l.entryClock
+}
+
+// prepareDue turns a delay into a due time.
+func (l *leader) prepareDue(due, delay *int64, isDelay *bool) *Result {
+	if !*isDelay {
+		return nil
+	}
+	at, r := l.dueAfter("delay", *delay)
+	if r == nil {
+		*due = at
+		*delay = 0
+		*isDelay = false
+	}
+	return r
+}
+
+// dueAfter is the first millisecond that is the delay away from now by the leader's clock.
+func (l *leader) dueAfter(field string, delay int64) (int64, *Result) {
+	if delay < 0 || delay > MaxAheadMillis {
+		return 0, invalid(field, "%d ms; 0 to %d are allowed", delay, int64(MaxAheadMillis))
+	}
+	return l.addDelay(l.now, delay), nil
+}
+
+// addDelay adds a delay to a reading of the clock. A clock that runs is a millisecond cut short, so unless there is
+// nothing to wait for it takes one more not to be early.
+func (l *leader) addDelay(now, delay int64) int64 {
+	if delay == 0 || l.o.TestClock != nil {
+		return now + delay
+	}
+	return now + delay + 1
+}
+
+// prefetchForPrepare loads the timers of the commands that Prepare and Answer look at most.
+func (l *leader) prefetchForPrepare(cmds []*Command) {
+	s, sum := l.s, uint64(0)
+	hashes := l.hashes[:0]
+	for _, c := range cmds {
+		switch k := c.Kind.(type) {
+		case *logv1.Command_Complete:
+			hashes = append(hashes, s.hash(namespaceOrDefault(k.Complete.Namespace), k.Complete.Id))
+		case *logv1.Command_Schedule:
+			if k.Schedule.Touch != nil {
+				hashes = append(hashes, s.hash(namespaceOrDefault(k.Schedule.Namespace), k.Schedule.Id))
+			}
+		case *logv1.Command_Cancel:
+			hashes = append(hashes, s.hash(namespaceOrDefault(k.Cancel.Namespace), k.Cancel.Id))
+		}
+	}
+	l.hashes = hashes
+	for _, hash := range hashes {
+		sum += s.byKey.Prefetch(hash)
+	}
+	slots := l.slots[:0]
+	for _, hash := range hashes {
+		if slot, ok := s.byKey.Guess(hash); ok {
+			slots = append(slots, slot)
+		}
+	}
+	l.slots = slots
+	l.prefetched = sum + s.table.prefetchSlots(slots, (*view).prefetch)
 }

@@ -51,6 +51,23 @@ func (l *leader) prepareFirstRun(c *logv1.Schedule, r *logv1.Repeat) *Result {
 	return nil
 }
 
+// markImported lets calendar changes bring an imported run forward. An export does not say whether a client chose the
+// run, so only one that is the next of its rule counts as armed by the rule.
+func (l *leader) markImported(r *logv1.Repeat, tick int64) {
+	next, ok := l.o.Rules.Next(r, l.now)
+	if ok && next == tick {
+		r.Armed = armedAt(tick, l.now)
+	}
+}
+
+// mayBeRepeated reports whether Apply may remember a schedule. Until the first entry of the epoch is applied, the table
+// cannot tell.
+func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
+	c := command{message: m, namespace: namespaceOrDefault(m.Namespace), id: m.Id, requestID: m.RequestId}
+	behind := l.epoch != l.s.epoch
+	return l.s.level >= outlivedLevel && len(m.RequestId) > 0 && m.Apply == nil && (behind || l.s.remembers(&c))
+}
+
 // firstOf is the first due time after now. A period without a start counts from now; one by the calendar gets that as
 // its start.
 func (l *leader) firstOf(r *logv1.Repeat, now int64) (int64, bool) {
@@ -244,23 +261,6 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 	return nil
 }
 
-// markImported lets calendar changes bring an imported run forward. An export does not say whether a client chose the
-// run, so only one that is the next of its rule counts as armed by the rule.
-func (l *leader) markImported(r *logv1.Repeat, tick int64) {
-	next, ok := l.o.Rules.Next(r, l.now)
-	if ok && next == tick {
-		r.Armed = armedAt(tick, l.now)
-	}
-}
-
-// mayBeRepeated reports whether Apply may remember a schedule. Until the first entry of the epoch is applied, the table
-// cannot tell.
-func (l *leader) mayBeRepeated(m *logv1.Schedule) bool {
-	c := command{message: m, namespace: namespaceOrDefault(m.Namespace), id: m.Id, requestID: m.RequestId}
-	behind := l.epoch != l.s.epoch
-	return l.s.level >= outlivedLevel && len(m.RequestId) > 0 && m.Apply == nil && (behind || l.s.remembers(&c))
-}
-
 // With overlap allow, each run of a recurring timer becomes a timer of its own. No client schedules those timers, so
 // nothing on a client's path could refuse them. The leader therefore asks its node before it creates any
 // (Options.AdmitRuns). While the node says no, the recurring timer stays overdue, and its misfire policy decides about
@@ -305,21 +305,6 @@ func (l *leader) admitsRuns(e *edit, c *logv1.Advance, runs int) bool {
 		Runs:       runs,
 		QuotaBytes: e.body.runQuotaBytes(),
 	})
-}
-
-// awaitsEarlierAnswer reports whether a run which is past its limit of lateness must not expire yet. The leader before may
-// have delivered it in time and crashed, and the log does not show that. The run is too late to be delivered again, but
-// its consumer gets one lease from the failover on to ack or nack it. The executor asks again every second.
-func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {
-	if !t.pending || l.o.TestClock != nil || !l.mayBeInFlight(epoch, t) {
-		return false
-	}
-	e := l.s.edit(t)
-	expired := e.extra.ExpiryMs != 0 && l.now >= e.extra.ExpiryMs
-	if e.extra.LateLimitMs == 0 || expired {
-		return false
-	}
-	return epoch != l.s.epoch || l.now < l.s.epochClock+e.profile.retry.Lease
 }
 
 // spawns is what the due times of one entry that become timers take.

@@ -91,11 +91,6 @@ func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
-// needsSlot reports whether the leader remembers something by a timer's slot, beside its delivery locks.
-func (l *leader) needsSlot(slot uint32, r *record, c *body) bool {
-	return l.flags.At(slot)&^inflight.LockCount != 0 || l.waitingNotices[slot] != nil || l.hasUnwrittenTouch(slot, r, c)
-}
-
 // absorb answers a touch that need not be written; else it is nil.
 func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 	if !t.pending || t.record.attempt > 0 || l.s.table.profiles[t.record.profile].parked {

@@ -37,6 +37,14 @@ func (rd *reader) get(namespace, id string) (Status, bool) {
 	return rd.finishedStatus(namespace, id, it), true
 }
 
+// noticeWaitReason says that a timer waits for an earlier notice; empty if it does not.
+func (s *state) noticeWaitReason(r *record) string {
+	if earlier := s.awaitedNotice(r); earlier.pending {
+		return "the earlier notice " + earlier.id + " must be delivered first"
+	}
+	return ""
+}
+
 // finishedStatus is the status of a timer that has finished.
 func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status {
 	l := it.decodeLife()

@@ -63,6 +63,10 @@ const (
 	AnswerUnchanged
 )
 
+// AnswerEnded is that of an apply whose schedule has no run left. It follows the others in the order of
+// carillon.v1.Effect.
+const AnswerEnded = AnswerUnchanged + 1
+
 // Warning says that a command was applied, but not as its client may expect. The numbers travel between nodes.
 type Warning uint8
 

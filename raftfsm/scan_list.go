@@ -29,15 +29,6 @@ func (f *FSM) ListAtPace(q ListQuery, pace Pace) ListPage {
 	return f.listByID(q)
 }
 
-// Pace sets how fast long work goes: a read, a spill, a load or the writing of a snapshot. This package has no clock, so
-// the caller decides when the work sleeps.
-type Pace interface {
-	// Rest is called without the lock after each fraction of a millisecond of work. It reports whether the work should
-	// go on. After false a read ends, and its result is incomplete. The other work cannot stop between any two steps: a
-	// snapshot ends when its writer fails, and a spill or a load runs to its end.
-	Rest() bool
-}
-
 // stepCounter counts the timers of a read, and calls its Pace once for every scanStep of them. A nil Pace never ends a
 // read.
 type stepCounter struct {

@@ -14,6 +14,17 @@ const (
 	pageMask = pageSize - 1
 )
 
+// noSlot is no number of a slot.
+const noSlot = ^uint32(0)
+
+// place is where a blob lies: the number of its slab, which is not 0, and the offset in it.
+type place uint64
+
+func placeOf(slab uint32, offset int) place { return place(slab)<<32 | place(uint32(offset)) }
+
+func (p place) slab() uint32 { return uint32(p >> 32) }
+func (p place) offset() int  { return int(uint32(p)) }
+
 // page is the places of the blobs in so many slots; 0 is a free slot.
 type page [pageSize]place
 
@@ -89,6 +100,15 @@ func (v *view) body(r *record) body { return bodyOf(v.inner(r.where)) }
 // id and namespace are the key of a record.
 func (v *view) id(r *record) []byte        { return blobID(v.inner(r.where)) }
 func (v *view) namespace(r *record) string { return v.profiles[r.profile].namespace }
+
+// hasSameRecord reports whether a slot has a record of an earlier view, at the same revision. The revision alone does
+// not tell: the timers that an entry below level 1 has made share one, and any of them may come back from the store
+// into the slot.
+func (v *view) hasSameRecord(slot uint32, earlier *view, was *record) bool {
+	r := v.at(slot)
+	return r.where != 0 && r.revision == was.revision &&
+		wire.AsText(v.id(&r)) == wire.AsText(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
+}
 
 // prefetch loads the beginning of a blob: the ID and the record most likely end in its second cache line.
 func (v *view) prefetch(p place) uint64 {
@@ -245,26 +265,6 @@ func (t *table) release() { t.alive-- }
 
 // count is the number of timers.
 func (t *table) count() int { return t.used }
-
-// noSlot is no number of a slot.
-const noSlot = ^uint32(0)
-
-// hasSameRecord reports whether a slot has a record of an earlier view, at the same revision. The revision alone does
-// not tell: the timers that an entry below level 1 has made share one, and any of them may come back from the store
-// into the slot.
-func (v *view) hasSameRecord(slot uint32, earlier *view, was *record) bool {
-	r := v.at(slot)
-	return r.where != 0 && r.revision == was.revision &&
-		wire.AsText(v.id(&r)) == wire.AsText(earlier.id(was)) && v.namespace(&r) == earlier.namespace(was)
-}
-
-// place is where a blob lies: the number of its slab, which is not 0, and the offset in it.
-type place uint64
-
-func placeOf(slab uint32, offset int) place { return place(slab)<<32 | place(uint32(offset)) }
-
-func (p place) slab() uint32 { return uint32(p >> 32) }
-func (p place) offset() int  { return int(uint32(p)) }
 
 const (
 	// minSlab and maxSlab bound the slabs that hold many blobs; a blob above ownSlab has one alone.

@@ -67,6 +67,23 @@ type farTimers struct {
 	moveLogs []*moveLog
 }
 
+func newFarTimers() farTimers {
+	return farTimers{
+		next:       lastPosition,
+		namespaces: map[string]*int{},
+		queues:     map[queueKey]*farCounts{},
+		hidden:     map[string]int32{},
+	}
+}
+
+func (c *farTimers) closeStore() {
+	if c.store != nil {
+		c.store.Close()
+		c.store = nil
+		c.generation++
+	}
+}
+
 // farCounts are about the far timers of one queue.
 type farCounts struct {
 	timers, paused, recurring, payloadBytes, attributeBytes int64
@@ -122,15 +139,6 @@ type tombstone struct {
 	revision, sum uint64
 }
 
-func newFarTimers() farTimers {
-	return farTimers{
-		next:       lastPosition,
-		namespaces: map[string]*int{},
-		queues:     map[queueKey]*farCounts{},
-		hidden:     map[string]int32{},
-	}
-}
-
 func (c *farTimers) hide(t tombstone) {
 	c.tombstones = append(c.tombstones, t)
 	c.hidden[t.name]++
@@ -163,28 +171,6 @@ func (c *farTimers) count(r *farRecord, sum uint64, sign int64) {
 	c.sum += uint64(sign) * sum
 }
 
-// moveLog has the names of the timers that have moved between table and store since a snapshot was taken.
-type moveLog struct{ names []string }
-
-// noteMove adds a timer to the move logs.
-func (c *farTimers) noteMove(name string) {
-	for _, log := range c.moveLogs {
-		log.names = append(log.names, strings.Clone(name))
-	}
-}
-
-// forgetMove takes back the last move of a timer, which was noted since the lock was taken.
-func (c *farTimers) forgetMove(name string) {
-	for _, log := range c.moveLogs {
-		for i, moved := range slices.Backward(log.names) {
-			if moved == name {
-				log.names = slices.Delete(log.names, i, i+1)
-				break
-			}
-		}
-	}
-}
-
 // add adds to the counts of a queue.
 func (c *farTimers) add(key queueKey, more farCounts) {
 	counts := c.queues[key]
@@ -207,6 +193,28 @@ func (c *farTimers) add(key queueKey, more farCounts) {
 	*queues--
 	if *queues == 0 {
 		delete(c.namespaces, key.namespace)
+	}
+}
+
+// moveLog has the names of the timers that have moved between table and store since a snapshot was taken.
+type moveLog struct{ names []string }
+
+// noteMove adds a timer to the move logs.
+func (c *farTimers) noteMove(name string) {
+	for _, log := range c.moveLogs {
+		log.names = append(log.names, strings.Clone(name))
+	}
+}
+
+// forgetMove takes back the last move of a timer, which was noted since the lock was taken.
+func (c *farTimers) forgetMove(name string) {
+	for _, log := range c.moveLogs {
+		for i, moved := range slices.Backward(log.names) {
+			if moved == name {
+				log.names = slices.Delete(log.names, i, i+1)
+				break
+			}
+		}
 	}
 }
 
@@ -258,14 +266,6 @@ func (s *state) farStats() FarStats {
 		stats.NextWake = c.next.wake
 	}
 	return stats
-}
-
-func (c *farTimers) closeStore() {
-	if c.store != nil {
-		c.store.Close()
-		c.store = nil
-		c.generation++
-	}
 }
 
 // recentNames is a set that forgets: it has at least the last recentNamesKept names, and at most twice as many.

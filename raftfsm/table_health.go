@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
@@ -24,8 +23,6 @@ func (v *view) deadlineOf(r *record) (d deadline, open bool) {
 	since := max(cmp.Or(h.awaited, c.due), c.created, h.resumed, h.lastSuccess)
 	return deadline{since: since, at: since + h.succeedWithin}, true
 }
-
-type queueKey struct{ namespace, queue string }
 
 // countHealth counts a timer that is not parked in or, if n is -1, out.
 func (s *state) countHealth(p *profile, r *record, n int64) {
@@ -107,12 +104,4 @@ func (h *deadlineHeap) eachUntil(now int64, visit func(slot uint32) bool) {
 		return visit(items[i].slot) && walk(2*i+1) && walk(2*i+2)
 	}
 	walk(0)
-}
-
-func (k queueKey) clone() queueKey {
-	return queueKey{namespace: strings.Clone(k.namespace), queue: strings.Clone(k.queue)}
-}
-
-func (k queueKey) compare(other queueKey) int {
-	return cmp.Or(cmp.Compare(k.namespace, other.namespace), cmp.Compare(k.queue, other.queue))
 }

@@ -14,6 +14,36 @@ import (
 // refusalsLevel is the feature level from which a remembered write has a code and a detail, and so can be a refusal.
 const refusalsLevel = 4
 
+// Kinds in the key of a remembered write. They are part of the snapshot's meaning and never change.
+const (
+	requestSchedule   = 1
+	requestCancel     = 2
+	requestReschedule = 3
+	requestPause      = 4
+	requestResume     = 5
+	requestFireNow    = 6
+	requestRedrive    = 7
+	requestPurge      = 8
+)
+
+// requestKey is the high and the low half of FNV-128a over the kind, the namespace, a zero byte, the ID, a zero byte
+// and the request ID; neither name can hold a zero byte.
+type requestKey [2]uint64
+
+// place is where the write is in the index.
+func (h requestKey) place() uint64 { return (h[1] ^ h[1]>>32 ^ h[0]) * 0x9E3779B97F4A7C15 }
+
+// mix goes on with the hash. It multiplies by the prime 2^88 + 0x13b.
+func (h *requestKey) mix(text string) {
+	high, low := h[0], h[1]
+	for i := range len(text) {
+		low ^= uint64(text[i])
+		carry, lower := bits.Mul64(low, 0x13b)
+		high, low = high*0x13b+carry+low<<24, lower
+	}
+	h[0], h[1] = high, low
+}
+
 // requestItem is a remembered write: its key, and its answer.
 type requestItem struct {
 	key      requestKey
@@ -66,36 +96,6 @@ func requestOf(b []byte) requestItem {
 		it.code, it.detail = Code(code), wire.AsText(detail)
 	}
 	return it
-}
-
-// Kinds in the key of a remembered write. They are part of the snapshot's meaning and never change.
-const (
-	requestSchedule   = 1
-	requestCancel     = 2
-	requestReschedule = 3
-	requestPause      = 4
-	requestResume     = 5
-	requestFireNow    = 6
-	requestRedrive    = 7
-	requestPurge      = 8
-)
-
-// requestKey is the high and the low half of FNV-128a over the kind, the namespace, a zero byte, the ID, a zero byte
-// and the request ID; neither name can hold a zero byte.
-type requestKey [2]uint64
-
-// place is where the write is in the index.
-func (h requestKey) place() uint64 { return (h[1] ^ h[1]>>32 ^ h[0]) * 0x9E3779B97F4A7C15 }
-
-// mix goes on with the hash. It multiplies by the prime 2^88 + 0x13b.
-func (h *requestKey) mix(text string) {
-	high, low := h[0], h[1]
-	for i := range len(text) {
-		low ^= uint64(text[i])
-		carry, lower := bits.Mul64(low, 0x13b)
-		high, low = high*0x13b+carry+low<<24, lower
-	}
-	h[0], h[1] = high, low
 }
 
 // findRequest returns a remembered write within the retention.

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"hash/maphash"
 	"math"
 	"math/bits"
@@ -154,6 +155,23 @@ func (s *state) hash(namespace, id string) uint64 {
 	return h
 }
 
+type timerKey struct{ namespace, id string }
+
+// clone is the key with texts of its own.
+func (k timerKey) clone() timerKey {
+	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
+}
+
+type queueKey struct{ namespace, queue string }
+
+func (k queueKey) clone() queueKey {
+	return queueKey{namespace: strings.Clone(k.namespace), queue: strings.Clone(k.queue)}
+}
+
+func (k queueKey) compare(other queueKey) int {
+	return cmp.Or(cmp.Compare(k.namespace, other.namespace), cmp.Compare(k.queue, other.queue))
+}
+
 // target is a timer that a command names.
 type target struct {
 	namespace, id string
@@ -163,6 +181,8 @@ type target struct {
 	pending bool
 	record  record
 }
+
+func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
 
 func (s *state) find(namespace, id string) target {
 	return s.findHash(namespace, id, s.hash(namespace, id))
@@ -179,15 +199,6 @@ func (s *state) findInTable(namespace, id string) target {
 	t := target{namespace: namespace, id: id, hash: s.hash(namespace, id)}
 	s.lookUpInTable(&t)
 	return t
-}
-
-type timerKey struct{ namespace, id string }
-
-func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
-
-// clone is the key with texts of its own.
-func (k timerKey) clone() timerKey {
-	return timerKey{namespace: strings.Clone(k.namespace), id: strings.Clone(k.id)}
 }
 
 // lookUp finds the target, which has a key and its hash and nothing else. A far timer comes into the table.
@@ -219,9 +230,6 @@ func (s *state) lookUpInTable(t *target) {
 func (s *state) unchanged(t *target) bool {
 	return t.pending && s.table.where(t.slot) == t.record.where
 }
-
-// isOverRetention reports whether what happened at the time is over its retention by the last clock.
-func (s *state) isOverRetention(at int64) bool { return s.clock-at > s.retention }
 
 // insert puts the target, which is not there, into a slot.
 func (s *state) insert(t *target, r *record, c *body) {
@@ -316,6 +324,9 @@ func (s *state) discard(where place) {
 	s.table.freeBlob(where)
 	s.table.releaseProfile(r.profile)
 }
+
+// isOverRetention reports whether what happened at the time is over its retention by the last clock.
+func (s *state) isOverRetention(at int64) bool { return s.clock-at > s.retention }
 
 // expireBase and expirePerCommand bound what one entry drops: more than one entry can add, so the windows shrink to
 // what is retained, and a quiet hour does not end in a long stall. What is over its retention and still there is not

@@ -27,6 +27,14 @@ func (c *body) runQuotaBytes() int64 {
 	return c.contentBytes() + own
 }
 
+// contentBytes is the size of a timer's payload, headers and labels as they are stored.
+func contentBytes(m *logv1.Schedule) int64 {
+	return int64(len(m.Payload) + wire.PairsLen(m.Headers) + wire.PairsLen(m.Labels))
+}
+
+// contentBytes is the same for a timer in the table.
+func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }
+
 func (c *body) attributeBytes() int64 {
 	pairs := int64(len(c.headers) + len(c.labels))
 	if len(c.extra) == 0 {
@@ -109,11 +117,3 @@ func (u *usages) entry(namespace string) *namespaceUsage {
 	}
 	return u.all[namespace]
 }
-
-// contentBytes is the size of a timer's payload, headers and labels as they are stored.
-func contentBytes(m *logv1.Schedule) int64 {
-	return int64(len(m.Payload) + wire.PairsLen(m.Headers) + wire.PairsLen(m.Labels))
-}
-
-// contentBytes is the same for a timer in the table.
-func (c *body) contentBytes() int64 { return int64(len(c.payload) + len(c.headers) + len(c.labels)) }

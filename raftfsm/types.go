@@ -67,6 +67,12 @@ type Record struct {
 	Extra *logv1.Extra
 }
 
+// KeepsHealth reports whether the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
+func (r *Record) KeepsHealth() bool {
+	x := r.Extra
+	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil
+}
+
 // Pair is a header or a label.
 type Pair = logv1.Pair
 
@@ -101,6 +107,21 @@ type Status struct {
 	Waits string
 }
 
+// Returned is the last delivery of a timer that came back without having failed. Each replica remembers it beside the
+// state, since its start: nothing that is kept depends on it.
+type Returned struct {
+	// At is when it came back, DispatchedAt when it was dispatched, Unix milliseconds, and Epoch under which epoch.
+	At, DispatchedAt int64
+	Epoch            uint64
+	// Attempt is the number of failed deliveries before it, Count how many of the timer have come back so.
+	Attempt uint32
+	Count   int
+	Why     string
+	created int64 // the timer
+	// unansweredDue is the due time of the last delivery whose consumer was lost before it answered; 0 if there is none.
+	unansweredDue int64
+}
+
 // EpochStart is an epoch, the node that led it, and the clock of its first entry, Unix milliseconds.
 type EpochStart struct {
 	Epoch uint64
@@ -119,21 +140,6 @@ type Stats struct {
 	Clock, EpochClock int64
 	// Far is about the timers on disk.
 	Far FarStats
-}
-
-// Returned is the last delivery of a timer that came back without having failed. Each replica remembers it beside the
-// state, since its start: nothing that is kept depends on it.
-type Returned struct {
-	// At is when it came back, DispatchedAt when it was dispatched, Unix milliseconds, and Epoch under which epoch.
-	At, DispatchedAt int64
-	Epoch            uint64
-	// Attempt is the number of failed deliveries before it, Count how many of the timer have come back so.
-	Attempt uint32
-	Count   int
-	Why     string
-	created int64 // the timer
-	// unansweredDue is the due time of the last delivery whose consumer was lost before it answered; 0 if there is none.
-	unansweredDue int64
 }
 
 // Usage is a number of timers and a number of bytes.
@@ -201,8 +207,11 @@ func (o Ownership) message() *logv1.Ownership {
 	}
 }
 
-// KeepsHealth reports whether the outcome of a timer's runs may count for a health, its own or that of its recurring timer.
-func (r *Record) KeepsHealth() bool {
-	x := r.Extra
-	return x.GetRepeat() != nil || x.GetReporting() != nil || x.GetRunOf() != nil || x.GetRetention() != nil
+// Pace sets how fast long work goes: a read, a spill, a load or the writing of a snapshot. This package has no clock, so
+// the caller decides when the work sleeps.
+type Pace interface {
+	// Rest is called without the lock after each fraction of a millisecond of work. It reports whether the work should
+	// go on. After false a read ends, and its result is incomplete. The other work cannot stop between any two steps: a
+	// snapshot ends when its writer fails, and a spill or a load runs to its end.
+	Rest() bool
 }
