@@ -8,7 +8,7 @@ import (
 )
 
 // drill is what an operator does to a cluster, with the command line. It is done again and again: without faults, with the
-// death of the directory's leader in the middle, and with that of the leader of a shard.
+// death of the metadata group's leader in the middle, and with that of the leader of a shard.
 type drill func(o *operator)
 
 var drills = map[string]drill{

@@ -16,7 +16,7 @@ type machine struct {
 	lettersScanned int
 }
 
-// observer is the machine's only way to the leader. It is told what commands do, so that the leader can keep its memory
+// observer is how the machine reaches the leader. It is told what commands do, so that the leader can keep its memory
 // of deliveries in step with the table. Its methods take targets by value, since a pointer would move each to the heap.
 type observer interface {
 	// timerAdded and timerRemoved follow a timer into and out of its slot.
@@ -59,7 +59,7 @@ func (sm *machine) setState(s *state) {
 	sm.observer.stateReplaced()
 }
 
-// applyEntry is Apply of a sound entry.
+// applyEntry is FSM.Apply for an entry that has been decoded and checked.
 func (sm *machine) applyEntry(index uint64, e *entry) Applied {
 	s := sm.s
 	s.index = index
@@ -141,7 +141,8 @@ func (sm *machine) applyCommand(epoch uint64, c *command, result *Result) {
 	}
 }
 
-// applyFound applies a command to a timer that it names and that is there, as a rule.
+// applyFound looks up the one timer that a command names, ends the command's delivery lock, and applies the command.
+// The command itself deals with a timer that is not there.
 func (sm *machine) applyFound(epoch uint64, c *command) Result {
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	sm.s.lookUp(&t)

@@ -34,8 +34,8 @@ func (s *state) advanceClock(clock int64) {
 	}
 }
 
-// rewindWindows makes what was remembered later than now, by a clock that was wrong, be of now: so it is remembered as
-// long as the rest.
+// rewindWindows dates back to now the finished timers and requests that a wrong clock has dated later. They are then
+// remembered no longer than the rest.
 func (s *state) rewindWindows() {
 	finished, requests := s.finished, s.requests
 	s.finished, s.requests = recent.NewList(s.maxFinished), recent.NewList(s.maxRequests)

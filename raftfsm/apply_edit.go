@@ -91,8 +91,8 @@ func (sm *machine) rewrite(t *target, r *record, c *body) Result {
 	return Result{Revision: r.revision, Due: r.nextDue}
 }
 
-// end takes a pending timer out of the table. Of its life the caller knows the last delivery; a plain timer has no
-// edit.
+// end takes a pending timer out of the table. The caller gives the last delivery in l, and the rest of the timer's life
+// comes from e, which may be nil for a plain timer.
 func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Result {
 	if l.unanswered {
 		sm.s.leaveStandIn(t, e)
@@ -175,7 +175,7 @@ func (e *edit) resetAttempts() {
 	}
 }
 
-// updateTimeLeft notes how much time is left of a timer that is frozen.
+// updateTimeLeft notes how much time is left of a frozen timer, and does nothing for any other.
 func (s *state) updateTimeLeft(e *edit) {
 	if e.extra.Frozen {
 		e.extra.LeftMs = max(0, e.record.nextDue-s.now())
@@ -221,8 +221,7 @@ func (s *state) moveEvent(e *edit, run *logv1.Event, begun bool) {
 	}
 }
 
-// hasMovedRun reports whether the present run of a recurring timer has come, and that a client has moved it to a later
-// time.
+// hasMovedRun reports whether the present run of a recurring timer has come and a client has moved it to a later time.
 func (e *edit) hasMovedRun(now int64) bool {
 	kept := keptEvent(e.body.due, e.extra)
 	return kept != nil && kept.DueMs <= now

@@ -52,6 +52,7 @@ func (sm *machine) advance(t *target, m *logv1.Advance) Result {
 	return sm.moveToNextRun(t, e, n, life{})
 }
 
+// correctDue gives a touched or local-time timer the true due time that the leader has found.
 func (sm *machine) correctDue(t *target, e *edit, n *logv1.Next) Result {
 	if r := validNext(n); r != nil {
 		return *r
@@ -150,8 +151,8 @@ func (sm *machine) recordSkipped(t *target, e *edit, n *logv1.Next) {
 	sm.observer.runsSkipped(k)
 }
 
-// needsNoCatchUp reports whether the due time of a recurring timer, as it stands, is nothing to catch up with: it is to
-// come, or has been decided about.
+// needsNoCatchUp reports whether the due time of a recurring timer can stay as it is: it is still to come, or has been
+// decided about.
 func (e *edit) needsNoCatchUp(now int64) bool {
 	r := e.extra.Repeat
 	return e.body.due < r.TickMs || e.body.due > now || inBacklog(r, r.TickMs)
@@ -161,8 +162,8 @@ func (e *edit) needsNoCatchUp(now int64) bool {
 // reach back before 1970.
 func inBacklog(r *logv1.Repeat, due int64) bool { return r.BacklogMs != 0 && due <= r.BacklogMs }
 
-// onTimeMillis is how late a due time may be under misfire none, unless it has a bound of its own. It is that of
-// shard/recur.
+// onTimeMillis is how late a due time may be under misfire none, unless it has a bound of its own. It equals the
+// constant in shard/rules.go.
 const onTimeMillis = 1000
 
 // lateLimit is how late a run may be taken up, in milliseconds; 0 means any lateness.

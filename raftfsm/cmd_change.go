@@ -27,8 +27,8 @@ func (r *record) expect(revision uint64) *Result {
 }
 
 // reportInFlight says in the answer to a change by a client that a delivery of the timer as it is before is, or may be,
-// under way. Firing is what all replicas know of that, and keep with the answer. A delivery can have begun since
-// Prepare: the caller that waits is told.
+// under way. firing is what the leader has written into the command, so all replicas keep it with the answer. A
+// delivery can have begun since Prepare: only the caller that waits is told of that.
 func (sm *machine) reportInFlight(t *target, firing bool, r *Result) {
 	r.inFlight = sm.observer.wasDispatched(t.slot)
 	if sm.s.level > 0 && (firing || sm.s.table.profiles[t.record.profile].parked && sm.s.edit(t).extra.OutRevision != 0) {
@@ -46,6 +46,7 @@ func (r Result) withReport(out Result) Result {
 	return r
 }
 
+// cancel ends a timer. m.Firing is the leader's word that a consumer may have it.
 func (sm *machine) cancel(t *target, c *command, m *logv1.Cancel) Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return *r
@@ -143,6 +144,7 @@ func (it *finishedItem) answer() uint32 {
 	return AnswerCancelled
 }
 
+// reschedule gives a timer another due time or, with m.Now, fires it by hand.
 func (sm *machine) reschedule(c *command, m *logv1.Reschedule) Result {
 	if r := validChange(c); r != nil {
 		return *r
@@ -254,6 +256,9 @@ func (s *state) withExtraRun(e *edit, n *logv1.Next) *logv1.Next {
 	return extra
 }
 
+// pause parks a timer; with m.Freeze, the time that it has left stands still too. The leader has written two things
+// into the command. m.Firing says that a consumer may have the timer, whose token then stays valid (OutRevision).
+// knownDue is the true due time, where that is not the stored one (read.go).
 func (sm *machine) pause(t *target, c *command, m *logv1.Pause) Result {
 	if r := validChange(c); r != nil {
 		return *r
@@ -289,6 +294,8 @@ func (sm *machine) pauseNow(t *target, m *logv1.Pause, knownDue *logv1.KnownDue)
 	return sm.put(t, e).withReport(out)
 }
 
+// resume arms a paused timer again. If a recurring timer has missed runs meanwhile, m.Next is where the leader has it
+// go on.
 func (sm *machine) resume(t *target, c *command, m *logv1.Resume) Result {
 	if r := validChange(c); r != nil {
 		return *r

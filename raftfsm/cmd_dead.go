@@ -88,8 +88,8 @@ func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason 
 }
 
 const (
-	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook how many
-	// letters those without keys look at in one entry. What is left is said by AnswerMore.
+	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook is how
+	// many letters the commands without keys look at in one entry. AnswerMore says that letters are left.
 	lettersBytes = MaxBatchBytes
 	lettersLook  = 1 << 20
 )
@@ -263,7 +263,7 @@ func (sm *machine) purgeOne(letter *target, namespace string) Result {
 // MaxRunLetters is how many dead letters a recurring timer keeps.
 const MaxRunLetters = 100
 
-// runLettersLevel is the feature level from which they are bounded.
+// runLettersLevel is the feature level from which MaxRunLetters holds.
 const runLettersLevel = 4
 
 // boundRunLetters drops the oldest dead letter of a recurring timer that has just got one too many.

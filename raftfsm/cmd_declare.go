@@ -12,8 +12,8 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
-// An apply declares a recurring timer: its settings become those of the command, and its progress stays. The leader's
-// part is in leader_declare.go; retime decides about the next run.
+// An apply (the client's call, a Schedule with the field apply) declares a recurring timer: its settings become those
+// of the command, and its progress stays. The leader's part is in leader_declare.go; retime decides about the next run.
 
 // recurringLevel is the feature level from which an apply places, ends and thaws as retime says, a leader re-arms
 // recurring timers (leader_rearm.go), and a run that became a timer keeps its limit of lateness (cmd_advance.go).
@@ -25,6 +25,7 @@ const (
 	startByLeader = 2
 )
 
+// declare applies an apply: it creates the timer, changes it, ends it or leaves it as it is.
 func (sm *machine) declare(t *target, c *command, m *logv1.Schedule) Result {
 	s := sm.s
 	switch {
@@ -188,7 +189,7 @@ func policyDifferences(old, r *logv1.Repeat) []string {
 	)
 }
 
-// setting is one of a timer, and whether a command has the same.
+// setting names a setting of a timer, and says whether a command has the same.
 type setting struct {
 	name string
 	same bool

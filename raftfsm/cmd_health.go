@@ -10,8 +10,8 @@ import (
 
 // A recurring timer forgets its failed attempts with each run, so it could fail for ever and look fine. Its Health
 // outlasts the runs: the last success, the failures since, and what its Reporting asks for, which is a history of runs,
-// a deadline and notices (cmd_notice.go). All of that changes in the entry that settles
-// a delivery, so no failover can separate the two.
+// a deadline and notices (cmd_notice.go). All of that changes in the entry that settles a delivery, so no failover can
+// separate the two.
 //
 // A run that is a timer of its own counts for the health of its recurring timer, as long as that exists.
 
@@ -371,7 +371,7 @@ func (sm *machine) miss(t *target, m *logv1.Miss) Result {
 	return Result{Revision: e.record.revision}
 }
 
-// hasPassed reports whether a record has the deadline which a Miss is about, and that it has passed.
+// hasPassed reports whether a record has the deadline which a Miss is about, and that deadline has passed.
 func (s *state) hasPassed(t *target, m *logv1.Miss) bool {
 	d, open := s.table.deadlineOf(&t.record)
 	return open && d.since == m.SinceMs && s.now() >= d.at

@@ -15,7 +15,8 @@ const (
 	ifExistsKeep    = 2
 )
 
-// schedule writes its result where it stays: a Result is long, and this is the command that comes most.
+// schedule applies a Schedule. It writes its result in place and does without once: a Result is large, and this is the
+// most frequent command.
 func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
 	if refused := sm.s.refuseSchedule(c, m); refused != nil {
 		*r = *refused
@@ -27,6 +28,7 @@ func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
 	}
 }
 
+// scheduleNow applies a Schedule that is valid and is no repetition of an earlier request.
 func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 	s := sm.s
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
@@ -115,7 +117,7 @@ func firstRunWarning(m *logv1.Schedule) Warning {
 // A schedule that is repeated is prepared anew, so its due time may now lie after its expiry or its end. It must get
 // its first answer all the same.
 
-// outlivedLevel is the feature level from which it does.
+// outlivedLevel is the feature level from which such a schedule gets its first answer.
 const outlivedLevel = 4
 
 // outlived reports whether a prepared schedule has no due time before its expiry or its end.
@@ -214,7 +216,7 @@ func capAtBound(due, bound int64) (int64, uint32) {
 	return due, AnswerMoved
 }
 
-// touch applies one that is written.
+// touch applies a touch that the leader has written into the log.
 func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	if !t.pending {
 		if end := sm.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
@@ -251,7 +253,7 @@ func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
 	return Result{Revision: sm.put(t, e).Revision, Due: due, Answer: answer}
 }
 
-// touchFirst makes the timer.
+// touchFirst creates the timer of a touch, or replaces one that is being delivered.
 func (sm *machine) touchFirst(t *target, c *command, m *logv1.Schedule, answer uint32) Result {
 	written, due, _ := writtenTouch(m, nil)
 	m.Extra = cmp.Or(m.Extra, &logv1.Extra{})
@@ -259,7 +261,7 @@ func (sm *machine) touchFirst(t *target, c *command, m *logv1.Schedule, answer u
 	return Result{Revision: sm.create(t, c, m), Due: due, Answer: answer}
 }
 
-// writtenTouch is what is kept of a touch; before is that of the one before it, or nil.
+// writtenTouch is what is kept of a touch; before is what was kept of the previous touch, or nil.
 func writtenTouch(m *logv1.Schedule, before *logv1.Touched) (written *logv1.Touched, due int64, answer uint32) {
 	bound, first := before.GetBoundMs(), cmp.Or(before.GetFirstMs(), m.Touch.AtMs)
 	if bound == 0 && m.Touch.MaxWaitMs > 0 {

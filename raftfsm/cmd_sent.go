@@ -16,7 +16,8 @@ import (
 // with its health and its Reporting, so that its ID is free and it can still be missed or fail. The stand-in goes with
 // the answer, or when that is no longer expected. A timer without a health or a receipt waits for nothing.
 
-// answersLevel is the feature level from which that holds. Below it, a run that was sent counts as a success.
+// answersLevel is the feature level from which such a run waits for its answer. Below it, a run that was sent counts as
+// a success.
 const answersLevel = 5
 
 // recordSent is called when an at-most-once run is completed.

@@ -9,6 +9,8 @@ import (
 // The commands that settle a delivery, by its token: Complete for an ack, Retry for a nack or the end of a lease. Expire
 // ends a timer that was not delivered in time.
 
+// complete ends the timer of a delivery, or moves a recurring timer on to m.Next, which the leader has computed. With
+// m.Ahead it completes an at-most-once run before that is sent (cmd_sent.go).
 func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 	if r := sm.s.checkDelivery(t, m); r != nil {
 		if m.Ahead {
@@ -40,6 +42,10 @@ func (sm *machine) complete(t *target, m *logv1.Complete) Result {
 	return sm.moveToNextRun(t, e, sm.s.withExtraRun(e, m.Next), l)
 }
 
+// retry counts a failed attempt. The timer is due again at m.DueMs, the end of the back-off that the leader has
+// computed, unless it expires before that or becomes a dead letter. With m.Returned the delivery has come back without
+// having failed: no attempt is counted, and the due time stays. A token that no longer fits may still be the answer to
+// an at-most-once run (cmd_sent.go).
 func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 	s := sm.s
 	if r := s.validDue(m.DueMs, false); r != nil && !m.Returned {
@@ -155,8 +161,8 @@ func (s *state) setNextRun(e *edit, n *logv1.Next) {
 	s.updateTimeLeft(e)
 }
 
-// checkDelivery says that the target is still at the delivery that a command settles, which no epoch to come can have
-// dispatched. A delivery that was in flight when its timer was paused still counts.
+// checkDelivery refuses a command unless the target is still at the delivery that the command settles. It also refuses
+// a token of an epoch that has not begun. A delivery that was in flight when its timer was paused still counts.
 func (s *state) checkDelivery(t *target, m interface {
 	GetRevision() uint64
 	GetAttempt() uint32
@@ -186,7 +192,8 @@ func (s *state) tokenMatches(t *target, revision uint64, attempt uint32) bool {
 	return s.table.tokenRevision(&t.record) == revision
 }
 
-// checkUnchanged says that the target is still what a command is about that no delivery stands behind.
+// checkUnchanged is checkDelivery for a command without a delivery, an Advance or an Expire: it refuses the command if
+// the target has changed.
 func (s *state) checkUnchanged(t *target, revision uint64, attempt uint32) *Result {
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r

@@ -12,9 +12,10 @@ import (
 // revision of the change. The copy is a side record in a namespace of the job's, and expires by itself. So a job
 // changes a timer once however often it asks, the copies count how far it has come, and Undo has what it needs.
 
-// UndoMillis is how long a copy is kept.
+// UndoMillis is how long an undo copy is kept.
 const UndoMillis = 2 * 3600 * 1000
 
+// applyForJob applies a command of a job, and keeps a copy of the timer if the command has changed it.
 func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s := sm.s
 	before := &logv1.Before{}
@@ -56,8 +57,8 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	s.insert(&kept, &e.record, &e.body)
 }
 
-// undo leaves a timer alone that has changed since, or may be with a consumer; but one that was resumed is paused again
-// as it is.
+// undo puts a job's copy back. It leaves a timer alone that has changed since, or may be with a consumer; but one that
+// was resumed is paused again as it is.
 func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
 	s := sm.s
 	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)

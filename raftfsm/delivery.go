@@ -57,7 +57,7 @@ type DueInfo struct {
 	// Dispatched is true if the revision has been dispatched under the present epoch; Locked if a command that would
 	// settle it is in flight.
 	Dispatched, Locked bool
-	// Corrects is true if it is not dispatched at NextDue: an Advance is to correct its due time then.
+	// Corrects is true if the timer is not dispatched at NextDue: an Advance is to correct its due time then.
 	Corrects bool
 	Header
 }
@@ -71,8 +71,8 @@ type Header struct {
 	Priority   uint8
 	// Retained is true if it has a Retention.
 	Retained bool
-	// Recurs says that the timer recurs, Spawns that its overlap is allow: it is never dispatched, Advance makes
-	// timers of its due times. Fired says that due times of it were settled.
+	// Recurs is true if the timer recurs. Spawns is true if its overlap is allow: it is never dispatched, and Advance
+	// makes timers of its due times. Fired is true if any of its due times was settled.
 	Recurs, Spawns, Fired bool
 	// local is true if it has a Local; slack is that of Touched, tokenRevision that of the Extra.
 	local         bool
@@ -85,7 +85,8 @@ type Header struct {
 }
 
 const (
-	// correctAhead is how long before the true due time that is, in milliseconds: a commit fits in.
+	// correctAhead is how long before its true due time a timer's record is corrected, in milliseconds: a commit fits
+	// in.
 	correctAhead = 20
 	// zoneShiftMillis is more than a change of time-zone rules can bring a local time forward.
 	zoneShiftMillis = 27 * 3600 * 1000
@@ -223,7 +224,7 @@ func (t Token) Complete() *Command {
 	return &all.command
 }
 
-// Retry is the command of one that failed and comes again after the timer's own back-off; text says why.
+// Retry is the command of a delivery that failed and comes again after the timer's own back-off; text says why.
 func (t Token) Retry(text string) *Command {
 	return &Command{Kind: &logv1.Command_Retry{Retry: &logv1.Retry{
 		Namespace:  t.Namespace,

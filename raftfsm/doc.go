@@ -14,7 +14,8 @@
 //  4. cmd_schedule.go: one command from beginning to end.
 //  5. leader.go: what the leader remembers, and how it learns what commands do.
 //
-// The files form layers. Each uses only the layers above it in this list, and a house test in package node holds that.
+// The files form layers. A file uses only its own layer and those above it in this list, and a house test in package
+// node holds that. The last four rows are one layer.
 //
 //	files               type     job
 //	no prefix                    the values that callers see: records, results, queries, tokens, limits
@@ -29,6 +30,21 @@
 //
 // Each file about far timers has far in its name; begin with table_far.go. Containers and codecs that know nothing of
 // timers are in the packages under internal.
+//
+// The code uses some words in a sense of its own:
+//
+//	an apply     a client's call that declares a recurring timer (cmd_declare.go); Apply is the call of the FSM
+//	target       a timer that a command has looked up; it is pending if the table has it, even as a dead letter
+//	edit         a copy of a timer that a command changes and puts back (apply_edit.go)
+//	profile      what many timers share: namespace, queue, content type and retry policy (table_record.go)
+//	extra        what few timers have, a logv1.Extra; a timer without it is plain (table_extra.go)
+//	parked       in the table but not in the wheel: a paused timer, a dead letter or a side record
+//	tick         the time of a run by its rule; the due time may lie later, within the timer's window
+//	window       the time over which due times are spread; also the list of recently finished timers, or of requests
+//
+// The messages of the log are released, and keep older words: Hold is the number of a delivery lock, HandedMs the time
+// of a dispatch, OutRevision the revision in flight, Repeat a recurring timer's rule, Gate a step of a fence, and Cold
+// is far.
 //
 // Invariants (check_test.go verifies those that are about data):
 //

@@ -14,9 +14,10 @@ import (
 // lock. What is left under the lock are names that only Apply can work out, as that of a run or of a notice, and what
 // is beyond maxFetchBytes.
 //
-// A timer that is nearly due cannot be spilled again, so a look alone must not keep it. A call therefore borrows: at
-// its end, and at the end of each command, it gives back the timers that it has brought in and not changed. So however
-// many timers a call names, it holds maxFetchBytes and one command's timers beside those that it changes.
+// A timer that is nearly due cannot be spilled again, so a call that only reads it must not keep it in memory. A call
+// therefore borrows: at its end, and at the end of each command, it gives back the timers that it has brought in and
+// not changed. So however many timers a call names, it holds maxFetchBytes and one command's timers beside those that
+// it changes.
 //
 // All unexported methods here are called with mu held.
 

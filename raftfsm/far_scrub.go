@@ -56,7 +56,7 @@ func (f *FSM) Scrub(pace func(bytes int) bool) error {
 	return v.fail(s.verdict())
 }
 
-// scrub is what one has found so far.
+// scrub is what a call of Scrub has found so far.
 type scrub struct {
 	view *farView
 	// timers and sum are those of the records. passed counts those that the loader would never come to, strays those of

@@ -11,7 +11,7 @@ import (
 
 // A spill has three steps, and Apply goes on beside all of them.
 //
-//  1. Plan: choose the far timers in a shared view of the table, and hide each behind a tombstone.
+//  1. Plan: choose spillable timers in a shared view of the table, and hide each behind a tombstone.
 //  2. Write them to the store, and delete what older tombstones hide.
 //  3. Finish: drop the tombstones. A timer that is still as it was written leaves the table; the tombstone of one that
 //     has changed stays, so a timer that is cancelled beside a spill does not come back.
@@ -44,7 +44,7 @@ type SpillLimits struct {
 	Least, Most int64
 }
 
-// spill is one under way.
+// spill is a call of Spill that is under way.
 type spill struct {
 	f        *FSM
 	s        *state
@@ -56,15 +56,15 @@ type spill struct {
 	tombstones []tombstone
 }
 
-// spilled is a timer that was chosen, with its slot and its part of the state hash.
+// spilled is a timer that a spill has chosen, with its slot and its part of the state hash.
 type spilled struct {
 	farRecord
 	slot uint32
 	sum  uint64
 }
 
-// Spill moves far timers to the store, and deletes from it what has come back. It returns how many timers have left
-// memory. After an error the state is as it was. Spill must not run beside itself.
+// Spill moves spillable timers to the store, and deletes from it what has come back. It returns how many timers have
+// left memory. After an error the state is as it was. Spill must not run beside itself.
 func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) (int, error) {
 	f.mu.Lock()
 	s := f.s
@@ -164,8 +164,8 @@ func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
 	return p.f.leader.hasUnwrittenTouch(slot, r, &c)
 }
 
-// isWorthwhile corrects the estimate of far timers by what was found, and reports whether the spill is to go on. A store
-// that has no timers, and gets none, is discarded.
+// isWorthwhile corrects the estimate of spillable bytes by what was found, and reports whether the spill is to go on. A
+// store that has no timers, and gets none, is discarded.
 func (p *spill) isWorthwhile(correction, least int64) bool {
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
@@ -347,8 +347,8 @@ func (p *spill) isUnchanged(t *spilled) bool {
 		bytes.Equal(table.inner(r.where), p.view.inner(t.record.where))
 }
 
-// mayLeave reports whether a timer is still far and this shard's, and that the leader remembers nothing about its slot.
-// Called with mu held.
+// mayLeave reports whether a timer is still due far ahead and this shard's, and the leader remembers nothing about its
+// slot. Called with mu held.
 func (f *FSM) mayLeave(t *spilled) bool {
 	r := f.s.table.at(t.slot)
 	near := t.at.wake <= f.leader.nowIn(t.profile.namespace)+f.s.horizon/2

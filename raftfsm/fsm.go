@@ -9,7 +9,7 @@ import (
 )
 
 // FSM is the replicated state of one shard. It has the lock and the public methods, and divides their work among three
-// roles, each of which sees only those before it.
+// roles: machine, leader and reader. Each sees only the roles before it.
 type FSM struct {
 	// o is set before sharing.
 	o Options
@@ -20,7 +20,7 @@ type FSM struct {
 	machine machine
 	leader  leader
 	reader  reader
-	// viewReader is what readerOf returns.
+	// viewReader reads timers that are not in the table (readerOf in far_view.go).
 	viewReader *reader
 	// poison is the error after which nothing is applied any more.
 	poison error
@@ -38,7 +38,7 @@ func New(o Options) *FSM {
 	return f
 }
 
-// newState needs no lock.
+// newState returns an empty state for the Options. It needs no lock.
 func (f *FSM) newState() *state {
 	config := stateConfig{
 		shard:       f.o.Shard,
@@ -101,7 +101,7 @@ type applyBuffers struct {
 
 var bufferPool = sync.Pool{New: func() any { return new(applyBuffers) }}
 
-// getBuffers is called with mu held; putBuffers gives them back.
+// getBuffers takes buffers from the pool, and putBuffers gives them back. Both are called with mu held.
 func (f *FSM) getBuffers() *applyBuffers {
 	r := bufferPool.Get().(*applyBuffers)
 	f.s.scratch, f.s.attributes = r.scratch, r.attributes
@@ -129,6 +129,7 @@ func (f *FSM) push() {
 	}
 }
 
+// fail stops the replica, and returns the error that all later calls get. Called with mu held.
 func (f *FSM) fail(format string, args ...any) error {
 	f.poison = fmt.Errorf("shard %d: "+format, append([]any{f.o.Shard}, args...)...)
 	return f.poison

@@ -122,7 +122,7 @@ func (f *FSM) TakeOver(from uint64, tokens []Token) bool {
 }
 
 // TakeOverFromParent is TakeOver for the new shard of a split that has just opened: the tokens are those of the shard
-// that was split. It says no if this replica does not lead.
+// that was split. It returns false if this replica does not lead.
 func (f *FSM) TakeOverFromParent(tokens []Token) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,7 +201,8 @@ func (f *FSM) RecurringSpilled() uint64 {
 	return f.s.far.recurringSpilled
 }
 
-// ClockWentBack says, once for each step, that the clock is far behind a time by which this replica has armed timers.
+// ClockWentBack reports whether the clock is far behind a time by which this replica has armed timers. It returns true
+// only once for each step back.
 func (f *FSM) ClockWentBack(now int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -213,8 +214,8 @@ func (f *FSM) ClockWentBack(now int64) bool {
 }
 
 // ScanTestClock has the executor look at the timers of a namespace that are due by its test clock, and adds what it
-// finds to an outlook. None is due before its queue opens, and the clock does not wait for runs that the capacity left by
-// the quotas has no place for. It takes as long as the namespace is large.
+// finds to o. None is due before its queue opens, and the clock does not wait for runs that the capacity left by the
+// quotas has no place for. It takes as long as the namespace is large.
 func (f *FSM) ScanTestClock(namespace string, opens func(queue string) int64, quotaLeft Usage, o *TestClockScan) {
 	f.needOrder()
 	f.mu.Lock()
@@ -259,7 +260,7 @@ func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
 	return out
 }
 
-// Key is that of the timer in a slot.
+// Key returns the key of the timer in a slot; 0 if it has none, or the slot is free.
 func (f *FSM) Key(slot uint32) (key Key) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -270,7 +271,7 @@ func (f *FSM) Key(slot uint32) (key Key) {
 	return key
 }
 
-// Webhook is that of the timer in a slot; empty if the slot is free.
+// Webhook returns the webhook of the timer in a slot; empty if the slot is free.
 func (f *FSM) Webhook(slot uint32) (w Webhook) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

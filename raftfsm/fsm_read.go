@@ -80,7 +80,7 @@ func (f *FSM) Stats() Stats {
 	}
 }
 
-// FarStats is that part of Stats.
+// FarStats returns only Stats.Far.
 func (f *FSM) FarStats() FarStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -94,7 +94,7 @@ func (f *FSM) Level() uint32 {
 	return f.s.level
 }
 
-// Ownership is that after the last entry.
+// Ownership says which timers the shard owns after the last entry.
 func (f *FSM) Ownership() Ownership {
 	f.mu.Lock()
 	defer f.mu.Unlock()

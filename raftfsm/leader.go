@@ -8,7 +8,7 @@ import (
 )
 
 // leader prepares commands, decides what is dispatched, and answers what needs no entry. It has the clock and the rules.
-// It remembers which timers it has dispatched, and which have a delivery lock. It reads the state and never changes it,
+// It remembers which timers it has dispatched, and which have a delivery lock. It changes nothing that is replicated,
 // and no stored result depends on its memory. Every replica has one, since any may lead next. Guarded by FSM.mu.
 //
 // A cancel must be able to say whether the timer may have been delivered, and the answer must still be true when the
@@ -22,16 +22,16 @@ type leader struct {
 	dispatchEpoch uint64
 	// epoch is the epoch that the flags and locks belong to.
 	epoch uint64
-	// now is the leader's clock at the last Prepare; entryClock is what that gave to the entry, so that those on their way
-	// do not run back.
+	// now is the leader's clock at the last Prepare; entryClock is the clock that it gave to the entry, kept so that
+	// the clocks of entries in flight do not run back.
 	now, entryClock int64
 	// latestClock is the latest clock by which commands were prepared, since it last went back.
 	latestClock int64
 	// revisionBeforeEpoch is the last revision before the entry that opened the epoch, as far as this process knows: a
 	// record of a later one cannot have been dispatched under an older epoch.
 	revisionBeforeEpoch uint64
-	// lastEntryClock is the clock of the last entry as it was written, previousEpochClock how far that of the epoch
-	// before had come.
+	// lastEntryClock is the clock of the last entry as it was written, previousEpochClock how far the clock of the
+	// epoch before had come.
 	lastEntryClock, previousEpochClock int64
 
 	flags inflight.Table
@@ -39,9 +39,10 @@ type leader struct {
 	// removed the timer. A timer that is added takes its locks over.
 	absentLocks map[timerKey]inflight.Flags
 	locks       inflight.Locks
-	// touches are those that were not written, by slot.
+	// touches are the touches that were not written, by slot (leader_touch.go).
 	touches map[uint32]unwrittenTouch
-	// waitingNotices has, by the slot of a notice, those of the later notices that wait for it (leader_dispatch.go).
+	// waitingNotices has, by the slot of a notice, the slots of the later notices that wait for it
+	// (leader_dispatch.go).
 	waitingNotices map[uint32][]uint32
 	// spawns is what one call of Prepare has let become timers, and placed the due times that it has placed in windows.
 	spawns spawns
@@ -58,10 +59,10 @@ type leader struct {
 	slots  []uint32
 }
 
-// leads reports whether this replica does, under the epoch of the table.
+// leads reports whether this replica leads under the epoch of the table.
 func (l *leader) leads() bool { return l.dispatchEpoch != 0 && l.dispatchEpoch == l.s.epoch }
 
-// nowIn is the present time of a namespace for a reader. Apply never asks for it.
+// nowIn is the present time of a namespace, for reads and far timers. No command asks for it.
 func (l *leader) nowIn(namespace string) int64 {
 	switch {
 	case l.o.TestClock != nil:

@@ -6,6 +6,9 @@ import (
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
 
+// Only the leader knows the calendars. This file has what it computes for the days that a rule leaves out, and for the
+// runs that a timer's history shows as skipped.
+
 // calendarsLoaded is Rules.Ready.
 func (l *leader) calendarsLoaded(r *logv1.Repeat) bool {
 	return r.Except == "" || l.o.Rules == nil || l.o.Rules.Ready(r)

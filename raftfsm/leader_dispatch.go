@@ -182,7 +182,7 @@ func (l *leader) waitsForNotice(slot uint32, r *record) bool {
 }
 
 // armWaitingNotices is called when the timer in a slot has ended. If this is missed, as at a split, the executor looks
-// at the followers again after a lease.
+// at the waiting notices again after a lease.
 func (l *leader) armWaitingNotices(ended uint32) {
 	for _, slot := range l.waitingNotices[ended] {
 		if r := l.s.table.at(slot); r.where != 0 {

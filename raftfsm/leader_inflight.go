@@ -85,7 +85,7 @@ func (l *leader) markInFlight(tokens []Token) {
 	}
 }
 
-// outRevision is the one that this leader knows a consumer to have; 0 if none.
+// outRevision is the revision that this leader knows a consumer to have; 0 if none.
 func (l *leader) outRevision(t *target) uint64 {
 	if !t.pending || l.flags.At(t.slot)&inflight.InFlight == 0 {
 		return 0
@@ -208,10 +208,10 @@ func (l *leader) oldRevisionMayStart(t *target) bool {
 	return found
 }
 
-// maxReturned bounds what is remembered: then it begins anew.
+// maxReturned bounds leader.returned. A full map is emptied.
 const maxReturned = 4096
 
-// deliveryReturned remembers a delivery that has come back.
+// deliveryReturned remembers a delivery that has come back without having failed.
 func (l *leader) deliveryReturned(key timerKey, created, due int64, m *logv1.Retry) {
 	if l.returned == nil || len(l.returned) >= maxReturned {
 		l.returned = map[timerKey]Returned{}
@@ -235,7 +235,7 @@ func (l *leader) deliveryReturned(key timerKey, created, due int64, m *logv1.Ret
 	l.returned[key.clone()] = r
 }
 
-// returnedOf is what is remembered of a timer; nil if that is nothing.
+// returnedOf is the last delivery of a timer that came back; nil if none is remembered.
 func (l *leader) returnedOf(namespace, id string, created int64) *Returned {
 	if r, ok := l.returned[timerKey{namespace, id}]; ok && r.created == created {
 		return &r

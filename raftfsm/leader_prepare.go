@@ -10,6 +10,9 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
+// Prepare writes into each command what Apply cannot know: due times, next runs, and whether a consumer may have the
+// timer. It also takes the delivery locks (leader_inflight.go). prepareCommand has the case of each command.
+
 // prepare is FSM.Prepare.
 func (l *leader) prepare(epoch uint64, nowMs int64, cmds []*Command) (clock int64, rejected []*Result) {
 	l.setClocks(nowMs)

@@ -220,7 +220,7 @@ func (e *edit) rewindBegunRun(now int64) {
 	}
 }
 
-// needsRewind reports whether the clock has gone back from the instant up to which the runs are settled, and that the timer
+// needsRewind reports whether the clock has gone back from the instant up to which the runs are settled, and the timer
 // is not to wait for that instant. It waits if it has fired all the runs in between, and they span no more than
 // clockCorrectionMillis.
 func (e *edit) needsRewind(settled, now int64) bool {

@@ -91,7 +91,7 @@ func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 	return touch.closed == r.revision || written.GetSlackMs() > 0 && touch.at >= written.AtMs
 }
 
-// absorb answers a touch that need not be written; else it is nil.
+// absorb answers a touch that need not be written, and returns nil for any other.
 func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 	if !t.pending || t.record.attempt > 0 || l.s.table.profiles[t.record.profile].parked {
 		return nil

@@ -32,7 +32,7 @@ func hashTag(id string) string {
 // Part is the timers whose hash leaves Shard when it is divided by Modulus; all if that is 0.
 type Part struct{ Shard, Modulus uint32 }
 
-// Has reports whether a timer is one of them. The hash is carillonv1.KeyHash, which this package may not import.
+// Has reports whether a timer belongs to the part. The hash is carillonv1.KeyHash, which this package may not import.
 func (p Part) Has(namespace, id string) bool {
 	if p.Modulus == 0 {
 		return true
@@ -67,7 +67,7 @@ func RunIDPrefix(id string) (prefix string, ok bool) {
 // Key stands for the key of a timer; 0 is none.
 type Key uint64
 
-// KeyOf is that of a timer with the ID.
+// KeyOf returns the Key of a timer with this ID and key.
 func KeyOf(id, key string) Key {
 	switch {
 	case key == "":

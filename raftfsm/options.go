@@ -33,17 +33,17 @@ type Options struct {
 	LeaderLease int64
 	// Skips counts what is dropped while this replica leads; may be nil.
 	Skips *Skips
-	// Notices counts those that are created while this replica leads; may be nil.
+	// Notices counts the notices that are created while this replica leads; may be nil.
 	Notices *NoticeCounts
 	// Failed is told of each attempt that fails while this replica leads, under the table's lock; may be nil.
 	Failed func(namespace, queue string, dead bool)
 	// TestClock is the time of a namespace in Unix milliseconds, where each has its own (leader_dispatch.go); else
 	// nil.
 	TestClock func(namespace string) int64
-	// Now is the node's clock in Unix milliseconds, for readers alone (read.go); nil means the clock of the last
-	// entry.
+	// Now is the node's clock in Unix milliseconds, for reads and far timers, and never for a command; nil means the
+	// clock of the last entry.
 	Now func() int64
-	// Far lets far timers leave memory (table_far.go).
+	// Far lets timers that are due far ahead leave memory (table_far.go).
 	Far FarOptions
 	// newest is NewestLevel; tests play older versions.
 	newest uint32

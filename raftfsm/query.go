@@ -84,7 +84,7 @@ func wantsState(filter *logv1.Filter, state State) bool {
 
 func hasRange(filter *logv1.Filter) bool { return filter.GetHasFrom() || filter.GetHasBefore() }
 
-// ListPage is a page; More says that there is another one, and Last is the ID (or key) after which it begins. A page
+// ListPage is a page; More is true if there is another one, and Last is the ID (or key) after which it begins. A page
 // may be short, or empty, and have another one behind it.
 type ListPage struct {
 	Timers []Status

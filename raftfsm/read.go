@@ -37,7 +37,7 @@ func (rd *reader) get(namespace, id string) (Status, bool) {
 	return rd.finishedStatus(namespace, id, it), true
 }
 
-// noticeWaitReason says that a timer waits for an earlier notice; empty if it does not.
+// noticeWaitReason is the text for a timer that waits for an earlier notice; empty if it does not wait.
 func (s *state) noticeWaitReason(r *record) string {
 	if earlier := s.awaitedNotice(r); earlier.pending {
 		return "the earlier notice " + earlier.id + " must be delivered first"

@@ -63,7 +63,7 @@ const (
 	AnswerUnchanged
 )
 
-// AnswerEnded is that of an apply whose schedule has no run left. It follows the others in the order of
+// AnswerEnded is that of an apply whose schedule has no run left. It follows the answers above in the order of
 // carillon.v1.Effect.
 const AnswerEnded = AnswerUnchanged + 1
 

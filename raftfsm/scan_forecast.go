@@ -40,8 +40,8 @@ func (f *FSM) ForecastAtPace(q ForecastQuery, pace Pace) ([]*ForecastRow, error)
 // maxForecastStep is longer than all time, and short enough that the end of a forecast does not overflow.
 const maxForecastStep = 2 * (maxDueMillis - minDueMillis)
 
-// forecast is one under way. Like a survey, it takes views of table and store at one instant, and asks the indexes and
-// counters at that instant. What those cannot tell it reads from the views, without the lock.
+// forecast is a call of Forecast that is under way. Like a survey, it takes views of table and store at one instant,
+// and asks the indexes and counters at that instant. What those cannot tell it reads from the views, without the lock.
 type forecast struct {
 	f      *FSM
 	query  ForecastQuery
@@ -51,7 +51,7 @@ type forecast struct {
 	rows []*ForecastRow
 	// rowOf says in which row each queue counts.
 	rowOf map[queueKey]*ForecastRow
-	// tableCounted says that the rows have the timers of the table but for the uncounted ones, farCounted that those on
+	// tableCounted is true if the rows have the timers of the table but for the uncounted ones, farCounted if those on
 	// disk with a fixed due time are in their steps.
 	tableCounted, farCounted bool
 	uncounted                []uint32

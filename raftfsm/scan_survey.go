@@ -10,7 +10,7 @@ import (
 // move between table and store meanwhile, so it looks at views of both from one instant: each timer is in exactly one
 // of them.
 
-// survey is one under way. It gathers what it finds as a list by time does.
+// survey is a count or a list by time that is under way. It gathers what it finds as a list by time does.
 type survey struct {
 	*timeScan
 	pace *stepCounter
@@ -249,8 +249,8 @@ func (s *survey) considerFar(batch *view, records []record) {
 	}
 }
 
-// needDueIndex builds the index, a step under the lock at a time, or keeps it for longer. If the read ends first, the next
-// one goes on from there.
+// needDueIndex builds the index by due time, a step under the lock at a time, or keeps it for longer. If the read ends
+// first, the next one goes on from there.
 func (f *FSM) needDueIndex(pace *stepCounter) {
 	for f.dueIndexStep() && pace.rest() {
 	}

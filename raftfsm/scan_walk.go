@@ -101,7 +101,7 @@ func (f *FSM) newWalk(q ListQuery) *walk {
 	return w
 }
 
-// fits reports whether the query chooses the timer, and that it is this shard's.
+// fits reports whether the query chooses the timer, and the timer is this shard's.
 func (t *visited) fits() bool { return t.choose(t.slot, &t.record) && t.in.s.owns(&t.record) }
 
 // size is about what the timer takes in an answer.
@@ -125,7 +125,7 @@ func (w *walk) show(t *visited) Status {
 	return status
 }
 
-// unshow says that a status is not needed after all.
+// unshow takes back a status that is not needed after all.
 func (w *walk) unshow(status Status) { delete(w.unfilled, status.Record) }
 
 // from visits the timers from an ID on, under the lock, until visit returns false. It lets go of the lock after each

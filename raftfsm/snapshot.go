@@ -56,7 +56,7 @@ type Snapshot struct {
 	f      *FSM
 	header logv1.SnapshotHeader
 	hash   uint64
-	// sideRecords is how many of the records are.
+	// sideRecords counts the side records among the records.
 	sideRecords uint64
 	// owner is the table that the pages are shared with. Guarded by f.mu.
 	owner *table

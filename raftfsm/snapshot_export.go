@@ -158,7 +158,7 @@ func (f *FSM) SnapshotToCopy() (*Snapshot, error) {
 	return snap, err
 }
 
-// stopNoting is called with mu held.
+// stopNoting ends the noting of moves that SnapshotToCopy has begun. Called with mu held.
 func (s *Snapshot) stopNoting() {
 	far := &s.far.s.far
 	far.moveLogs = slices.DeleteFunc(far.moveLogs, func(log *moveLog) bool { return log == &s.moved })

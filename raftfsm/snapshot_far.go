@@ -19,8 +19,8 @@ import (
 // A snapshot does not write far timers again: a checkpoint of the store lies beside it. Its header then has a
 // ColdSummary, and these messages come next:
 //
-//	far queues   one ColdQueue each, by namespace and queue
-//	tombstones    runs of: position, 1 byte of flags, name behind its length, and with tombstoneHasTags its tags likewise
+//	far queues  one ColdQueue each, by namespace and queue
+//	tombstones  runs of: position, 1 byte of flags, name behind its length, and with tombstoneHasTags its tags likewise
 //
 // The state hash in the trailer is that of table and store. Two replicas write equal bytes only if they have spilled alike.
 
@@ -64,7 +64,7 @@ func (s *Snapshot) Attach(dir string) error {
 	return err
 }
 
-// unpin is called with mu held.
+// unpin lets spills write again, once no other snapshot waits for its checkpoint. Called with mu held.
 func (s *Snapshot) unpin() {
 	if s.pinned == nil {
 		return

@@ -280,7 +280,7 @@ func InspectSnapshot(r io.Reader, visit func(proto.Message) error) error {
 	}
 }
 
-// message is one of a snapshot.
+// message is a protobuf message of a snapshot.
 type message interface {
 	proto.Message
 	framing.Message

@@ -116,15 +116,15 @@ func (v *view) prefetch(p place) uint64 {
 	return uint64(b[0]) + uint64(b[min(63, len(b)-1)])
 }
 
-// prefetchAll loads a blob of the usual size, and whoever changes it reads all of it.
+// prefetchAll loads the whole of a blob of the usual size, for a caller that will change or copy it.
 func (v *view) prefetchAll(p place) uint64 {
 	b := v.slabs[p.slab()][p.offset():]
 	last := len(b) - 1
 	return uint64(b[0]) + uint64(b[min(64, last)]) + uint64(b[min(128, last)]) + uint64(b[min(192, last)])
 }
 
-// prefetchSlots brings the timers of some slots into the caches, as touch does: many misses together cost little more
-// than one.
+// prefetchSlots brings the timers of some slots into the caches, with prefetch or prefetchAll: many misses together
+// cost little more than one.
 func (v *view) prefetchSlots(slots []uint32, touch func(*view, place) uint64) (sum uint64) {
 	for _, slot := range slots {
 		sum += uint64(v.where(slot))
@@ -390,7 +390,7 @@ func (t *table) compact() {
 	}
 }
 
-// chooseVictim reports whether there is one: that enough is dead to be worth it.
+// chooseVictim picks the slab to compact next. It returns false if too little is dead to be worth it.
 func (t *table) chooseVictim() bool {
 	s := &t.heap
 	if s.dead*4 < s.used || s.dead < maxSlab {

@@ -55,7 +55,7 @@ func encodeExtra(x *logv1.Extra) []byte {
 	return b
 }
 
-// decodedExtra is what the body has beside what all have; nil if there is nothing. It shares no memory with the body.
+// decodedExtra decodes the extra part of the body; nil if the timer is plain. It shares no memory with the body.
 func (c *body) decodedExtra() *logv1.Extra { return decodeExtra(c.extra) }
 
 // settings is the client's part of what few timers have, for another timer to take over: a dead letter, a child of a
@@ -202,7 +202,7 @@ type reportingHeader struct {
 	lastSuccess, awaited, resumed int64
 }
 
-// reportingOf reads them; a plain timer costs no look at its blob.
+// reportingOf reads the reportingHeader of a record; a plain timer costs no look at its blob.
 func (v *view) reportingOf(r *record) (h reportingHeader) {
 	if !v.profiles[r.profile].extra {
 		return h

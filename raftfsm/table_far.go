@@ -40,9 +40,9 @@ type farTimers struct {
 	namespaces     map[string]*int
 	queues         map[queueKey]*farCounts
 	counters       farCounters
-	// strays is true if some of them may belong to another shard since a split.
+	// strays is true if some visible records may belong to another shard since a split.
 	strays bool
-	// next is at or before the first of them.
+	// next is at or before the first visible record.
 	next position
 
 	// tombstones are appended to and cut at the front, so views share them. giveBack drops only those that no view has
@@ -218,7 +218,7 @@ func (c *farTimers) forgetMove(name string) {
 	}
 }
 
-// records counts those of table and store.
+// records counts the records of table and store.
 func (s *state) records() int { return s.table.count() + s.far.timers }
 
 // maySpill reports whether nothing needs a record in memory but its own due time. The others are counted in an index
@@ -244,7 +244,8 @@ func (v *view) maySpill(r *record) bool {
 // memoryOf is about what a record takes of memory.
 func (v *view) memoryOf(r *record) int64 { return int64(len(v.inner(r.where))) + timerOverhead }
 
-// countSpillable keeps the estimate of what could be spilled. It drifts upwards, since far timers come near uncounted.
+// countSpillable keeps the estimate of what could be spilled. It drifts upwards, since a spillable timer that comes
+// near is not counted out.
 func (s *state) countSpillable(r *record, sign int64) {
 	if c := &s.far; s.horizon > 0 && r.nextDue-s.clock > s.horizon && s.table.maySpill(r) {
 		c.spillableBytes = max(0, c.spillableBytes+sign*s.table.memoryOf(r))
@@ -304,7 +305,8 @@ func (c *farTimers) mayHave(namespace, id string) bool {
 // a tombstone, so it is the number of tombstones at that point.
 type loan int
 
-// lender brings far timers into the table for a look, and takes them back. The FSM does that (far_fetch.go).
+// lender brings far timers into the table for as long as a call needs them, and takes them back. The FSM does that
+// (far_fetch.go).
 type lender interface {
 	// faultIn looks for a timer in the store. It reports whether the table may have the timer now.
 	faultIn(namespace, id string) bool

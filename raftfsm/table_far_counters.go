@@ -32,7 +32,7 @@ const (
 	labelCounterSize = 8
 )
 
-// farCounters are those of a shard. Guarded by FSM.mu.
+// farCounters are the counters of a shard. Guarded by FSM.mu.
 type farCounters struct {
 	queues map[queueKey]*queueCounters
 	size   int
@@ -40,7 +40,7 @@ type farCounters struct {
 	minutes *minuteCounters
 }
 
-// queueCounters are those of a queue. Its maps are nil if they were given up, until the queue has no far timers.
+// queueCounters are the counters of a queue. Its maps are nil if they were given up, until the queue has no far timers.
 type queueCounters struct {
 	timers int64
 	// hours has the timers that are armed and do not shift.

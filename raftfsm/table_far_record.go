@@ -287,7 +287,7 @@ const (
 	uncountedLabelTimers = 64
 )
 
-// tagValue is the value of each key of a tag. It is not empty, so that Sort tells it from a deletion.
+// tagValue is the value of each key of a tag. It is not empty, so that farstore.Sort tells it from a deletion.
 var tagValue = []byte{0}
 
 func (l label) tag() uint64 { return xxhash.Sum64(l) }
@@ -301,7 +301,7 @@ func tagRange(tag uint64, namespace string) string {
 	return prefix + farName(namespace, "")
 }
 
-// shifts reports whether the timer is armed, and that only the leader knows its true due time (read.go).
+// shifts reports whether the timer is armed and only the leader knows its true due time (read.go).
 func (c *farRecord) shifts() bool {
 	return c.at.wake != c.record.nextDue && !c.profile.parked && decodeHeader(c.body.extra).leeway() > 0
 }

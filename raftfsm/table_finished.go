@@ -9,6 +9,9 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
+// A timer that has finished leaves the table. It is remembered for the retention in a window (state.finished), so that
+// a Get or a late Cancel can say how it ended.
+
 // finishedItem is a finished timer. Its texts and bytes belong to somebody else: its window, a slab.
 type finishedItem struct {
 	namespace, id, queue string
@@ -21,7 +24,7 @@ type finishedItem struct {
 	life []byte
 }
 
-// finishedFiring is set in the state of one whose cancel answered FIRING.
+// finishedFiring is set in the state of a timer whose cancel answered FIRING.
 const finishedFiring = 1 << 7
 
 // append writes an item as it lies in the window: a byte for the length of each text, the texts, the state, numbers,
@@ -77,7 +80,7 @@ type life struct {
 	health *logv1.Health
 	// firstCreated is that of a timer which was redriven.
 	firstCreated int64
-	// unanswered is true if the last run was sent at most once, and that its outcome is unknown.
+	// unanswered is true if the last run was sent at most once and its outcome is unknown.
 	unanswered bool
 	// testEnd is when it ended by a test clock, which is what readers see; 0 in real time.
 	testEnd int64

@@ -304,8 +304,8 @@ func (m *recordMessage) of(v *view, r *record) *logv1.Record {
 	return out
 }
 
-// profile is what many timers share. Extra says that there is more in the
-// blob, parked that the timer is not armed: so a plain timer needs no room for either.
+// profile is what many timers share. extra is true if the blob has an extra part, and parked if the timer is not armed.
+// They lie here so that a plain timer needs no room for either.
 type profile struct {
 	namespace, queue, contentType string
 	retry                         RetryPolicy
@@ -320,7 +320,7 @@ func (p *profile) mark(x *logv1.Extra) {
 
 func (p *profile) queueKey() queueKey { return queueKey{namespace: p.namespace, queue: p.queue} }
 
-// fits reports whether it is one of timers of the namespace and the queue, where they are not empty.
+// fits reports whether the profile is of timers in the namespace and the queue. An empty name matches all.
 func (p *profile) fits(namespace, queue string) bool {
 	return (namespace == "" || namespace == p.namespace) && (queue == "" || queue == p.queue) && p.isTimer()
 }

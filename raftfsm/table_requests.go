@@ -11,6 +11,9 @@ import (
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
+// The answer to each write with a request ID is remembered for the retention in a window (state.requests), so that a
+// client which repeats the write gets the same answer.
+
 // refusalsLevel is the feature level from which a remembered write has a code and a detail, and so can be a refusal.
 const refusalsLevel = 4
 

@@ -16,13 +16,13 @@ import (
 type sideRecords struct {
 	of    map[string]*sideRecordHeap // by stored namespace
 	count int
-	// jobs are those of these namespaces that have copies of cancelled timers, by tenant (cmd_undo.go).
+	// jobs are the stored namespaces that have copies of cancelled timers, by tenant (cmd_undo.go).
 	jobs map[string]map[string]bool
 	// notBefore is no later than when the next one goes.
 	notBefore int64
 }
 
-// sideRecordHeap has those of a namespace, the next to go first, among items of some that have gone.
+// sideRecordHeap has the side records of a namespace, the next to go first. It also has items of some that have gone.
 type sideRecordHeap struct {
 	minheap.Heap[sideRecordItem]
 	Usage
@@ -42,7 +42,7 @@ func (s *state) hasGone(item sideRecordItem) bool {
 	return s.table.at(item.slot).accepted != item.accepted
 }
 
-// countSideRecord counts one in, or out.
+// countSideRecord counts a side record in or, if n is -1, out.
 func (s *state) countSideRecord(namespace string, r *record, n int) {
 	all := &s.sideRecords
 	h := all.of[namespace]
@@ -77,8 +77,8 @@ func (s *state) countSideRecord(namespace string, r *record, n int) {
 	}
 }
 
-// dropSideRecords drops up to so many of a namespace, in their order, while one is to go. It returns how many, and the end
-// of the next.
+// dropSideRecords drops up to so many side records of a namespace, in their order, for as long as goes returns true. It
+// returns how many, and the end of the next.
 func (s *state) dropSideRecords(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
 	for h := s.sideRecords.of[namespace]; h != nil && h.Timers > 0; {
 		first := h.Min()
@@ -97,8 +97,8 @@ func (s *state) dropSideRecords(namespace string, most int, goes func(kept Usage
 	return dropped, math.MaxInt64
 }
 
-// expireSideRecords drops up to so many of each namespace that are over their time. What one namespace drops does not
-// depend on another.
+// expireSideRecords drops up to so many side records of each namespace that are over their time. What one namespace
+// drops does not depend on another.
 func (s *state) expireSideRecords(most int) {
 	if s.clock < s.sideRecords.notBefore {
 		return
@@ -110,7 +110,7 @@ func (s *state) expireSideRecords(most int) {
 	}
 }
 
-// retentionOf is that in the extra part of a timer; nil if it has none.
+// retentionOf is the Retention in the extra part of a timer; nil if it has none.
 func retentionOf(extra []byte) *logv1.Retention {
 	if !decodeHeader(extra).Retained {
 		return nil
@@ -118,8 +118,8 @@ func retentionOf(extra []byte) *logv1.Retention {
 	return decodeExtra(extra).Retention
 }
 
-// keepReceipt puts that of a timer that has ended in the place of an earlier one under its ID, or leaves none if it
-// wants none.
+// keepReceipt puts the receipt of a timer that has ended in the place of an earlier one under its ID, or leaves none if
+// it wants none.
 func (s *state) keepReceipt(seq uint64, keep *logv1.Retention) {
 	it := s.finishedAt(seq)
 	namespace := receiptNamespace(it.namespace)
@@ -144,7 +144,7 @@ func (s *state) trimSideRecords(namespace string, keep *logv1.Retention) {
 	s.dropSideRecords(namespace, expireBase, overLimit)
 }
 
-// sideRecord is one without a payload that is about to be stored.
+// sideRecord is a side record without a payload that is about to be stored.
 type sideRecord struct {
 	namespace, id string
 	extra         *logv1.Extra
@@ -152,7 +152,7 @@ type sideRecord struct {
 	since, until  int64
 }
 
-// putSideRecord puts such a record in the place of the one with its ID.
+// putSideRecord puts a side record in the place of the one with its ID.
 func (s *state) putSideRecord(a sideRecord) {
 	s.dropSideRecord(a.namespace, a.id)
 	p := profile{namespace: a.namespace, queue: "-", retry: policyOf(nil)}

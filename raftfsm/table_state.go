@@ -27,8 +27,8 @@ type state struct {
 	// level is the feature level. It never falls.
 	level     uint32
 	ownership Ownership
-	// revision is the last that was given. It grows with each change of a timer and is never below the index of the
-	// change's entry; at level 0 it is that index, which the changes of an entry share.
+	// revision is the last revision that was given. It grows with each change of a timer and is never below the index
+	// of the change's entry; at level 0 it is that index, which the changes of an entry share.
 	revision uint64
 	// testClock is that of the command that is being applied; 0 if it has none.
 	testClock int64
@@ -43,7 +43,8 @@ type state struct {
 	paused, dead int
 	usages       usages
 	sideRecords  sideRecords
-	letters      hashindex.Lists
+	// letters finds the dead letters of a timer ID (table_lookups.go).
+	letters hashindex.Lists
 	// unhealthy has the queues with failing or missed timers, deadlines those of each namespace (table_health.go).
 	unhealthy map[queueKey]QueueHealth
 	deadlines map[string]*deadlineHeap
@@ -55,7 +56,7 @@ type state struct {
 	// labels and due find timers for readers; due is nil while none needs it. Not replicated.
 	labels hashindex.Multi
 	due    *dueIndex
-	// cleanModulus is the last modulus of owns for which no timer of another shard was found. Not replicated.
+	// cleanModulus is the last ownership.Modulus for which no timer of another shard was found. Not replicated.
 	cleanModulus uint32
 
 	table table
@@ -177,13 +178,15 @@ type target struct {
 	namespace, id string
 	hash          uint64
 	slot          uint32
-	// pending is true if there is such a timer; record is a copy of its record, as it was when it was looked for.
+	// pending is true if the table has such a record, of whatever kind or state; record is a copy of its record, as it
+	// was when it was looked for.
 	pending bool
 	record  record
 }
 
 func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
 
+// find looks a timer up. A far timer comes into the table.
 func (s *state) find(namespace, id string) target {
 	return s.findHash(namespace, id, s.hash(namespace, id))
 }
@@ -201,7 +204,7 @@ func (s *state) findInTable(namespace, id string) target {
 	return t
 }
 
-// lookUp finds the target, which has a key and its hash and nothing else. A far timer comes into the table.
+// lookUp completes a target that has only a key and its hash. A far timer comes into the table.
 func (s *state) lookUp(t *target) {
 	s.lookUpInTable(t)
 	if t.pending || s.far.store == nil {
@@ -342,7 +345,7 @@ func (s *state) part() Part { return Part{Shard: s.shard, Modulus: s.ownership.M
 // owns reports whether a record has not gone to another shard.
 func (s *state) owns(r *record) bool { return s.part().contains(&s.table.view, r) }
 
-// ownsAll reports whether neither table nor store has strays.
+// ownsAll reports whether table and store are known to have no strays: timers that a split has given to another shard.
 func (s *state) ownsAll() bool { return s.ownership.Modulus == s.cleanModulus }
 
 func (p Part) contains(v *view, r *record) bool {

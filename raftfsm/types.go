@@ -85,8 +85,8 @@ type RetryPolicy struct {
 }
 
 // Status is a timer as a reader sees it. For a finished timer Record holds no payload, headers or labels, and of Extra
-// only the health and the failures, shorter; for a Dead one, while its letter is there, the last error and what the letter's Extra
-// tells.
+// only the health and the failures, shortened; for a Dead one, while its letter is there, the last error and what the
+// letter's Extra tells.
 type Status struct {
 	Record *Record
 	State  State
@@ -183,7 +183,7 @@ type Ownership struct {
 	// Modulus is set by a split: the shard owns the timers whose hash leaves its number. The cluster had so many Shards
 	// after that.
 	Modulus, Shards uint32
-	// Closed says that it is being filled, Adopting that a split does so.
+	// Closed is true while the shard is being filled, and Adopting if a split fills it.
 	Closed, Adopting bool
 	// copy numbers the attempt to fill it, sequence the last Import of that.
 	copy, sequence uint64

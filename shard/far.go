@@ -55,5 +55,5 @@ func (m machine) ReadSizes(cmds []*raftfsm.Command) []int {
 	return m.s.fsm.ReadSizes(cmds)
 }
 
-// SpillsAreBehind reports whether far timers come into this node's memory faster than they go to its disk.
+// SpillsAreBehind reports whether spillable timers come into this node's memory faster than they go to its disk.
 func (s *Shard) SpillsAreBehind() bool { return s.d.Mover != nil && s.d.Mover.IsBehind() }

@@ -27,7 +27,7 @@ type contested struct {
 	timer
 	// revision is known exactly once an answer has shown it.
 	revision interval
-	// mayHaveBegun is true if a delivery has begun, or that a new leader cannot rule that out.
+	// mayHaveBegun is true if a delivery has begun, or if a new leader cannot rule that out.
 	mayHaveBegun bool
 	// hadJob is true if a job has changed the timer.
 	hadJob bool

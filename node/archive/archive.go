@@ -65,7 +65,7 @@ type Backup struct {
 	Bytes     int64
 
 	name string
-	// unfinished is true if the file is still being written, or that its writer has died.
+	// unfinished is true if the file is still being written, or if its writer has died.
 	unfinished bool
 }
 

@@ -22,7 +22,7 @@ func (c *Buffer) Add(appendTo func([]byte) []byte) []byte {
 	return slices.Clip(b)
 }
 
-// Key is add for a prefix and a name.
+// Key is Add for a prefix and a name.
 func (c *Buffer) Key(prefix, name string) []byte {
 	return c.Add(func(b []byte) []byte { return append(append(b, prefix...), name...) })
 }

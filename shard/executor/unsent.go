@@ -30,7 +30,7 @@ type UnsentOptions struct {
 	// Now is the wall clock. TimeOf is the time by which the timers of a namespace expire, in Unix milliseconds.
 	Now    func() time.Time
 	TimeOf func(namespace string) int64
-	// Paused reports whether a queue is paused; Deleted that a namespace is being deleted, or is gone.
+	// Paused reports whether a queue is paused; Deleted whether a namespace is being deleted, or is gone.
 	Paused  func(stream Queue) bool
 	Deleted func(namespace string) bool
 	Logger  *slog.Logger

@@ -1,8 +1,8 @@
 // Package farmover decides when the far timers of a node move between memory and disk. raftfsm does the moving.
 //
-// All replicas of a node share one budget of memory for far timers. While they are within it nothing is spilled and no
-// store is opened. Beyond it the replica that has most is spilled, one at a time, which bounds the memory and the
-// processor time that spills take.
+// All replicas of a node share one budget of memory for spillable timers. While they are within it nothing is spilled
+// and no store is opened. Beyond it the replica that has most is spilled, one at a time, which bounds the memory and
+// the processor time that spills take.
 //
 // Spills and loads are paced (shard/pace), unless they are behind.
 //
@@ -33,9 +33,10 @@ const (
 
 // Config shapes a Mover.
 type Config struct {
-	// Budget is how many bytes of far timers the node keeps in memory, or Off. Default 128 MiB.
+	// Budget is how many bytes of spillable timers the node keeps in memory, or Off. Default 128 MiB.
 	Budget int64
-	// Horizon says which timers are far: those that are due later than this. They are loaded at half of it. Default 1 h.
+	// Horizon says which timers are spillable: those that are due later than this. They are loaded at half of it.
+	// Default 1 h.
 	Horizon time.Duration
 	// ScrubEvery is the time between two scrubs of a replica. Default 24 h.
 	ScrubEvery time.Duration

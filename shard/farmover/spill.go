@@ -121,7 +121,7 @@ func (mv *Mover) spillBudget() int64 {
 	return budget
 }
 
-// statsOf counts as far only what may be spilled.
+// statsOf counts as spillable only what may be spilled.
 func (mv *Mover) statsOf(m *Member) raftfsm.FarStats {
 	stats := m.table.FarStats()
 	if mv.c.Budget == Off {
@@ -130,7 +130,7 @@ func (mv *Mover) statsOf(m *Member) raftfsm.FarStats {
 	return stats
 }
 
-// IsBehind reports whether the node has timers on disk, and that far timers come faster than spills take them away.
+// IsBehind reports whether the node has timers on disk, and spillable timers come faster than spills take them away.
 // With the Budget Off nothing takes them away.
 func (mv *Mover) IsBehind() bool {
 	onDisk := slices.ContainsFunc(mv.all(), (*Member).HasTimersOnDisk)

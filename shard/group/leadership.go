@@ -52,7 +52,7 @@ type leadership struct {
 
 	// silent is true if a write of this leader hangs.
 	silent atomic.Bool
-	// transferring is true if leadership is being handed over, or that this has failed and proposing is not resumed yet.
+	// transferring is true if leadership is being handed over, or if this has failed and proposing is not resumed yet.
 	transferring atomic.Bool
 	// resuming is true if a transfer has failed: when another first entry is applied, proposing goes on.
 	resuming atomic.Bool

@@ -186,7 +186,7 @@ func (l *liveness) awaitHeartbeat(to raft.ServerAddress, term uint64) bool {
 	return false
 }
 
-// isRedundant reports whether an append has no entries, and that the follower has committed all that it speaks of.
+// isRedundant reports whether an append has no entries, and the follower has committed all that it speaks of.
 func (l *liveness) isRedundant(to raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
@@ -254,8 +254,8 @@ func (l *liveness) majoritySuspects(now time.Time) bool {
 	return agree > len(all)/2
 }
 
-// stillSuspects reports whether a majority does, or that one of it has stood in vain, and that no leader or better
-// candidate has been heard since.
+// stillSuspects reports whether a majority suspects the leader or one of that majority has stood in vain, and no leader
+// or better candidate has been heard since.
 func (l *liveness) stillSuspects() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

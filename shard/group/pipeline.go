@@ -104,7 +104,7 @@ func (p *pipeline) AppendEntries(
 	return p.send(args, resp)
 }
 
-// isBehindAndIdle reports whether the pipeline is idle, and that a message leaves another full one to be sent. The pipeline
+// isBehindAndIdle reports whether the pipeline is idle, and a message leaves another full one to be sent. The pipeline
 // then has to end: without it Raft goes on until the follower has all (docs/internals/raft-library.md). During a
 // leadership transfer, which Raft would give up with it, it stays.
 func (p *pipeline) isBehindAndIdle(args *raft.AppendEntriesRequest) bool {
@@ -114,7 +114,7 @@ func (p *pipeline) isBehindAndIdle(args *raft.AppendEntriesRequest) bool {
 	return behind && r.lease.now().Sub(p.sent) > idlePipeline && !r.leadership.transferring.Load()
 }
 
-// mayWait reports whether a message has only commands, and that the other followers will most likely commit them. While an
+// mayWait reports whether a message has only commands, and the other followers will most likely commit them. While an
 // earlier entry is uncommitted, they may be slow or gone.
 func (p *pipeline) mayWait(args *raft.AppendEntriesRequest) bool {
 	r := p.t.r

@@ -49,7 +49,7 @@ func (p *proposer[C, R]) ready() bool {
 	return (urgent || deferredEnough) && p.hasCapacity()
 }
 
-// hasCapacity reports whether entries may be made, and that the window has room. Called with mu held.
+// hasCapacity reports whether entries may be made, and the window has room. Called with mu held.
 func (p *proposer[C, R]) hasCapacity() bool {
 	return p.role == leading && len(p.inFlight) < p.r.c.InFlight
 }

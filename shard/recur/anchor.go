@@ -51,7 +51,7 @@ func (z *Zones) Anchor(a Anchor) Anchored {
 	return out
 }
 
-// Skips reports whether a local time was written in the zone of a recurring timer, and that a clock change skips it there.
+// Skips reports whether a local time was written in the zone of a recurring timer, and a clock change skips it there.
 func (z *Zones) Skips(repeatZone, writtenZone string, wall time.Time) bool {
 	zone, err := z.Zone(repeatZone)
 	if err != nil || !strings.EqualFold(zone.Name(), writtenZone) {

@@ -20,7 +20,7 @@ type store interface {
 	raft.StableStore
 }
 
-// stores opens a store for each group, as a node does; close closes all of them.
+// segmentStores opens a store for each group, as a node does; closeAll closes all of them.
 func segmentStores(b testing.TB, dir string, groups int) (all []store, closeAll func()) {
 	l, err := Open(filepath.Join(dir, "log"), Options{Logger: quietly})
 	if err != nil {

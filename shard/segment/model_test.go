@@ -21,7 +21,7 @@ import (
 // quietly logs nothing.
 var quietly = slog.New(slog.DiscardHandler)
 
-// run is a log that runs.
+// runningLog is a log that runs.
 type runningLog struct {
 	*Log
 	cancel context.CancelFunc

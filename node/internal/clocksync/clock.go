@@ -61,7 +61,7 @@ type Clock struct {
 	suspendedFor time.Duration
 	// ahead is how far the wall clock is ahead of the median; with one other node, ahead of that node.
 	ahead time.Duration
-	// disputed is true if half of the other clocks differ from this one, and that nobody can tell which are right.
+	// disputed is true if half of the other clocks differ from this one, and nobody can tell which are right.
 	disputed  bool
 	stepsBack uint64
 }

@@ -33,7 +33,7 @@ type Meta struct {
 	DataGone bool `json:"dg,omitempty"`
 	// Memory says how short of memory the node is.
 	Memory memory.Level `json:"ml,omitempty"`
-	// OnDisk is true if the node keeps far timers on disk, NoSplit that it has too little memory for a split.
+	// OnDisk is true if the node keeps far timers on disk, NoSplit if it has too little memory for a split.
 	OnDisk  bool `json:"od,omitempty"`
 	NoSplit bool `json:"ns,omitempty"`
 	// HeldBelow is set by a node that holds the feature level: it knows this level, but offers only Member.Level.

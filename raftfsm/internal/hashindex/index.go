@@ -3,7 +3,7 @@
 // Nothing in it is safe for concurrent use.
 package hashindex
 
-// Index finds a number (a slot, the sequence of a window) by the 64-bit hash of its key. It is open addressed with
+// Index finds a number (a slot, a sequence of a recent.List) by the 64-bit hash of its key. It is open addressed with
 // linear probing and holds no pointers and no keys: who asks compares the key. A cell is 32 bits of the hash (the
 // lowest one set, so that an empty cell is 0) and the number. It is split into parts, so that growing moves 1/64 of it
 // at a time. A part has any number of cells and the order of its homes is that of the hashes, so growing by a third is
@@ -33,7 +33,7 @@ func cellOf(hash uint64, ref uint32) uint64 { return (hash<<32 | 1<<32) | uint64
 // home is where a cell would like to be among so many; the lowest bit of the hash is lost to the mark.
 func home(cell uint64, cells int) int { return int(cell >> 33 * uint64(cells) >> 31) }
 
-// First is the first number whose hash is nearly the one asked for, and where a walk goes on with next; nothing may be
+// First is the first number whose hash is nearly the one asked for, and where a walk goes on with Next; nothing may be
 // put or removed until it is over.
 func (x *Index) First(hash uint64) (ref uint32, at int, ok bool) {
 	p := x.partOf(hash)

@@ -8,10 +8,10 @@ import "math/bits"
 type Flags uint32
 
 const (
-	// InFlight says that this revision was dispatched since the replica began to lead, or was taken over in flight
-	// from the previous leader.
+	// InFlight is set if this revision was dispatched since the replica began to lead, or was taken over in flight from
+	// the previous leader.
 	InFlight Flags = 1 << 31
-	// Dispatched says that it was dispatched under this epoch, even if the replica has stopped leading since.
+	// Dispatched is set if it was dispatched under this epoch, even if the replica has stopped leading since.
 	Dispatched Flags = 1 << 30
 	// LockCount masks the number of delivery locks.
 	LockCount = Dispatched - 1
