@@ -185,7 +185,7 @@ var mayImport = map[string][]string{
 	"raftfsm": {
 		"raftfsm/farstore", "wheel", "proto/carillonlog/v1",
 		fsmParts + "errorgroup", fsmParts + "framing", fsmParts + "hashindex", fsmParts + "inflight", fsmParts + "recent",
-		fsmParts + "spread", fsmParts + "wire",
+		fsmParts + "spread", fsmParts + "stablejson", fsmParts + "wire",
 	},
 	fsmParts + "errorgroup":         {},
 	fsmParts + "framing":            {},
@@ -193,6 +193,7 @@ var mayImport = map[string][]string{
 	fsmParts + "inflight":           {},
 	fsmParts + "recent":             {},
 	fsmParts + "spread":             {},
+	fsmParts + "stablejson":         {},
 	fsmParts + "wire":               {"proto/carillonlog/v1"},
 	"raftfsm/farstore":              {},
 	"raftfsm/farstore/farstoretest": {"raftfsm/farstore"},

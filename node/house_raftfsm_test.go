@@ -51,6 +51,21 @@ func TestHouseFSMFilesKeepToTheirLayer(t *testing.T) {
 	}
 }
 
+// A command cannot reach the clock or the rules of Options. Without these imports it cannot make its own either.
+func TestHouseFSMImportsNoClockAndNoRandomness(t *testing.T) {
+	t.Parallel()
+	for _, f := range parseAll() {
+		if path.Dir(f.path) != "raftfsm" || f.test() {
+			continue
+		}
+		for _, imported := range f.ast.Imports {
+			if name := strings.Trim(imported.Path.Value, `"`); name == "time" || name == "os" || strings.Contains(name, "/rand") {
+				t.Errorf("%s: imports %s: replicas must come to the same result", f.at(imported), name)
+			}
+		}
+	}
+}
+
 // layerBreaches lists the files without a layer, the methods outside their type's layer, and the references that point up.
 func layerBreaches(files []file) (breaches []string) {
 	var syntax []*ast.File
@@ -72,7 +87,8 @@ func layerBreaches(files []file) (breaches []string) {
 				receiver := strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")
 				home := slices.IndexFunc(fsmLayers, func(layer fsmLayer) bool { return layer.typeName == receiver })
 				if home >= 0 && home != layer {
-					breaches = append(breaches, fmt.Sprintf("%s: a method of %s belongs in %v", f.at(n), receiver, fsmLayers[home].prefixes))
+					prefixes := fsmLayers[home].prefixes
+					breaches = append(breaches, fmt.Sprintf("%s: a method of %s belongs in %v", f.at(n), receiver, prefixes))
 				}
 			}
 			if name, ok := n.(*ast.Ident); ok && info.Uses[name] != nil && info.Uses[name].Pos() != token.NoPos {

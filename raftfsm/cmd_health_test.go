@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
+	"github.com/carillon-timers/carillon/raftfsm/internal/stablejson"
 )
 
 // reported has a timer keep its runs, succeed within a time (0 for any), and notify the queue "ops".
@@ -186,7 +187,7 @@ func TestADeadlineIsMissedOnceAndLeavesTheDeliveryValid(t *testing.T) {
 	w.watch("no worker")
 	w.failOver()
 	w.watch("no worker")
-	if got := w.expectNotices("no workers", "missed"); got["reason"] != "no worker" || got["due"] != instantText(start+day) {
+	if got := w.expectNotices("no workers", "missed"); got["reason"] != "no worker" || got["due"] != stablejson.InstantText(start+day) {
 		t.Errorf("the payload is %v", got)
 	}
 }
